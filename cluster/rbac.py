@@ -115,7 +115,7 @@ class Teams(frozenset[str]):
         return tuple(sorted(each for each in self if each.endswith(WILDCARD)))
 
     def __contains__(self, stack: object) -> bool:
-        return super().__contains__(stack) or _any_matches(self.patterns, stack)
+        return super().__contains__(stack) or (bool(self.patterns) and _any_matches(self.patterns, stack))
 
 
 def _any_matches(patterns: tuple[str, ...], stack: object) -> bool:

@@ -76,8 +76,13 @@ def with_removed(users: tuple[User, ...], removed: Iterable[str]) -> tuple[User,
     return (*users, *(User(name=name, role=UserRole.NONE.word, removed=True) for name in gone))
 
 
+_NO_TEAMS = Teams()
+
+
 def team_stacks(users: Iterable[User]) -> frozenset[str]:
     """Return the stacks that are a team's: some deployer is limited to them. Without users there are none."""
+    if not users:
+        return _NO_TEAMS
     deployers = (user for user in users if user.role == UserRole.DEPLOYER.word)
     return Teams(
         stack

@@ -6,7 +6,6 @@ Besides SwarmKit's checks, those that its engines make when a task starts: told 
 from base64 import b64decode
 from binascii import Error as Base64Error
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 from posixpath import normpath
 
 import msgspec
@@ -29,24 +28,13 @@ from cluster.values.reference import is_image
 
 _MILLISECOND = 1_000_000
 _MAX_MODE = 0xFFFFFFFF  # os.FileMode: a larger one breaks the answers that Go clients read
-_NOBODY = template.Fields(
-    "serviceid",
-    "servicename",
-    None,
-    "nodeid",
-    "nodehostname",
-    "os",
-    "architecture",
-    "taskid",
-    "taskname",
-    "1",
-)
+_ANY_NODE_AND_TASK = ("nodeid", "nodehostname", "os", "architecture", "taskid", "taskname", "1")
 SECRETS_DIRECTORY, CONFIGS_DIRECTORY = "/run/secrets/", "/"
 
 
 def check_container(container: ContainerSpec, service_labels: Mapping[str, str] | None = None) -> None:
     """Raise InvalidArgument or NotImplementedHere. Templates are tried with the service's labels."""
-    fields = replace(_NOBODY, service_labels=service_labels)
+    fields = template.Fields("serviceid", "servicename", service_labels, *_ANY_NODE_AND_TASK)
     if not container.image:
         raise InvalidArgument("ContainerSpec: image reference must be provided")
     if not is_image(container.image):

@@ -2,6 +2,7 @@
 
 import ipaddress
 from collections.abc import Collection, Container, Iterable, Iterator
+from functools import lru_cache
 
 from cluster.objects import Subnet
 
@@ -47,6 +48,7 @@ def first_address(cidr: str) -> str:
     return str(ipaddress.ip_network(cidr, strict=False).network_address + 1)
 
 
+@lru_cache(1024)  # each is read several times on its way into the store
 def address_number(address: str) -> int:
     """Return the number of "a.b.c.d" or "a.b.c.d/prefix"."""
     return int(ipaddress.IPv4Address(address.partition("/")[0]))

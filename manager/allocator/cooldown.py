@@ -98,9 +98,8 @@ class Cooldown:
 
     def of_service(self, service_id: str) -> Iterator[int]:
         """Yield the addresses that tasks of a service had, those that rest longest first."""
-        for number in self.addresses:
-            if service_id and self._owners[number] == service_id:
-                yield number
+        if service_id and service_id in self._owners.values():
+            yield from (number for number in self.addresses if self._owners[number] == service_id)
 
     @property
     def subnets(self) -> list[str]:

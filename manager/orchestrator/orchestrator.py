@@ -82,13 +82,15 @@ class Orchestrator(Controller):
         if service is None:
             self._awaiting.discard(subject)
             return Plan()
+        if self._factory.view is not view:
+            self._factory = self._factory.at(view)
         snapshot = ServiceSnapshot(
             service=service,
             tasks=tuple(view.tasks_of_service(subject)),
             nodes=view.by_id(Node),
             version=view.index,
             now=self.now(subject),
-            factory=self._factory.at(view),
+            factory=self._factory,
             limited=is_limited(view.cluster(), service),
             leads_since=self._leads_since,
             images=view.by_id(ClusterImage),

@@ -147,7 +147,7 @@ class ReplicationController(_VolumeController):
                 ends = isinstance(event.old, Task) and not event.old.status.state.terminal
                 matters = event.old is None or (ends and task.status.state.terminal)
                 return set(volumes_of(task)) if matters else set()
-            case Service():
+            case Service() if view.count(ReplicatedVolume):
                 versions = (each for each in (event.old, event.new) if isinstance(each, Service))
                 return self.subjects(view) if any(follows(each.spec) for each in versions) else set()
         return self.subjects(view) if node_matters(event) else set()

@@ -215,7 +215,7 @@ class Table:
         self.kind = kind
         self.objects = objects
         self.cluster = next(objects.values(), None) if kind == Cluster.kind else None
-        """In the table of the cluster's settings, this is its one object, which nearly all readers ask for."""
+        """This is the one object in the table of the cluster's settings. Nearly all readers ask for it."""
         self.indexes = indexes
         self.sums: Sums = PersistentMap() if sums is None else sums
         self.memo = memo

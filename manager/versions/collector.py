@@ -55,7 +55,7 @@ class VersionCollector(Controller):
     def touched(self, view: View, event: Event) -> set[str]:
         """Return the old versions that the changed object referred to."""
         match event.object:
-            case Service():
+            case Service() if view.count(Secret) or view.count(Config):
                 services = [cast(Service, obj) for obj in (event.old, event.new) if obj is not None]
                 specs = [spec for s in services for spec in (s.spec, s.previous_spec) if spec is not None]
                 ids = {id for spec in specs for id in used_by(spec)}
