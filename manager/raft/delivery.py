@@ -10,6 +10,7 @@ from typing import NoReturn, Protocol
 from cluster.errors import ShoalError
 from cluster.seams import MILLISECOND, Clock
 from manager.raft.errors import FailStop
+from manager.raft.mailbox import Mailbox
 
 SLICE = 2 * MILLISECOND
 """One call may occupy the owner's loop for this long; the rest follows in the next iteration."""
@@ -86,8 +87,10 @@ class Delivery:
         state_machine: StateMachine,
         clock: Clock,
         fail_stop: Callable[[str], NoReturn],
+        mailbox: Mailbox | None = None,
     ) -> None:
         self._owner = owner
+        self._post = owner.call_soon_threadsafe if mailbox is None else mailbox.post
         self._state_machine = state_machine
         self._clock = clock
         self._fail_stop = fail_stop
@@ -122,7 +125,7 @@ class Delivery:
             if not self._scheduled:
                 self._scheduled = True
                 try:
-                    self._owner.call_soon_threadsafe(self._run)
+                    self._post(self._run)
                 except RuntimeError:  # The owner's loop is closed: nobody is left to tell.
                     self._dead = True
 

@@ -98,6 +98,7 @@ class Raft:
             recovered = await self._thread.run(self._build())
         except BaseException:
             await self._thread.end()
+            self._thread.close()
             raise
         if self._delivery is not None:
             await self._delivery.wait_applied(recovered)
@@ -114,7 +115,9 @@ class Raft:
         )
         room = DiskReserve(self._disk, self._directory, self._limits.reserve, self._clock)
         journal = Journal(room.for_log(), self._directory, origin, keyring, self._fail_stop)
-        self._delivery = delivery = Delivery(owner, self._state_machine, self._clock, self._fail_stop)
+        self._delivery = delivery = Delivery(
+            owner, self._state_machine, self._clock, self._fail_stop, self._thread.to_owner
+        )
         self._transport = PeerTransport(
             node_id=self.node_id,
             address=self.address,
@@ -163,6 +166,7 @@ class Raft:
         if self._delivery is not None:
             self._delivery.drain()
         self._thread.give_up()
+        self._thread.close()
         await self._thread.join_writers()
 
     async def _shut_down(self) -> None:

@@ -6,10 +6,12 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import TypeVar
 
 from manager.raft.delivery import Waiter
 from manager.raft.errors import NotLeader, OutcomeUnknown
+from manager.raft.mailbox import Mailbox
 from manager.raft.node import RaftNode
 
 _T = TypeVar("_T")
@@ -27,6 +29,9 @@ class RaftThread:
         self._calls_posted = False
         self._writers: set[threading.Thread] = set()
         self._asking: dict[asyncio.Future[object], None] = {}
+        self._to_raft: Mailbox | None = None
+        self.to_owner: Mailbox | None = None
+        """This takes Raft's answers, if it has its own thread."""
         self.loop: asyncio.AbstractEventLoop | None = None
         """Raft runs on this loop from `start` to `end`."""
         self.owner: asyncio.AbstractEventLoop | None = None
@@ -43,19 +48,21 @@ class RaftThread:
         self.owner = asyncio.get_running_loop()
         if self._own:
             self.loop = asyncio.new_event_loop()
+            self._to_raft, self.to_owner = Mailbox(self.loop), Mailbox(self.owner)
             self._thread = threading.Thread(
-                target=self._run_loop, name="raft", args=(self.loop,), daemon=True
+                target=self._run_loop, name="raft", args=(self.loop, self._to_raft), daemon=True
             )
             self._thread.start()
         else:
             self.loop = self.owner
 
     @staticmethod
-    def _run_loop(loop: asyncio.AbstractEventLoop) -> None:
+    def _run_loop(loop: asyncio.AbstractEventLoop, mailbox: Mailbox) -> None:
         asyncio.set_event_loop(loop)
         try:
             loop.run_forever()
         finally:
+            mailbox.close()
             loop.close()
 
     async def end(self) -> None:
@@ -65,6 +72,11 @@ class RaftThread:
             loop.call_soon_threadsafe(loop.stop)
             await asyncio.to_thread(self._thread.join)
             self._thread = None
+
+    def close(self) -> None:
+        """Take no more answers, when all have been delivered."""
+        if self.to_owner is not None:
+            self.to_owner.close()
 
     def give_up(self) -> None:
         """Fail the calls that the stopped node did not answer, with OutcomeUnknown."""
@@ -91,8 +103,8 @@ class RaftThread:
         self._calls.append(work)
         if not self._calls_posted:
             self._calls_posted = True
-            post = loop.call_soon_threadsafe if self._own else loop.call_soon
-            post(self._perform_calls, node)
+            post = loop.call_soon if self._to_raft is None else self._to_raft.post
+            post(partial(self._perform_calls, node))
 
     def _perform_calls(self, node: RaftNode) -> None:
         # Cleared before looking: what is called from here on is posted again.
