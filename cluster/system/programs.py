@@ -149,7 +149,12 @@ def shortfalls(name: str, path: str) -> list[Shortfall]:
         return [Shortfall(Ability.ANSWER, str(error), "try again, or install it anew")]
     if name in RUNTIMES:
         name = next((each for each in RUNTIMES if f"{each} version " in said), "")
-    return judge(name, said)
+    return list(_judged(name, said))
+
+
+@lru_cache(maxsize=64)
+def _judged(name: str, answer: str) -> tuple[Shortfall, ...]:
+    return tuple(judge(name, answer))
 
 
 def ablest(installed: Iterable[tuple[str, str]]) -> tuple[str | None, list[Shortfall]]:

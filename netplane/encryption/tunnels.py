@@ -179,6 +179,11 @@ class Encryption:
         if self._active or any(each.encrypted for each in records.networks.values()):
             self.apply(end, records, remaining)
 
+    @property
+    def active(self) -> bool:
+        """Return whether this node has tunnels."""
+        return bool(self._active)
+
     def flaw(self, changes: Changes, read: Callable[[int], Link | None]) -> str:
         """Describe how others changed the devices and routes; return "" if they are intact.
 

@@ -58,7 +58,7 @@ class EncryptedNetworks:
 
     async def flaw(self, changes: Changes, read: Callable[[int], Link | None]) -> str:
         """Describe how others changed the tunnels; return "" if they are intact."""
-        return await self._work.run(self._encryption.flaw, changes, read)
+        return await self._work.run(self._encryption.flaw, changes, read) if self._encryption.active else ""
 
     async def tend(self) -> None:
         """Check the tunnels periodically, until cancelled."""

@@ -205,9 +205,12 @@ class FakeRuntime:
         """All containers, oldest first."""
         return [(entry.config, entry.state) for entry in self._table]
 
-    def watch(self) -> AsyncIterator[Change]:
+    def watch(self, only: str = "") -> AsyncIterator[Change]:
         """Changes from now on."""
-        return self._table.watch()
+        return self._table.watch(only)
+
+    def expect_process(self) -> None:
+        """No kernel has to get ready here."""
 
     async def exec_turn(self, id: str) -> None:
         """Nothing freezes a container here."""

@@ -69,6 +69,7 @@ class Execs:
             raise InvalidArgument("No exec command specified")
         if request.user:
             self._runtime.check_exec_user(config.id, request.user)
+        self._runtime.expect_process()
         self._forget_old()
         made = Exec(new_container_id(self._rng), config.id, request)
         self._execs[made.id] = made

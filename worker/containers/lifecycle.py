@@ -151,6 +151,7 @@ class Lifecycle:
             record = replace(standalone(config), stopped_by_user=False, stopped_with_machine=False)
             try:
                 self._check_not_halting()
+                self._runtime.expect_process()
                 before = metadata_of(checkpoint).addresses if checkpoint else {}
                 opened = await self._connected(config, record, number, before)
                 await self._runtime.note(with_record(opened, record))
@@ -325,7 +326,7 @@ class Lifecycle:
     def wait(self, name: str, condition: str) -> Coroutine[Any, Any, ContainerState]:
         """Wait for `not-running`, `next-exit` or `removed`, from this call on; return the last state."""
         config, state = self.find(name)
-        return self._wait(config.id, state, condition, self._runtime.watch())
+        return self._wait(config.id, state, condition, self._runtime.watch(config.id))
 
     async def _wait(
         self, id: str, first: ContainerState, condition: str, changes: AsyncIterator[Change]
@@ -333,9 +334,7 @@ class Lifecycle:
         if condition == "not-running" and not first.running and not self.restarting(id):
             return first
         last = first
-        async for changed, now in changes:
-            if changed != id:
-                continue
+        async for _, now in changes:
             if now is None:
                 return last
             ended = now.status is ContainerStatus.EXITED and now.finished_at != first.finished_at

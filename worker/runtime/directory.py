@@ -4,7 +4,8 @@
     ROOT/<id>/state.json       state                                etc/, pid files, conmon's sockets
     ROOT/<id>/upper, work      writable layer    RUN/exits/<id>     exit code, written by conmon
     ROOT/<id>/container.log*   output            RUN/files/<id>/    secrets and configs (tmpfs)
-    ROOT/<id>/checkpoints/     its processes     RUN/unsaved/<id>/  records that the full disk didn't take
+    ROOT/<id>/checkpoints/     its processes     RUN/unsaved/<id>/  records of a volatile container, or
+                                                                    that the full disk didn't take
                                                  RUN/oci/           the OCI runtime's own state
                                                  RUN/users/         user namespaces
                                                  RUN/null           /dev/null, read-only
@@ -271,8 +272,8 @@ def interrupted_config(paths: ContainerPaths) -> ContainerConfig | None:
 
 
 def note_config(paths: ContainerPaths, config: ContainerConfig) -> None:
-    """Store a config that records a fact; on a full disk it is kept in memory."""
-    _note(paths, CONFIG, encode_config(config))
+    """Store a config that records a fact; on a full disk it is kept in memory, as a volatile one's is."""
+    (_keep if config.volatile else _note)(paths, CONFIG, encode_config(config))
 
 
 def create_bundle(paths: ContainerPaths, config: ContainerConfig) -> None:
@@ -322,6 +323,17 @@ def save_state(paths: ContainerPaths, state: ContainerState) -> None:
     _note(paths, STATE, encode_record(state))
 
 
+def keep_state(paths: ContainerPaths, state: ContainerState) -> None:
+    """Store a state until the machine stops. On ext4 a file that replaces another is written at once."""
+    _keep(paths, STATE, encode_record(state))
+
+
+def _keep(paths: ContainerPaths, name: str, data: bytes) -> None:
+    with suppress(FileExistsError):
+        os.mkdir(paths.unsaved, 0o700)
+    _replace(paths.unsaved / name, data)
+
+
 def _note(paths: ContainerPaths, name: str, data: bytes) -> None:
     """Replace a record. While the disk is full it is kept in memory, where the next daemon finds it, too."""
     try:
@@ -330,8 +342,7 @@ def _note(paths: ContainerPaths, name: str, data: bytes) -> None:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
         log.warning("the disk is full: a record is kept in memory", extra={"container": paths.home.name})
-        paths.unsaved.mkdir(mode=0o700, exist_ok=True)
-        _replace(paths.unsaved / name, data)
+        _keep(paths, name, data)
     else:
         (paths.unsaved / name).unlink(missing_ok=True)
 

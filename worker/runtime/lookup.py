@@ -38,9 +38,9 @@ class ContainerLookup:
         """Return all containers, oldest first."""
         return [(entry.config, entry.state) for entry in self._table]
 
-    def watch(self) -> AsyncIterator[Change]:
-        """Return the containers' state changes from now on."""
-        return self._table.watch()
+    def watch(self, only: str = "") -> AsyncIterator[Change]:
+        """Return the state changes from now on, of all containers or `only` of one."""
+        return self._table.watch(only)
 
     def log_path(self, id: str) -> Path:
         """Return the container's newest log file (older ones: .1, .2, …)."""

@@ -196,7 +196,7 @@ class OCIRuntime(Execs):
         config = self.defaults.applied(config)
         self._logs.check(config)
         if config.record:  # most are started at once; tasks come in crowds, which keep the kernel ready
-            self._ahead.begin()
+            self.expect_process()
         await self._recording.create(config)
         self._logs.add(config)
 
@@ -227,8 +227,6 @@ class OCIRuntime(Execs):
             self._must_exist(entry)
             if entry.state.running:
                 return
-            if entry.config.record:
-                self._ahead.begin()
             await self._ends.cleared(id)
             try:
                 await self._logs.check_server(entry.config)

@@ -102,7 +102,8 @@ class Recorder:
     def set_state(self, entry: Entry, state: ContainerState) -> None:
         """Store and publish a container's new state."""
         try:
-            directory.save_state(self._layout.of(entry.config.id), state)
+            save = directory.keep_state if entry.config.volatile else directory.save_state
+            save(self._layout.of(entry.config.id), state)
         except OSError as error:
             # What is true is not held back by a disk. A restart of the daemon may take it for less.
             log.error("can't store a container's state", extra={"error": str(error)})

@@ -71,8 +71,9 @@ class Runtime(Protocol):
     def list(self) -> Sequence[tuple[ContainerConfig, ContainerState]]:
         """Return all containers, in order of creation."""
 
-    def watch(self) -> AsyncIterator[Change]:
-        """Return the state changes from now on; several of one container may merge into the latest."""
+    def watch(self, only: str = "") -> AsyncIterator[Change]:
+        """Return the state changes from now on, of all containers or `only` of one. Several of one container
+        may merge into the latest."""
 
     async def exec(
         self,

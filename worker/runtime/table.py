@@ -85,9 +85,9 @@ class ContainerTable:
             await entry.changed()
         return entry.state
 
-    def watch(self) -> AsyncIterator[Change]:
-        """Return the containers' state changes from now on."""
-        watcher = _Watcher()
+    def watch(self, only: str = "") -> AsyncIterator[Change]:
+        """Return the state changes from now on, of all containers or `only` of one."""
+        watcher = _Watcher(only)
         self._watchers.add(watcher)
         return self._follow(watcher)
 
@@ -100,13 +100,15 @@ class ContainerTable:
 
     def _publish(self, id: str, state: ContainerState | None) -> None:
         for watcher in list(self._watchers):
-            watcher.put(id, state)
+            if watcher.only in ("", id):
+                watcher.put(id, state)
 
 
 class _Watcher:
     """Pending changes of one reader: one for each container at most, so that a slow reader costs little."""
 
-    def __init__(self) -> None:
+    def __init__(self, only: str) -> None:
+        self.only = only
         self._pending: dict[str, ContainerState | None] = {}
         self._ready = asyncio.Event()
 

@@ -80,6 +80,22 @@ def full_disk(node: Node, monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]
     return lambda: monkeypatch.setattr(directory, "_write", refused)
 
 
+async def test_the_next_daemon_knows_a_volatile_container(
+    node: Node, runtime: OCIRuntime, config: MakeConfig
+) -> None:
+    made = config("sleep", "1000", volatile=True)
+    await runtime.create(made)
+    await runtime.start_container(made.id)
+    await runtime.note(replace(runtime.get(made.id)[0], record="noted"))
+    before = runtime.get(made.id)
+    assert not (node.root / made.id / directory.STATE).exists()
+    await runtime.close()
+    again = await node.runtime()
+    assert again.get(made.id) == before
+    await again.remove(made.id, force=True)
+    assert not any((node.run / "unsaved").iterdir())
+
+
 async def test_what_happens_on_a_full_disk_is_known_to_the_next_daemon(
     node: Node, runtime: OCIRuntime, config: MakeConfig, full_disk: Callable[[], None]
 ) -> None:

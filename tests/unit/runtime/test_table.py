@@ -11,6 +11,14 @@ from worker.runtime.table import ContainerTable
 CONFIG = ContainerConfig(id="c1", args=("true",), layers=())
 
 
+async def test_a_watcher_of_one_container_hears_of_no_other() -> None:
+    table = ContainerTable()
+    changes = table.watch("b")
+    for id in "ab":
+        table.add(ContainerConfig(id=id, args=("true",), layers=()), ContainerState())
+    assert await anext(changes) == ("b", ContainerState())
+
+
 async def test_a_watch_that_is_never_read_costs_nothing() -> None:
     table = ContainerTable()
     for _ in range(10):

@@ -120,16 +120,15 @@ class ContainerHealth:
 
     async def _states(self, id: str) -> AsyncIterator[ContainerState]:
         """The container's state now, then each change, until it is removed."""
-        changes = self._runtime.watch()
+        changes = self._runtime.watch(id)
         try:
             yield self._runtime.get(id)[1]
         except NotFound:
             return
-        async for changed, state in changes:
-            if changed == id:
-                if state is None:
-                    return
-                yield state
+        async for _, state in changes:
+            if state is None:
+                return
+            yield state
 
     def _checked(self, id: str) -> bool:
         return self._runtime.get(id)[0].healthcheck is not None

@@ -28,6 +28,10 @@ class Execs(ContainerLookup):
         self._holds: list[tuple[Collection[str], asyncio.Event]] = []
         self._ahead = MoveAhead(unified=launcher.cgroups.unified)
 
+    def expect_process(self) -> None:
+        """Get the kernel ready, as a client is about to start a container or a command."""
+        self._ahead.begin()
+
     @asynccontextmanager
     async def holding_execs(self, ids: Collection[str]) -> AsyncIterator[None]:
         """Have new commands in these containers wait for the block, which may freeze them: the OCI runtime
@@ -96,7 +100,6 @@ class Execs(ContainerLookup):
         entry = self._table.find(id)
         if entry.state.status is not ContainerStatus.RUNNING:
             raise Conflict(f"container {id} is not running")
-        self._ahead.begin()
         return self._executor.open(
             entry.config, argv, env=env, user=user, cwd=cwd, tty=tty, stdin=stdin, privileged=privileged
         )

@@ -6,10 +6,10 @@ touches a pipe that a container has. The command can't have the socket itself: i
 /dev/stdout.
 """
 
+import _thread
 import os
 import select
 import socket
-import threading
 from contextlib import suppress
 
 _PIECE = 64 << 10
@@ -37,7 +37,7 @@ def _relayed(pipe: int, theirs: int, *, outward: bool) -> int:
         opened += (ours, far)
         os.set_blocking(ours, False)
         ends = (pipe, far) if outward else (far, pipe)
-        threading.Thread(target=_copy, args=ends, name="exec stream", daemon=True).start()
+        _thread.start_new_thread(_copy, ends)  # a Thread's start would keep the loop waiting until it runs
     except BaseException:
         for descriptor in opened:
             os.close(descriptor)

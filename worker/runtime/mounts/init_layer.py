@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 from cluster.errors import InvalidArgument
 from cluster.files import closing_fd
 from worker.model.container import ContainerConfig
-from worker.runtime.rootfs import Root, change_mode
+from worker.runtime.rootfs import Root
 from worker.runtime.users import User, resolve_user
 
 
@@ -61,6 +61,6 @@ def _mark_as_container(root: Root) -> None:
 
 
 def _create_empty(directory: int, name: str) -> None:
-    with suppress(FileExistsError):
-        os.close(os.open(name, os.O_CREAT | os.O_EXCL | os.O_WRONLY, dir_fd=directory))
-        change_mode(directory, name, 0o755)
+    flags = os.O_CREAT | os.O_EXCL | os.O_WRONLY
+    with suppress(FileExistsError), closing_fd(os.open(name, flags, dir_fd=directory)) as file:
+        os.fchmod(file, 0o755)
