@@ -6,7 +6,7 @@ objects. Nothing expires and nothing can be stale.
 """
 
 from collections import OrderedDict
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable
 from functools import partial
 from typing import Any, Generic, TypeVar
 
@@ -43,7 +43,7 @@ class Pieces(Generic[T]):
         view: View,
         objects: Iterable[T],
         others: Callable[[T], tuple[object, ...]],
-        described: Callable[[list[T]], Sequence[Any]],
+        described: Callable[[list[T]], Iterable[Any]],
     ) -> list[bytes]:
         """Return the objects' JSON in their order; `described` makes plain data of those not cached."""
         result: list[bytes] = []
@@ -126,7 +126,7 @@ class Encoded:
             return tuple(network(vip.network_id) for vip in (endpoint.virtual_ips if endpoint else ()))
 
         pieces = self._services.of(
-            view, services, networks, lambda new: [service_json(s, network) for s in new]
+            view, services, networks, lambda new: (service_json(s, network) for s in new)
         )
         if status is None:
             return _list(pieces)
@@ -143,6 +143,4 @@ def _list(pieces: Iterable[bytes]) -> bytes:
 
 
 def _with_status(piece: bytes, status: tuple[int, int, int]) -> bytes:
-    running, desired, completed = status
-    counts = {"RunningTasks": running, "DesiredTasks": desired, "CompletedTasks": completed}
-    return piece[:-1] + b',"ServiceStatus":' + _encoder.encode(counts) + b"}"
+    return piece[:-1] + b',"ServiceStatus":{"RunningTasks":%d,"DesiredTasks":%d,"CompletedTasks":%d}}' % status
