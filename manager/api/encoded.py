@@ -143,4 +143,6 @@ def _list(pieces: Iterable[bytes]) -> bytes:
 
 
 def _with_status(piece: bytes, status: tuple[int, int, int]) -> bytes:
-    return piece[:-1] + b',"ServiceStatus":{"RunningTasks":%d,"DesiredTasks":%d,"CompletedTasks":%d}}' % status
+    return (
+        piece[:-1] + b',"ServiceStatus":{"RunningTasks":%d,"DesiredTasks":%d,"CompletedTasks":%d}}' % status
+    )

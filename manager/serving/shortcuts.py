@@ -35,11 +35,13 @@ def offer(request: web.BaseRequest, shortcut: Shortcut) -> None:
 
 
 def _is_plain(message: RawRequestMessage) -> bool:
+    length = message.headers.get("Content-Length", "0")  # digits, but any number of them
     return (
         message.version == HttpVersion11
         and not (message.should_close or message.compression or message.upgrade or message.chunked)
         and "Expect" not in message.headers
-        and int(message.headers.get("Content-Length", 0)) <= SMALL_BODY
+        and len(length) < 10
+        and int(length) <= SMALL_BODY
     )
 
 
