@@ -46,6 +46,16 @@ def decided(task: Task) -> tuple[object, ...]:
     )
 
 
+def only_progress(old: object, new: object) -> bool:
+    """Return whether a task only got on, as its node reported: the node's assignments stay the same."""
+    return (
+        isinstance(old, Task)
+        and isinstance(new, Task)
+        and TaskState.ASSIGNED <= old.status.state <= new.status.state <= TaskState.RUNNING
+        and decided(old) == decided(new)
+    )
+
+
 def tasks_of_node(view: View, node_id: str, held: Mapping[str, Task]) -> dict[str, Task]:
     """Return a node's tasks by id, ended ones too (it keeps their logs); `held` ones in their old state."""
     return {

@@ -32,6 +32,7 @@ from manager.constraint.ingress import ingress_of, selects
 from manager.controller.retries import Retries
 from manager.dispatcher.activation import ServiceActivity
 from manager.dispatcher.admissions import Admissions, awaits
+from manager.dispatcher.assignments import only_progress
 from manager.dispatcher.dataplane import DataplaneIndex, Delta, hand_over
 from manager.dispatcher.liveness import Liveness, heartbeat_period
 from manager.dispatcher.queries.inquiries import Inquiries
@@ -304,7 +305,7 @@ class Term:
         for event in events:
             match event.object:
                 case Task():
-                    versions = (event.old, event.new)
+                    versions = () if only_progress(event.old, event.new) else (event.old, event.new)
                     self.sessions.touch_tasks(task.node_id for task in versions if isinstance(task, Task))
                     if told_to_stop(event) and any(self._index.networks_of(event.object.id)):
                         # Not every balancer may know that it was unready.

@@ -43,7 +43,7 @@ class Withdrawals(Rounds):
                 begun = task.status.state >= TaskState.STARTING  # another would be started by this
                 known = replace(task, desired_state=TaskState.RUNNING) if present and begun else None
             if known is not None and not known.desired_state.stops:
-                self.begin(known, now)
+                self.begin(replace(known, status=task.status), now)  # its progress is not sent, so not known
 
     def inherit(self, view: View, index: DataplaneIndex, now: int) -> None:
         """Restart the withdrawals that the previous leader may not have finished: it is unknown which load
