@@ -21,6 +21,7 @@ import msgspec
 from cluster.extensions.registry import NODE_FEATURES
 from cluster.ids import new_id
 from cluster.objects import EngineDescription, NodeDescription, Task, TaskStatus
+from cluster.objects.formats import VOLUME_LEASES
 from cluster.protocol import messages
 from cluster.protocol.join import JoinRequest
 from cluster.protocol.usage import NodeUsage, TaskUsage
@@ -38,6 +39,7 @@ from manager.raft.status import RaftStatus
 from manager.raft.storage.latency import SyncLatency
 from manager.settings import Founding
 from manager.store import Store
+from manager.store.tables import KINDS
 from tests.simulator import http
 from tests.simulator.clock import NodeClock
 from tests.simulator.loop import VirtualLoop, close_tasks
@@ -49,6 +51,7 @@ Lines = Counter[tuple[str, str]]
 """How many lines ran in each function, by its file and name."""
 
 HEARTBEAT = 2 * SECOND
+_KNOWS = (*KINDS, *NODE_FEATURES, VOLUME_LEASES)
 _ADDRESS = "10.0.0.1:2377"
 _PRODUCT = tuple(f"{Path(__file__).parents[1] / package}/" for package in ("cluster", "manager"))
 
@@ -185,7 +188,7 @@ class Leader:
             hostname=f"node-{len(self.agents)}",
             platform=Platform(architecture="x86_64", os="linux"),
             resources=Resources(nano_cpus=64 * 10**9, memory_bytes=256 << 30),
-            engine=EngineDescription(labels=dict(labels), knows=tuple(NODE_FEATURES)),
+            engine=EngineDescription(labels=dict(labels), knows=_KNOWS),
             http_port=80,
         )
         agent = Agent(

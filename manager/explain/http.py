@@ -53,12 +53,11 @@ def http_faults(view: View, service: Service, board: Board | None = None) -> Ite
             yield HttpFault(
                 HttpCause.ROUTE, f"only the very path {route.path} is routed, letter by letter; {fault}"
             )
-    if routes and (older := view.nodes_with(OLD_INGRESS)):
-        too_old = f"node {min(node.display_name for node in older)} is too old for"
+    if routes and view.has_node_with(OLD_INGRESS):
         if main_route(service) is None:
-            yield HttpFault(HttpCause.ROUTE, f"{too_old} the options of its routes, and serves none of them")
+            yield _too_old(view, "the options of its routes, and serves none of them")
         elif len(routes) > 1 or routes[0].sticky or routes[0].max_body or routes[0].rate:
-            yield HttpFault(HttpCause.ROUTE, f"{too_old} named routes, sticky, max-body and rate")
+            yield _too_old(view, "named routes, sticky, max-body and rate")
     yield from (HttpFault(HttpCause.WRONG_PORT, *each) for each in zip(*mistaken(view, service), strict=True))
 
 
@@ -67,6 +66,11 @@ def unreached(view: View, service: Service, board: Board | None = None) -> tuple
     faults = [each for each in http_faults(view, service, board) if each.cause is not HttpCause.WRONG_PORT]
     advice = (each.advice for each in faults if each.advice)
     return list(dict.fromkeys(each.why for each in faults)), list(dict.fromkeys(advice))
+
+
+def _too_old(view: View, lacking: str) -> HttpFault:
+    name = min(node.display_name for node in view.nodes_with(OLD_INGRESS))
+    return HttpFault(HttpCause.ROUTE, f"node {name} is too old for {lacking}")
 
 
 def _of_route(view: View, route: HttpRoute, board: Board | None) -> list[HttpFault]:
