@@ -9,7 +9,9 @@ from cluster.errors import InvalidArgument
 from cluster.extensions.http import HOST, PATH, PORT, http_route
 from cluster.objects import AuditRecord, Node, Service
 from cluster.rbac import STACK
-from cluster.spec import ServiceSpec
+from cluster.spec import EndpointSpec, PortConfig, ServiceSpec
+from cluster.spec.stored_form import with_defaults
+from cluster.validation import size
 from cluster.validation.combinations import check_extensions
 from cluster.validation.size import MAX_LABEL, MAX_SPEC
 from manager.audit import previous_specs
@@ -176,3 +178,9 @@ async def test_large_specifications_go_and_their_records_stay(
     status, answer = await api("GET", f"/shoal/history/state?at={versions[-5]}")
     assert status == 404
     assert "does not reach back so far" in answer["message"]
+
+
+def test_defaults_do_not_take_a_small_spec_beyond_the_limit() -> None:
+    """A small spec is not measured with its defaults. Ports get the most of them."""
+    spec = ServiceSpec(endpoint_spec=EndpointSpec(ports=[PortConfig()] * (size._SMALL // len("{},"))))
+    assert size._SMALL < size._size(spec) < size._size(with_defaults(spec)) < MAX_SPEC

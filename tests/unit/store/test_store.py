@@ -493,3 +493,20 @@ async def test_managers_are_found_without_a_look_at_all_nodes(store: Store) -> N
     await store.update(lambda tx: tx.update(replace(tx.get(Node, "two"), manager_status=status)))
     await store.update(lambda tx: tx.update(replace(tx.get(Node, "one"), manager_status=None)))
     assert [node.id for node in store.view().managers()] == ["two"]
+
+
+async def test_a_transaction_knows_its_own_names_and_counts(store: Store) -> None:
+    await create(store, service("a", "web"), service("b", "db"))
+    tx = Transaction(store.view())
+    tx.delete(Service, "a")
+    tx.create(service("c", "WEB"))
+    with pytest.raises(Conflict):
+        tx.create(service("d", "web"))
+    tx.mark()
+    tx.create(service("d", "cache"))
+    assert (tx.count(Service), tx.oldest_ids(Service, 2)) == (3, ["b", "c"])
+    tx.undo()
+    tx.create(service("e", "cache"))
+    assert (tx.count(Service), tx.oldest_ids(Service, 9)) == (3, ["b", "c", "e"])
+    view, _ = applied(store.view(), 2, 0, tx.changes())
+    assert view.by_name(Service, "web").id == "c"
