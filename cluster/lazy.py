@@ -33,17 +33,27 @@ def defer_init(package: str) -> None:
     """
     if package in sys.modules or (spec := find_spec(package)) is None:
         return
+    from threading import RLock  # only the daemons come here
+
     module = sys.modules[package] = module_from_spec(spec)
+    lock, running = RLock(), False
 
     def find(name: str) -> object:
+        nonlocal running
+        missing = AttributeError(f"module {package!r} has no attribute {name!r}", name=name)
         if (name.startswith("__") and name != "__version__") or find_spec(f"{package}.{name}") is not None:
-            raise AttributeError(f"module {package!r} has no attribute {name!r}", name=name)
-        del vars(module)["__getattr__"]
-        try:  # by `__path__`, which a confined manager has changed to one that it can reach
-            SourceFileLoader(package, f"{module.__path__[0]}/__init__.py").exec_module(module)
-        except BaseException:
-            vars(module)["__getattr__"] = find
-            raise
+            raise missing
+        with lock:  # another thread waits until the file has run
+            if running:
+                raise missing
+            if vars(module).get("__getattr__") is find:
+                running = True
+                try:  # by `__path__`, which a confined manager has changed to one that it can reach
+                    SourceFileLoader(package, f"{module.__path__[0]}/__init__.py").exec_module(module)
+                finally:
+                    running = False
+                if vars(module)["__getattr__"] is find:
+                    del vars(module)["__getattr__"]
         return getattr(module, name)
 
     vars(module)["__getattr__"] = find

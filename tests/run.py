@@ -6,6 +6,7 @@ steps that have held a daemon's event loop (tests/suite/stalls.py).
 """
 
 import argparse
+import compileall
 import os
 import shlex
 import subprocess
@@ -191,6 +192,8 @@ def main() -> int:
     parser.add_argument("--record-durations", action="store_true", help="renew tests/durations.txt")
     options, more = parser.parse_known_args()
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # several processes import each test: it is compiled once
+    for package in ("cluster", "manager"):  # a confined manager can't keep what it compiles
+        compileall.compile_dir(package, quiet=1)
     flaky, skips = lists.parse(lists.FLAKY.read_text()), lists.parse(lists.SKIPS.read_text())
     possible = set().union(*tiers.modules(Path.cwd(), Tiers.read().listed()).values())
     before, begun = Leftovers.find(), time.monotonic()

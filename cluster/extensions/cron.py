@@ -1,14 +1,14 @@
 """A cron job runs on a schedule as in crontab(5). A day with a change of the clock has each time once, as in
 Debian's cron."""
 
+import zoneinfo
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime, tzinfo
 from functools import cache, lru_cache
 from typing import NamedTuple
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 
-from cronsim import CronSim, CronSimError
+import cronsim
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.options import BadLabel, Extension, Labels, Modes, Option, Who
@@ -60,7 +60,7 @@ class Schedule(NamedTuple):
 
     def _from(self, now: int, *, back: bool) -> Iterator[int]:
         moment = datetime.fromtimestamp(now // SECOND, self.zone)
-        return (int(time.timestamp()) * SECOND for time in CronSim(self.times, moment, reverse=back))
+        return (int(time.timestamp()) * SECOND for time in cronsim.CronSim(self.times, moment, reverse=back))
 
 
 def schedule(labels: Labels) -> Schedule | None:
@@ -90,8 +90,8 @@ def in_zone(times: str, zone: str) -> Schedule:
 
 def _zone(text: str) -> tzinfo:
     try:
-        return ZoneInfo(text.strip()) if text.strip() else UTC
-    except (ZoneInfoNotFoundError, ValueError, OSError) as error:
+        return zoneinfo.ZoneInfo(text.strip()) if text.strip() else UTC
+    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError) as error:
         raise InvalidArgument(f"{text!r} is no time zone: write a name such as Europe/Berlin") from error
 
 
@@ -101,16 +101,16 @@ def _zone_name(text: str) -> str:
 
 @cache
 def _zone_names() -> dict[str, str]:
-    return {name.lower(): name for name in available_timezones()}
+    return {name.lower(): name for name in zoneinfo.available_timezones()}
 
 
 def _times(text: str) -> str:
     times = _WORDS.get(text.strip().lower(), " ".join(text.split()))
     try:
         if len(times.split()) != _FIELDS:
-            raise CronSimError(f"it has {len(times.split())} fields, not {_FIELDS}")
+            raise cronsim.CronSimError(f"it has {len(times.split())} fields, not {_FIELDS}")
         Schedule(times).following(0)  # the calendar repeats: a time that comes once comes again
-    except (CronSimError, StopIteration, ValueError) as error:
+    except (cronsim.CronSimError, StopIteration, ValueError) as error:
         why = str(error) or "that time never comes"
         raise InvalidArgument(
             f"{text!r} can't be read: {why[:1].lower()}{why[1:]}. Write minute, hour, day, month and "

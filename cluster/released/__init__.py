@@ -33,6 +33,11 @@ def skip_adapters() -> None:
     _unadapted.clear()
 
 
+def forget_names() -> None:
+    """Free the table of old names, which takes a daemon's memory. The old paths of modules stay."""
+    _names.clear()
+
+
 def lines() -> list[list[str]]:
     """Return the table's lines, each as its subject, its verb and the rest."""
     with open(f"{os.path.dirname(__file__)}.txt", encoding="utf-8") as table:

@@ -6,21 +6,27 @@ for the Pythons that lack it, but for one limit: a class that is caught, matched
 one. `tests/unit/daemon/test_idle_imports.py` finds such uses; the module then has to leave the list.
 """
 
+import asyncio
 import builtins
-import os
 import ssl
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import threading
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
 from pkgutil import resolve_name
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
-from cluster import lazy
+from cluster import lazy, released
 
-_ROOT = os.stat("/")
+Handler = Callable[[Any], Awaitable[Any]]
+
+_LOADER = "loader"
+_daemons: set[str] = set()  # the packages whose lists are in use
+_loaders: list[ThreadPoolExecutor] = []
 
 
 class StandIn:
@@ -36,9 +42,7 @@ class StandIn:
     def __load(self) -> Any:
         if self.__real is not None:
             return self.__real
-        if self.__module not in sys.modules and not os.path.samestat(os.stat("/"), _ROOT):
-            raise ImportError(f"{self.__module} can't be loaded by a thread that is in a container")
-        real = self.__real = resolve_name(repr(self))
+        real = self.__real = _resolve(repr(self))
         self.__home.update({name: real for name, value in self.__home.copy().items() if value is self})
         return real
 
@@ -63,10 +67,38 @@ class StandIn:
         return f"{self.__module}:{self.__name}"
 
 
-def named(path: str) -> Any:
-    """Return the function `module:name`, or a stand-in if its module is not loaded yet."""
-    module, _, name = path.partition(":")
-    return resolve_name(path) if module in sys.modules else StandIn(module, name, {})
+@contextmanager
+def loading_thread() -> Iterator[None]:
+    """Let a thread with the caller's rights load for all other threads, which may be in a container's mount
+    namespace or act as its user."""
+    with ThreadPoolExecutor(1, _LOADER) as loader:
+        loader.submit(int).result()  # starts the thread
+        _loaders.append(loader)
+        try:
+            yield
+        finally:
+            _loaders.remove(loader)
+
+
+def _resolve(path: str) -> Any:
+    thread = threading.current_thread()
+    if _loaders and thread is not threading.main_thread() and not thread.name.startswith(_LOADER):
+        return _loaders[0].submit(resolve_name, path).result()
+    return resolve_name(path)
+
+
+def late_handler(path: str) -> Handler:
+    """Return the handler `module:name`. In a daemon its first request loads it, in a thread."""
+    if not _daemons or path.partition(":")[0] in sys.modules:
+        return cast(Handler, resolve_name(path))
+    loaded: list[Handler] = []
+
+    async def handle(request: Any) -> Any:
+        if not loaded:
+            loaded.append(await asyncio.to_thread(resolve_name, path))
+        return await loaded[0](request)
+
+    return handle
 
 
 def listed(package: str) -> frozenset[str]:
@@ -84,6 +116,8 @@ def listed(package: str) -> frozenset[str]:
 def postponed(package: str) -> Iterator[None]:
     """Let the imports in this block leave the `listed` modules for their first use. Start no thread in it."""
     usual, modules = builtins.__import__, listed(package)
+    _daemons.add(package)
+    released.forget_names()
     for module in sorted(modules):
         if module.endswith(".__init__"):
             lazy.defer_init(module.removesuffix(".__init__"))
@@ -98,8 +132,7 @@ def postponed(package: str) -> Iterator[None]:
         fromlist: Sequence[str] | None = (),
         level: int = 0,
     ) -> Any:
-        # Not in functions, and not in packages, whose names other modules import in turn.
-        if not level and isinstance(globals, dict) and globals is locals and "__path__" not in globals:
+        if not level and isinstance(globals, dict) and globals is locals:  # not in a function
             if not fromlist:
                 if fromlist is None and waits(name) and "." not in name:  # C code passes a list
                     return StandIn(name, "", globals)

@@ -13,6 +13,7 @@ from cluster.telemetry.tracing import Tracer
 from manager.ca.authority import Authority
 from manager.controller.board import Board
 from manager.dispatcher.queries.observed import Observed
+from manager.overview import Overviews
 from manager.store import Store, View
 from manager.trends.day import Day
 
@@ -135,3 +136,6 @@ def cluster_of(view: View) -> Cluster:
     cluster = view.cluster()
     assert cluster is not None
     return cluster
+
+
+OVERVIEWS: web.AppKey[Overviews] = web.AppKey("overviews", Overviews)

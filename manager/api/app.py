@@ -8,14 +8,14 @@ from aiohttp import web
 from cluster.api.request import check_api_version, flag, refusal, refusal_code
 from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
 from cluster.seams import MILLISECOND
-from cluster.system.late_imports import named
+from cluster.system.late_imports import late_handler
 from manager.api import reads
-from manager.api.access import ACCESS, Access, SelfLeads
+from manager.api.access import ACCESS, OVERVIEWS, Access, SelfLeads
 from manager.api.answer import answer
 from manager.api.caller import QUOTA_TURN
 from manager.api.encoded import ENCODED, Encoded
 from manager.api.membership import swarm
-from manager.api.monitoring import events, overview, problems
+from manager.api.monitoring import events
 from manager.api.routes import FORWARDED, NOT_DONE, ROUTES, Where
 from manager.api.security import audit, users
 from manager.api.storage import scheduled_backups
@@ -29,7 +29,6 @@ log = logging.getLogger("shoal.api")
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 MAX_BODY = 4 << 20  # a config's 1000 KiB in base64 fits
-_VERSION = r"/v{api_version:\d{1,3}\.\d{1,3}}"
 _ATTEMPTS = 40
 _CATCH_UP = 25 * MILLISECOND
 
@@ -44,14 +43,12 @@ def engine_app(access: Access, *extra: web.RouteDef, monitor: Monitor | None = N
     app[QUOTA_TURN] = access.store.claims
     app[ENCODED] = Encoded(access.store.turns)
     app[reads.VISIBLE] = Visible()
-    app[overview.OVERVIEWS] = Overviews(monitor)
-    app[problems.MONITOR] = app[overview.OVERVIEWS].monitor
+    app[OVERVIEWS] = Overviews(monitor)
     app.cleanup_ctx.append(events.event_log)
     app.on_response_prepare.append(reads.label)
     for route in ROUTES:
-        handler = _ANSWERED[route.where](named(f"manager.api.{route.handler}"))
-        for prefix in ("", _VERSION):
-            app.add_routes([web.route(route.method, prefix + route.path, handler)])  # a GET brings its HEAD
+        handler = _ANSWERED[route.where](late_handler(f"manager.api.{route.handler}"))
+        app.add_routes([web.route(route.method, route.path, handler)])  # a GET brings its HEAD
     app.router.add_get("/internal/info", swarm.swarm_info)
     app.router.add_get("/internal/users", users.known_users)
     app.router.add_get("/internal/audit", audit.later_records)

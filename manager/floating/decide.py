@@ -13,7 +13,7 @@ from cluster.seams import SECOND
 from cluster.states import Availability, NodeState
 from manager.constraint.expression import matches, parse
 from manager.constraint.ingress import ingress_of, node_ingress, selects
-from manager.store import View
+from manager.store.view import View
 
 MAX_CANDIDATES = 8
 """At most so many nodes report on one address, however large the cluster is."""

@@ -6,7 +6,7 @@ from cluster.networks.drivers import OVERLAY, is_own_link
 from cluster.objects import Network, Node
 from cluster.states import NodeState
 from cluster.validation.ipam import subnet_with
-from manager.store import View
+from manager.store.view import View
 
 
 def network_around(view: View, address: str) -> str:

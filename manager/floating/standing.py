@@ -8,7 +8,7 @@ from cluster.objects import FloatingAddress, Node
 from cluster.protocol.floating import Claim, Reports
 from manager.floating.decide import candidates, floating_addresses, objection, standbys
 from manager.floating.overlap import network_around
-from manager.store import View
+from manager.store.view import View
 
 UNSERVED, ALONE, SILENT, WAITS = "unserved", "alone", "silent", "waits"
 """These faults also come and go while an address is added or moves, and when a node is lost."""

@@ -14,9 +14,9 @@ from cluster.values.problem import Problem
 from cluster.values.task_output import with_quote
 from manager.controller.board import AUTOSCALER, Board
 from manager.dispatcher.queries.observed import Observed
-from manager.explain import ServiceExplanation, explain_service
 from manager.explain.addresses import ingress_ports, route_urls
 from manager.explain.formatting import host, place, sentence
+from manager.explain.service import ServiceExplanation, explain_service
 from manager.failover.awaited import on_down_node
 from manager.floating import standing as floating
 from manager.orchestrator.jobs.job import never_ran
@@ -24,8 +24,8 @@ from manager.orchestrator.jobs.job_outcome import problems
 from manager.overview.reasons import Reasons, service_reasons, with_job_reasons
 from manager.overview.rows import JobState, NodeRow, Overview, ServiceRow, StackRow, TaskRow
 from manager.overview.stacks import stack_rows
+from manager.problems import explainer
 from manager.problems.backups import backup_notes
-from manager.problems.explainer import EXPLAIN_AGAIN
 from manager.problems.last_lines import Logs
 from manager.problems.monitor import Monitor
 from manager.problems.nodes import acting_role, log_hints, why_down
@@ -122,7 +122,7 @@ class Overviews:
     async def _explain(self, snapshot: Snapshot) -> dict[str, ServiceExplanation]:
         """Explain the first services that are in trouble, by id."""
         view, now, nodes = snapshot.view, snapshot.now, None
-        if now - self._explained_at > EXPLAIN_AGAIN:
+        if now - self._explained_at > explainer.EXPLAIN_AGAIN:
             self._explained_at, self._explained = now, {}
         known, pace = self._explained, self.monitor.pace()
         degraded = [each.service async for each in pace.each(snapshot.standings) if each.degraded(view, now)]

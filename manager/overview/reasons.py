@@ -4,8 +4,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from cluster.objects import Service
-from manager.explain import ServiceExplanation, TaskExplanation
 from manager.explain.formatting import sentence
+from manager.explain.service import ServiceExplanation
+from manager.explain.task import TaskExplanation
 from manager.orchestrator.jobs.job_outcome import Problems, Run
 from manager.problems.task_reasons import advice_for_job, of_job, of_tasks
 from manager.store import View

@@ -6,9 +6,8 @@ from typing import NamedTuple
 from cluster.objects import Service, Task
 from cluster.seams import SECOND
 from cluster.system.turns import Pace
-from manager.explain import TaskExplanation
 from manager.explain.formatting import sentence
-from manager.explain.task import explain_task
+from manager.explain.task import TaskExplanation, explain_task
 from manager.orchestrator.jobs.job_outcome import problems
 from manager.problems.last_lines import LastLines, Logs
 from manager.problems.shares import in_turns

@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 from cluster.objects import Service, Task
 from cluster.values.task_output import quoted, with_quote
-from manager.explain import TaskExplanation
 from manager.explain.formatting import many, place, sentence
 from manager.explain.jobs import job_advice, job_reasons
+from manager.explain.task import TaskExplanation
 from manager.orchestrator.jobs.job_outcome import Problems, Run
 from manager.rbac.task_secrets import WITHHELD
 from manager.store import View

@@ -13,7 +13,7 @@ import click
 
 from cluster.errors import ShoalError
 from cluster.system import malloc
-from cluster.system.late_imports import postponed
+from cluster.system.late_imports import loading_thread, postponed
 from cluster.telemetry import logs
 from cluster.telemetry.stalls import report_stalls
 from manager import gc_tuning
@@ -111,7 +111,8 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
         ):
             hybrid.enter(Path(config.exec_root))  # before any thread exists
             report_stalls("shoald")
-            asyncio.run(Daemon(config, open_files, lambda: load(given, config_file)).run())
+            with loading_thread():
+                asyncio.run(Daemon(config, open_files, lambda: load(given, config_file)).run())
     except ShoalError as error:
         log.critical("%s", error)
         sys.exit(1)

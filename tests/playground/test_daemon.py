@@ -1,6 +1,7 @@
 """The daemon's own switches, playgrounds side by side, and what is left afterwards."""
 
 import json
+import re
 import subprocess
 import time
 from pathlib import Path
@@ -9,10 +10,18 @@ import pytest
 
 from shoal.tools.playground.boxes import default_daemon
 from tests.guarantees.hosts import daemon_pid, manager_pid
+from tests.support import module_counts
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.leftovers import Leftovers
 
 pytestmark = pytest.mark.playground
+
+LIBRARIES = {
+    *("aiohappyeyeballs", "aiohttp", "aiosignal", "attr", "frozenlist", "multidict", "propcache", "yarl"),
+    *("cryptography", "msgspec", "prometheus_client"),
+}
+SHOALDS_LIBRARIES = {*LIBRARIES, "click", "isal", "pyroute2"}
+MANAGERS_LIBRARIES = {*LIBRARIES, "pysyncobj"}
 
 
 def shoald(tmp_path: Path, *arguments: str) -> "subprocess.CompletedProcess[str]":
@@ -146,3 +155,20 @@ def fetched(cluster: Cluster, host: str) -> str:
         return cluster.fetch(host, 8080)
     except AssertionError:
         return ""
+
+
+def _modules(cluster: Cluster, host: str, program: str, pid: int) -> list[str]:
+    cluster.playground.run(host, ["kill", "-USR2", str(pid)])
+    log = cluster.playground.host(host).log
+    told = re.compile(rf"^{module_counts.MARK} {program} (\[.*\])$", re.MULTILINE)
+    return json.loads(eventually(f"{program} names its modules", lambda: told.findall(log.read_text()))[0])
+
+
+def test_idle_daemons_load_no_more_modules_than_their_budgets() -> None:
+    with playground(hosts=2, managers=1, daemon=module_counts.TELLING_DAEMON) as cluster:
+        for budget, host, program, pid, libraries in (
+            ("worker", "host2", "shoald", daemon_pid, SHOALDS_LIBRARIES),
+            ("managers_host", "host1", "shoald", daemon_pid, SHOALDS_LIBRARIES),
+            ("manager", "host1", "manager", manager_pid, MANAGERS_LIBRARIES),
+        ):
+            module_counts.check(budget, _modules(cluster, host, program, pid(cluster, host)), libraries)

@@ -15,6 +15,10 @@ def unserved_uses(tree: ast.Module, kinds: dict[str, str]) -> Iterator[tuple[str
                 served.update(ast.walk(hint))
             case ast.Call(func=ast.Name(id="isinstance"), args=[_, ast.Name() as kind]):
                 served.add(kind)
+            case ast.Call(
+                func=ast.Name(id="partial" | "map") | ast.Attribute(attr="to_thread"), args=[first, *_]
+            ):
+                served.add(first)  # they only call it
             case ast.Call(func=called):
                 served.add(called)
             case ast.Attribute(value=owner, attr=attribute, ctx=ast.Load()) if not attribute.endswith("_"):

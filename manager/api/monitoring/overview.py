@@ -3,15 +3,12 @@
 from aiohttp import web
 
 from manager.admission.lookup import find_service
-from manager.api.access import ACCESS
+from manager.api.access import ACCESS, OVERVIEWS
 from manager.api.answer import answer
 from manager.api.caller import caller
 from manager.api.monitoring.problems import observe
 from manager.api.networking.floating import shown
 from manager.api.reads import paced_seen, read
-from manager.overview import Overviews
-
-OVERVIEWS: web.AppKey[Overviews] = web.AppKey("overviews", Overviews)
 
 
 async def overview(request: web.Request) -> web.Response:

@@ -13,7 +13,7 @@ from cluster.objects import Service
 from cluster.seams import SECOND, Clock
 from cluster.values.problem import Level, Problem
 from manager.admission.lookup import find_service
-from manager.api.access import ACCESS, Agents
+from manager.api.access import ACCESS, OVERVIEWS, Agents
 from manager.api.answer import answer
 from manager.api.caller import caller
 from manager.api.networking.floating import shown
@@ -25,7 +25,6 @@ from manager.problems.monitor import Monitor
 from manager.problems.snapshot import Snapshot
 from manager.store import View
 
-MONITOR: web.AppKey[Monitor] = web.AppKey("monitor", Monitor)
 _FILTERS = (
     Query("kind", "Only problems of this kind"),
     Query("severity", "Only problems of this severity: critical, warning or info"),
@@ -64,7 +63,7 @@ async def visible_problems(
 ) -> Sequence[Problem]:
     """Return the problems that the caller may see; on a follower, those that the state shows. `managers`
     takes the place of the managers' earlier reports."""
-    access, monitor = request.app[ACCESS], request.app[MONITOR]
+    access, monitor = request.app[ACCESS], request.app[OVERVIEWS].monitor
     observed = await observe(access, monitor)
     snapshot = Snapshot(
         view,

@@ -22,7 +22,8 @@ from cluster.states import NodeState, Role
 from cluster.values.ports import host_and_port
 from manager.dispatcher.queries.usages import Usages
 from manager.overview.rows import Overview
-from manager.store import Transaction, View
+from manager.store.transaction import Transaction
+from manager.store.view import View
 from shoal.daemon.agent.runner import AgentRunner
 from shoal.daemon.agent.task_logs import TaskLogs
 from shoal.daemon.manager.proxy import ManagerProxy

@@ -26,7 +26,7 @@ from shoal.daemon.membership import Membership, MembershipStore
 from shoal.daemon.swarm.requests import Addresses
 
 _MAX_OPTIONS = 1 << 16
-Prepare = Callable[[Contents], Contents]
+Prepare = Callable[["Contents"], "Contents"]
 """This changes a backup's state before a manager starts with it."""
 
 

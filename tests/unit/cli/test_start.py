@@ -15,6 +15,7 @@ from cluster.protocol.frames import Frame, Kind
 from shoal.cli.main import shoal
 from shoal.commands.listing.lists import LISTS
 from tests.fakes.engine_api import FakeEngine
+from tests.support import module_counts
 
 PROGRAM = """
 import sys
@@ -76,6 +77,7 @@ def test_service_ls_loads_no_tls_no_mail_and_no_template_engine(engine: FakeEngi
     engine.on("GET", "/services", [{"ID": "one", "Spec": spec, "ServiceStatus": status}])
     output, loaded = _run(tmp_path / "e.sock", "service", "ls")
     assert output.splitlines()[1].split() == ["one", "web", "global", "1/2", "nginx"]
+    module_counts.check("service_ls", loaded, {"click"})
     assert not _needless(loaded)
 
 

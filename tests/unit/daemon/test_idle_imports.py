@@ -10,6 +10,7 @@ import re
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,7 @@ from cluster.pki.self_signed import self_signed
 from cluster.system import late_imports
 from cluster.system.late_imports import StandIn
 from manager.api.routes import ROUTES
+from shoal.tools.install.collisions import PACKAGES
 from tests.support.stand_ins import unserved_uses
 from worker.build.builder import PRELOADED
 
@@ -81,8 +83,10 @@ def test_of_sync_volumes_a_daemon_starts_only_with_what_notices_the_first_one(pa
 def test_no_module_needs_more_of_a_name_than_its_stand_in_does(package):
     """If this fails, take the module that it names off the daemon's `late_modules.txt`."""
     unserved = []
-    for file, stand_ins in loaded(package).values():
-        if stand_ins:
+    for module, (file, stand_ins) in loaded(package).items():
+        if stand_ins and file.endswith("__init__.py") and module.partition(".")[0] in PACKAGES:
+            unserved += [f"{file} hands on {path}" for path in stand_ins.values()]
+        elif stand_ins:
             kinds = {name: kind_of(pkgutil.resolve_name(path)) for name, path in stand_ins.items()}
             uses = unserved_uses(ast.parse(Path(file).read_bytes()), kinds)
             unserved += [f"{file}:{line} needs the real {stand_ins[name]}" for name, line in uses]
@@ -129,7 +133,10 @@ def test_the_check_knows_what_a_stand_in_serves(code, served):
 @pytest.fixture
 def feature(tmp_path, monkeypatch):
     """A module that is not loaded, and a namespace with a stand-in for its class."""
-    (tmp_path / "late_feature.py").write_text("class Thing: pass")
+    (tmp_path / "late_feature.py").write_text(
+        "import threading\nclass Thing:\n loaded_by = threading.current_thread().name\n"
+        " async def handle(request): return request"
+    )
     monkeypatch.syspath_prepend(tmp_path)
     home = {}
     home["Alias"] = StandIn("late_feature", "Thing", home)
@@ -145,12 +152,25 @@ def test_a_stand_in_loads_at_its_first_use_and_then_makes_way(feature):
     assert feature["Alias"] is sys.modules["late_feature"].Thing
 
 
-def test_nothing_is_loaded_from_another_root_and_a_later_use_tries_again(feature, tmp_path, monkeypatch):
-    with monkeypatch.context() as inside:
-        inside.setattr(late_imports, "_ROOT", tmp_path.stat())
-        with pytest.raises(ImportError, match="in a container"):
+def test_a_thread_that_may_be_in_a_container_loads_nothing_itself(feature):
+    with late_imports.loading_thread(), ThreadPoolExecutor(1, "container") as pool:
+        assert pool.submit(feature["Alias"]).result().loaded_by == "loader_0"
+
+
+def test_a_load_that_failed_is_tried_again(feature, monkeypatch):
+    with monkeypatch.context() as broken:
+        broken.setitem(sys.modules, "late_feature", None)
+        with pytest.raises(ImportError):
             feature["Alias"]()
-    assert type(feature["Alias"]()).__name__ == "Thing"
+    assert feature["Alias"]().loaded_by == "MainThread"
+
+
+async def test_a_daemon_loads_a_handler_at_its_first_request_and_off_the_loop(feature, monkeypatch):
+    monkeypatch.setattr(late_imports, "_daemons", {"manager"})
+    handler = late_imports.late_handler("late_feature:Thing.handle")
+    assert "late_feature" not in sys.modules
+    assert await handler("request") == "request"
+    assert feature["Alias"].loaded_by != "MainThread"
 
 
 def test_aiohttp_reads_the_systems_authorities_at_its_first_connection(tmp_path):

@@ -10,8 +10,7 @@ from cluster.api.request import flag
 from cluster.api.rules import NODE_VIEWER
 from cluster.seams import SECOND, Clock
 from cluster.values.timestamps import rfc3339
-from worker.api.container import one_offs
-from worker.api.container.container_json import ZERO_TIME
+from worker.api.container import container_json, one_offs
 from worker.api.http import add_route, answer
 from worker.containers.containers import Containers
 from worker.containers.inspection import stats
@@ -58,7 +57,7 @@ class _Handlers:
         sample: dict[str, Any] = {"name": f"/{config.name}", "id": id, "num_procs": 0, "storage_stats": {}}
         sample["os_type"] = "linux"
         if not state.running:
-            return {**sample, "read": ZERO_TIME, **stats.nothing()}
+            return {**sample, "read": container_json.ZERO_TIME, **stats.nothing()}
         cgroups, path = self._engine.runtime.cgroup(id)
         machine = self._engine.machine
         used = await asyncio.to_thread(
@@ -84,6 +83,6 @@ def _joined(before: dict[str, Any] | None, now: dict[str, Any]) -> dict[str, Any
     """A sample with the one before, as clients compute shares of the CPU from both."""
     return {
         **now,
-        "preread": before["read"] if before else ZERO_TIME,
+        "preread": before["read"] if before else container_json.ZERO_TIME,
         "precpu_stats": before["cpu_stats"] if before else stats.no_cpu(),
     }
