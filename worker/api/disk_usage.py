@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import Counter
+from pathlib import Path
 from typing import Any
 
 from aiohttp import web
@@ -21,7 +22,7 @@ from worker.build.pruning import FILTERS, LABELS, by_filters
 from worker.engine import Engine
 from worker.images.engine_json import image_summary
 from worker.model.container import ContainerConfig
-from worker.volumes.store import Volume, size_of
+from worker.volumes.store import size_of
 
 KINDS = ("container", "image", "volume", "build-cache")
 _SUMMED = (1, 52)
@@ -76,11 +77,27 @@ def routes(app: web.Application, engine: Engine, builder: Builder, clock: Clock)
 
 async def disk_usage(engine: Engine, cache: Cache, kinds: set[str], now: int) -> dict[str, Any]:
     """Return the body of GET /system/df. Kinds that were not asked for are null."""
+    containers = list(engine.runtime.list()) if "container" in kinds else []
+    volumes = list(engine.volumes.all()) if "volume" in kinds else []
+    uppers = [engine.runtime.upper(config.id) for config, _ in containers]
+    # A volume with mount options is another file system: its size is not this node's, and it may not answer.
+    sizes = await _sizes([*uppers, *(volume.path for volume in volumes if not volume.mount_options)])
+    pace = Pace()
+    listed_containers = [
+        container_summary(engine, config, state, now)
+        | {"Health": health_summary(state), **_with_image(engine, config, sizes[upper])}
+        async for (config, state), upper in pace.each(zip(containers, uppers, strict=True))
+    ]
+    listed_volumes = [
+        volume_json(each)
+        | {"UsageData": {"RefCount": len(engine.volumes.users(each.name)), "Size": sizes.get(each.path, -1)}}
+        async for each in pace.each(volumes)
+    ]
     return {
         "LayersSize": engine.images.disk_usage() if "image" in kinds else 0,
         "Images": await _images(engine) if "image" in kinds else None,
-        "Containers": await _containers(engine, now) if "container" in kinds else None,
-        "Volumes": await _volumes(engine) if "volume" in kinds else None,
+        "Containers": listed_containers if "container" in kinds else None,
+        "Volumes": listed_volumes if "volume" in kinds else None,
         "BuildCache": [_cached(*each) for each in cache.entries()] if "build-cache" in kinds else None,
     }
 
@@ -145,18 +162,12 @@ async def _images(engine: Engine) -> list[dict[str, Any]]:
     ]
 
 
-async def _containers(engine: Engine, now: int) -> list[dict[str, Any]]:
-    entries = []
-    for config, state in engine.runtime.list():
-        summary = container_summary(engine, config, state, now)
-        summary["Health"] = health_summary(state)
-        entries.append({**summary, **await container_sizes(engine, config)})
-    return entries
-
-
 async def container_sizes(engine: Engine, config: ContainerConfig) -> dict[str, int]:
     """Return the bytes that a container has written (SizeRw), and those plus its image's (SizeRootFs)."""
-    written = await asyncio.to_thread(size_of, engine.runtime.upper(config.id))
+    return _with_image(engine, config, await asyncio.to_thread(size_of, engine.runtime.upper(config.id)))
+
+
+def _with_image(engine: Engine, config: ContainerConfig, written: int) -> dict[str, int]:
     try:
         beneath = engine.images.get(config.image_id).size
     except ShoalError:  # the image was removed by force
@@ -164,16 +175,13 @@ async def container_sizes(engine: Engine, config: ContainerConfig) -> dict[str, 
     return {"SizeRw": written, "SizeRootFs": written + beneath}
 
 
-async def _volumes(engine: Engine) -> list[dict[str, Any]]:
-    return [
-        {
-            **volume_json(volume),
-            "UsageData": {"RefCount": len(engine.volumes.users(volume.name)), "Size": await _size(volume)},
-        }
-        async for volume in Pace().each(engine.volumes.all())
-    ]
+async def _sizes(folders: list[Path]) -> dict[Path, int]:
+    """Measure all folders in one turn of a thread, which a cancellation ends after the current folder."""
 
+    def measure() -> dict[Path, int]:
+        return {folder: size_of(folder) for folder in folders}
 
-async def _size(volume: Volume) -> int:
-    """-1 for one that is another file system: that one's size is not this node's, and it may not answer."""
-    return -1 if volume.mount_options else await asyncio.to_thread(size_of, volume.path)
+    try:
+        return await asyncio.to_thread(measure) if folders else {}
+    finally:
+        folders.clear()

@@ -2,7 +2,7 @@
 
 import hashlib
 import tarfile
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
 from cluster.system.turns import Pace
@@ -22,6 +22,7 @@ from worker.images.private import PrivateTo
 from worker.images.progress import Progress, ignore
 
 _COPY = 1 << 20
+_BATCH = 256 << 10
 
 
 class Archives:
@@ -85,7 +86,7 @@ class Archives:
                 if not all(self._index.layers.get(diff_id) for diff_id, _ in image.layers):
                     raise NoSuchImage(ref)  # it was removed meanwhile
             pieces = write_images(self._index.layers, laid_out)
-            while (piece := await self._index.threads.run(lambda: next(pieces, None))) is not None:
+            while piece := await self._index.threads.run(lambda: _joined(pieces)):
                 yield piece
 
     async def import_files(self, stream: Arriving, config: ImageConfig, name: str = "") -> Image:
@@ -127,6 +128,15 @@ async def archive_of_files(
     for name, content in documents([image]).items():
         yield tar_header(name, len(content)) + content + tar_padding(len(content))
     yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def _joined(pieces: Iterator[bytes]) -> bytes:
+    """Join the next small pieces: a turn of a thread costs more than a small file. Empty at the end."""
+    taken, size = [], 0
+    while size < _BATCH and (piece := next(pieces, None)) is not None:
+        taken.append(piece)
+        size += len(piece)
+    return b"".join(taken)
 
 
 def _digest(path: Path) -> str:
