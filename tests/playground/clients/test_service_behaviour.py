@@ -105,8 +105,10 @@ def test_restarts(services: Cluster) -> None:
 def test_health(services: Cluster) -> None:
     """A task runs once it is healthy. After that `retries` failures in a row, `interval` apart, end it."""
     cluster = services
-    eventually("it starts", lambda: [t for t in cluster.tasks_in("ill", "starting")])
-    (task,) = cluster.tasks_in("ill", "starting")
+    (task,) = eventually(
+        "it starts",
+        lambda: [t for t in cluster.tasks_in("ill", "starting") if "ContainerStatus" in t["Status"]],
+    )
     health = eventually("two probes in the start period", lambda: probes(cluster, task, 2))
     assert health["Status"] == "starting"
     assert health["Log"][0]["Output"] == "probed\n"
