@@ -1,7 +1,7 @@
 """Every controller of the leader runs this loop: take a view and a watch, then reconcile and wait in turn."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Set
 from contextlib import AbstractContextManager
 from typing import ClassVar, TypeVar
 
@@ -33,6 +33,8 @@ class ControlLoop:
 
     name: ClassVar[str]
     watches: ClassVar[tuple[type[StoreObject], ...]] = ()
+    works_on: ClassVar[tuple[type[StoreObject], ...]] = ()
+    """If kinds are named here, the controller hears of no others while the state has none of these."""
     watch: Watch
 
     def __init__(self, store: Store, clock: Clock) -> None:
@@ -71,7 +73,8 @@ class ControlLoop:
     async def session(self) -> None:
         """Reconcile from one view on, until the watch lags or an error ends it."""
         wanted = None if type(self).wanted is ControlLoop.wanted else self._wanted
-        watched = self.store.watch(*self.watches, wanted=wanted) if self.watches else None
+        ignores = self._has_no_work if self.works_on else None
+        watched = self.store.watch(*self.watches, wanted=wanted, ignores=ignores) if self.watches else None
         # A controller that watches nothing gets a watch that the store does not feed.
         view, self.watch = watched or (self.store.view(), Watch(()))
         with self.watch:
@@ -113,6 +116,9 @@ class ControlLoop:
         """What `explain` shows of this controller, by subject."""
         self.retries = Retries(self.name, self.clock, board)
         self._unread: set[str] = set()
+
+    def _has_no_work(self, kinds: Set[type[StoreObject]]) -> bool:
+        return kinds.isdisjoint(self.works_on) and not any(map(self.store.view().count, self.works_on))
 
     def _wanted(self, event: Event) -> object:
         try:

@@ -36,6 +36,7 @@ class DataMover(Controller):
 
     name = "data moves"
     watches = (Node, Service, Task, DataClaim, DataMove)
+    works_on = (DataClaim, DataMove)
 
     def __init__(
         self, store: Store, clock: Clock, rng: Random, tell: Callable[[str, ManagerMessage], bool]

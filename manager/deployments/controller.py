@@ -23,6 +23,7 @@ class Deployer(Controller):
 
     name = "deployments"
     watches = (Deployment, DeploymentStep, Service, Task, Node)
+    works_on = (Deployment, DeploymentStep)
 
     def __init__(
         self, store: Store, clock: Clock, rng: Random, generation: Callable[[], int] = lambda: 0

@@ -23,6 +23,7 @@ class ClusterImages(ControlLoop):
 
     name = "images"
     watches = (ClusterImage, Service, Node)
+    works_on = (ClusterImage,)
 
     def __init__(self, store: Store, clock: Clock, tell: Callable[[str, ManagerMessage], bool]) -> None:
         super().__init__(store, clock)

@@ -34,6 +34,7 @@ class Remover(Controller):
 
     name = "removals"
     watches = (StackRemoval, Service, Task, Node, Secret, Config, Network, Deployment, ClusterImage)
+    works_on = (StackRemoval,)
 
     def __init__(
         self, store: Store, clock: Clock, rng: Random, tell: Callable[[str, ManagerMessage], bool]

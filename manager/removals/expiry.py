@@ -112,6 +112,7 @@ class Expirer(Controller):
 
     name = "expiry"
     watches = (StackExpiry, Deployment, Service)
+    works_on = (StackExpiry,)
 
     def __init__(
         self, store: Store, clock: Clock, rng: Random, generation: Callable[[], int] = lambda: 0

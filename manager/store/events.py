@@ -47,6 +47,8 @@ class WatchLagged(ShoalError):
 
 Wanted = Callable[[Event], object]
 """This filter says whether a watch's reader wants an event. It runs at commit, so it must be quick."""
+Ignores = Callable[[Set[type[StoreObject]]], bool]
+"""This says whether the reader wants no event of a commit about these kinds of objects, before `Wanted`."""
 
 
 class Held:
@@ -70,7 +72,9 @@ class Watch:
         bound: int = QUEUE_BOUND,
         wanted: Wanted | None = None,
         held: Held | None = None,
+        ignores: Ignores | None = None,
     ) -> None:
+        self._ignores = ignores
         self._held = held or Held()
         self._held_taken = len(self._held.events)
         self._classes = frozenset(classes)
@@ -85,9 +89,9 @@ class Watch:
         """Queue a commit's events, of the object types `kinds`. The store calls this; it never blocks."""
         if self._lagged or self._closed:
             return
+        if (self._classes and self._classes.isdisjoint(kinds)) or (self._ignores and self._ignores(kinds)):
+            return
         if self._classes and not self._classes.issuperset(kinds):
-            if self._classes.isdisjoint(kinds):
-                return
             events = tuple([event for event in events if type(event.object) in self._classes])
         if self._wanted is not None:
             events = tuple(filter(self._wanted, events))

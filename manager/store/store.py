@@ -17,7 +17,7 @@ from manager.gc_tuning import no_collections
 from manager.store import snapshot
 from manager.store.bursts import Bursts
 from manager.store.entry import MAX_BYTES, MAX_CHANGES, SCHEMA, Entry, UnknownSchema, decode, encode
-from manager.store.events import QUEUE_BOUND, Event, Wanted, Watch
+from manager.store.events import QUEUE_BOUND, Event, Ignores, Wanted, Watch
 from manager.store.snapshot import Outcome
 from manager.store.transaction import Transaction, applied
 from manager.store.view import View
@@ -86,11 +86,15 @@ class Store:
         return self._view
 
     def watch(
-        self, *classes: type[StoreObject], bound: int = QUEUE_BOUND, wanted: Wanted | None = None
+        self,
+        *classes: type[StoreObject],
+        bound: int = QUEUE_BOUND,
+        wanted: Wanted | None = None,
+        ignores: Ignores | None = None,
     ) -> tuple[View, Watch]:
         """Return the state, and a watch of every later commit that touches these kinds of objects (none
-        named: all), filtered by `wanted`."""
-        watch = Watch(classes, bound, wanted, self.bursts.held)
+        named: all), filtered by `ignores` and `wanted`."""
+        watch = Watch(classes, bound, wanted, self.bursts.held, ignores)
         self._watches_made += 1
         self._watches[self._watches_made] = watch
         return self._view, watch

@@ -42,6 +42,7 @@ class VersionCollector(Controller):
 
     name = "versions"
     watches = (Service, Task, Secret, Config, DeploymentStep)
+    works_on = (Secret, Config)
 
     def __init__(self, store: Store, clock: Clock) -> None:
         super().__init__(store, clock)
@@ -55,7 +56,7 @@ class VersionCollector(Controller):
     def touched(self, view: View, event: Event) -> set[str]:
         """Return the old versions that the changed object referred to."""
         match event.object:
-            case Service() if view.count(Secret) or view.count(Config):
+            case Service():
                 services = [cast(Service, obj) for obj in (event.old, event.new) if obj is not None]
                 specs = [spec for s in services for spec in (s.spec, s.previous_spec) if spec is not None]
                 ids = {id for spec in specs for id in used_by(spec)}
