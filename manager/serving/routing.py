@@ -27,7 +27,9 @@ class _Router(web.UrlDispatcher):
     async def resolve(self, request: web.Request) -> Any:
         version, path = split_version(request.rel_url.path_safe)
         if version and not path.startswith(_PRIVATE):
-            request = cast(web.Request, _Asked(request.method, path))
+            match = await super().resolve(cast(web.Request, _Asked(request.method, path)))
+            if match.http_exception is None:
+                return match
         return await super().resolve(request)
 
 
