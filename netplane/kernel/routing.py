@@ -16,6 +16,7 @@ from netplane.kernel.netlink.wire import (
     CREATE,
     EXCL,
     ROUTE,
+    NetlinkError,
     NetlinkSocket,
     attribute,
     attributes,
@@ -198,6 +199,18 @@ def neighbours(host: NetlinkSocket, link: int = 0) -> defaultdict[int, set[IPAdd
         if family in _FAMILIES.values() and state & _PERMANENT:
             listed[index].add(ip_address(attributes(body[12:])[_DST]))
     return listed
+
+
+def is_neighbour(host: NetlinkSocket, link: int, address: IPAddress) -> bool:
+    """Return whether a link has this permanent neighbour."""
+    header = struct.pack("=Bxxxi4x", _FAMILIES[address.version], link)
+    try:
+        (body,) = host.request(message(_GETNEIGH, 0, header + attribute(_DST, address.packed)))
+    except NetlinkError as error:
+        if error.errno in (errno.ENOENT, errno.ENODEV, errno.EAFNOSUPPORT):
+            return False
+        raise
+    return bool(struct.unpack_from("=8xH", body)[0] & _PERMANENT)
 
 
 def remove_all() -> None:

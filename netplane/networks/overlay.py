@@ -108,17 +108,17 @@ def _own_address(record: NetworkRecord, records: ClusterRecords, node_id: str) -
     return f"{bare(gateway)}/{subnet.prefixlen}" if gateway else ""
 
 
-def _both(segment: Segment, address: str) -> tuple[str, ...]:
-    """An address in the network, and the IPv6 address that goes with it."""
+def with_ipv6(segment: Segment, address: str) -> tuple[str, ...]:
+    """Return an address in the network, and the IPv6 address that goes with it."""
     return (address, bare(address6_for(str(segment.subnet6), address))) if segment.subnet6 else (address,)
 
 
 def _neighbours(segment: Segment, link: int, address: str) -> list[bytes]:
-    return [route.neighbour(link, each, mac_for(address)) for each in _both(segment, address)]
+    return [route.neighbour(link, each, mac_for(address)) for each in with_ipv6(segment, address)]
 
 
 def _no_neighbours(segment: Segment, link: int, address: str) -> list[bytes]:
-    return [route.delete_neighbour(link, each) for each in _both(segment, address)]
+    return [route.delete_neighbour(link, each) for each in with_ipv6(segment, address)]
 
 
 def _without_ipv6(record: NetworkRecord, mtu: int) -> str:
@@ -241,7 +241,7 @@ class Overlays:
         for address, node in overlay.places.items():
             if entries.get(address) != node:
                 return f"{name} no longer knows on which node {address} is"
-            for each in _both(overlay.segment, address):
+            for each in with_ipv6(overlay.segment, address):
                 if neighbours.get(each) != mac_for(address):
                     return f"{name} lost its neighbour {each}"
         return ""

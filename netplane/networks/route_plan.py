@@ -91,7 +91,7 @@ def _routes(
     source = "" if hidden else source  # the main table takes no source that is not the host's
     for address in used:
         if address in subnet and not any(address in each for each in lost):
-            yield whole._replace(table=MAIN, subnet=ip_network(address), protocol=SHOAL, source=source)
+            yield whole._replace(table=MAIN, subnet=ip_network(address.packed), protocol=SHOAL, source=source)
 
 
 def is_whole(segment: Segment, claims: Sequence[Claim]) -> bool:

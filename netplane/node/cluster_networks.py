@@ -330,13 +330,12 @@ class ClusterNetworks:
             if touched.whole:
                 routes.apply()
             else:
-                routes.update(
-                    [
-                        each.id
-                        for each in self._records.networks.values()
-                        if each.ingress and each.id in touched.networks
-                    ]
-                )
+                known = self._records.networks
+                moved = {id: list[str]() for id in touched.networks if id in known and known[id].ingress}
+                for network_id, address in touched.addresses:
+                    if network_id in moved:
+                        moved[network_id].append(address)
+                routes.update(moved)
         lost = self._balancers.take_lost()
         if lost.addresses:
             self._balancers.forget_udp(lost)

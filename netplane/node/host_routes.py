@@ -5,7 +5,7 @@ import contextlib
 import errno
 import logging
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 
 from cluster.objects.claims import Claim, Use
@@ -14,13 +14,13 @@ from netplane.errors import NetworkError
 from netplane.kernel import routing, sysctl
 from netplane.kernel.netlink.route import address, delete_address
 from netplane.kernel.netlink.wire import NetlinkError, NetlinkSocket
-from netplane.kernel.routing import IPAddress, Route, Rule
+from netplane.kernel.routing import Route, Rule
 from netplane.model import Interface, Segment
 from netplane.networks import route_plan
 from netplane.networks.claims import Surroundings, surroundings
 from netplane.networks.drivers.addressing import name_servers
 from netplane.networks.local import LocalNetworks
-from netplane.networks.overlay import is_overlay
+from netplane.networks.overlay import is_overlay, with_ipv6
 from netplane.node.work import Work
 from netplane.relays.http_launch import USER as PROXY_USER
 
@@ -57,6 +57,7 @@ class HostRoutes:
         self._virtual_ips = virtual_ips
         self._bridges: dict[str, tuple[Segment, list[Claim], set[Route]]] = {}
         """By network id: the segment, the claims that overlap it, and the routes that it was given."""
+        self._routed_virtual_ips: set[str] = set()
 
     def apply(self) -> None:
         """Read the host's claims, and bring all routes and rules in line. Raises NetworkError."""
@@ -72,15 +73,20 @@ class HostRoutes:
         first = {version: route_plan.first_priority(version, everybodys) for version in (4, 6)}
         rules = {rule for each in versions for rule in route_plan.fixed_rules(each, PROXY_USER, first[each])}
         bridges, wanted, present = {}, set[Route](), set[Route]()
+        virtual = set(self._virtual_ips())
         for segment in segments:
             subnets = [subnet for subnet, _ in route_plan.subnets(segment)]
             near = [claim for claim in claims if any(map(claim.overlaps, subnets))]
-            routes = self._planned(segment, seen.neighbours.get(segment.index, ()), near)
+            used = [
+                *seen.neighbours.get(segment.index, ()),
+                *map(ip_address, virtual if segment.ingress else ()),
+            ]
+            routes = route_plan.bridge_routes(segment, used, near)
             bridges[segment.network_id] = segment, near, routes
             rules |= route_plan.own_address_rules(segment, routes, first)
             wanted |= routes
             present |= {each for each in seen.routes if _is_managed(each, segment)}
-        self._bridges = bridges
+        self._bridges, self._routed_virtual_ips = bridges, virtual
         unknown = set(seen.bridges.values()) - {each.bridge for each in segments}
         held = {rule for rule in routing.rules(self._host) if rule.incoming not in unknown}
         self._add(wanted - present, rules - held)
@@ -90,21 +96,40 @@ class HostRoutes:
         self._delete(leaving, held - rules)
         self._copy_underlay(seen, wanted)
 
-    def update(self, network_ids: Collection[str]) -> None:
-        """Follow the addresses that came to these networks, or left them. Raises NetworkError."""
-        for network_id in filter(self._by_address, network_ids):
+    def update(self, addresses: Mapping[str, Collection[str]]) -> None:
+        """Follow these addresses, by network id, which may have come or left; in the ingress network, the
+        virtual IPs, too. The network's other addresses are not looked at. Raises NetworkError."""
+        for network_id in filter(self._by_address, addresses):
             segment, claims, before = self._bridges[network_id]
-            used = routing.neighbours(self._host, segment.index)[segment.index]
-            after = self._planned(segment, used, claims)
-            self._add(after - before)
-            self._delete(before - after)
-            self._bridges[network_id] = segment, claims, after
+            named, virtual = set(addresses[network_id]), set[str]()
+            if segment.ingress:
+                virtual = set(self._virtual_ips())
+                named |= {each for one in named if ":" not in one for each in with_ipv6(segment, one)}
+                named |= virtual ^ self._routed_virtual_ips
+            changed = [ip_address(each) for each in named if each]
+            used = [
+                each
+                for each in changed
+                if str(each) in virtual or routing.is_neighbour(self._host, segment.index, each)
+            ]
+            wanted = route_plan.bridge_routes(segment, used, claims)
+            unwanted = route_plan.bridge_routes(segment, changed, claims) - wanted
+            self._add(wanted - before)
+            self._delete(unwanted & before)
+            if not wanted <= before or unwanted & before:
+                self._bridges[network_id] = segment, claims, (before | wanted) - unwanted
+            if segment.ingress:
+                self._routed_virtual_ips = virtual
 
     async def follow(self, interfaces: Collection[Interface]) -> None:
         """Follow interfaces that were attached or detached. What fails is done at the next look."""
-        if network_ids := set(filter(self._by_address, (each.network_id for each in interfaces))):
+        addresses: dict[str, list[str]] = {}
+        for each in interfaces:
+            if self._by_address(each.network_id):
+                addresses.setdefault(each.network_id, []).extend((each.address, each.address6))
+        if addresses:
             try:
-                await self._work.run(self.update, network_ids)
+                await self._work.run(self.update, addresses)
             except NetworkError as error:
                 log.warning("the host's routes to containers are changed later: %s", error)
 
@@ -149,10 +174,6 @@ class HostRoutes:
     def _by_address(self, network_id: str) -> bool:
         known = self._bridges.get(network_id)
         return known is not None and not route_plan.is_whole(known[0], known[1])
-
-    def _planned(self, segment: Segment, used: Collection[IPAddress], claims: Sequence[Claim]) -> set[Route]:
-        virtual = map(ip_address, self._virtual_ips() if segment.ingress else ())
-        return route_plan.bridge_routes(segment, [*used, *virtual], claims)
 
     def _add(self, routes: Collection[Route], rules: Collection[Rule] = ()) -> None:
         # An address must be the host's own before it is a route's source.
