@@ -8,6 +8,7 @@ one. `tests/unit/daemon/test_idle_imports.py` finds such uses; the module then h
 
 import asyncio
 import builtins
+import os
 import ssl
 import sys
 import threading
@@ -21,6 +22,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from cluster import lazy, released
+from cluster.errors import ShoalError
 
 Handler = Callable[[Any], Awaitable[Any]]
 
@@ -83,8 +85,33 @@ def loading_thread() -> Iterator[None]:
 def _resolve(path: str) -> Any:
     thread = threading.current_thread()
     if _loaders and thread is not threading.main_thread() and not thread.name.startswith(_LOADER):
-        return _loaders[0].submit(resolve_name, path).result()
+        return _loaders[0].submit(_load, path).result()
+    return _load(path)
+
+
+def _load(path: str) -> Any:
+    """Load no code of another installation than the one that this process started from.
+
+    `shoal install` and Ansible never write to a release in use, but pip and dpkg do.
+    """
+    if path.partition(":")[0] not in sys.modules and _installation() != _STARTED_FROM:
+        raise ShoalError(
+            "Shoal's files on this node were replaced or removed while it ran, and this needs code that it "
+            "has not loaded: restart shoald (containers go on running)"
+        )
     return resolve_name(path)
+
+
+def _installation() -> tuple[int, int] | None:
+    """Return the identity of a file that every installer writes anew; None if it is gone."""
+    try:  # by `__path__`, which a confined manager has changed to one that it can reach
+        status = os.stat(os.path.join(sys.modules["cluster"].__path__[0], "__init__.py"))
+    except FileNotFoundError:
+        return None
+    return status.st_ino, status.st_mtime_ns
+
+
+_STARTED_FROM = _installation()
 
 
 def late_handler(path: str) -> Handler:
@@ -95,7 +122,7 @@ def late_handler(path: str) -> Handler:
 
     async def handle(request: Any) -> Any:
         if not loaded:
-            loaded.append(await asyncio.to_thread(resolve_name, path))
+            loaded.append(await asyncio.to_thread(_load, path))
         return await loaded[0](request)
 
     return handle

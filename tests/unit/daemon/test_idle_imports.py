@@ -15,6 +15,8 @@ from pathlib import Path
 
 import pytest
 
+import cluster
+from cluster.errors import ShoalError
 from cluster.pki.self_signed import self_signed
 from cluster.system import late_imports
 from cluster.system.late_imports import StandIn
@@ -163,6 +165,21 @@ def test_a_load_that_failed_is_tried_again(feature, monkeypatch):
         with pytest.raises(ImportError):
             feature["Alias"]()
     assert feature["Alias"]().loaded_by == "MainThread"
+
+
+@pytest.mark.parametrize("replaced", [True, False], ids=["replaced", "removed"])
+async def test_a_daemon_loads_no_code_of_another_installation(feature, tmp_path, monkeypatch, replaced):
+    monkeypatch.setattr(late_imports, "_daemons", {"manager"})
+    handler = late_imports.late_handler("late_feature:Thing.handle")
+    if replaced:
+        (tmp_path / "__init__.py").touch()
+    monkeypatch.setattr(cluster, "__path__", [str(tmp_path)])
+    with pytest.raises(ShoalError, match="restart shoald"):
+        feature["Alias"]()
+    with pytest.raises(ShoalError, match="restart shoald"):
+        await handler("request")
+    assert "late_feature" not in sys.modules
+    assert StandIn("json", "loads", {})("1") == 1  # what is loaded goes on working
 
 
 async def test_a_daemon_loads_a_handler_at_its_first_request_and_off_the_loop(feature, monkeypatch):
