@@ -27,6 +27,8 @@ from cluster.errors import ShoalError
 Handler = Callable[[Any], Awaitable[Any]]
 
 _LOADER = "loader"
+_ROOM_TO_COMPILE = 64 << 20
+"""On a full disk Python 3.11 keeps a part of a compiled file, and can never import its module again."""
 _daemons: set[str] = set()  # the packages whose lists are in use
 _loaders: list[ThreadPoolExecutor] = []
 
@@ -94,18 +96,27 @@ def _load(path: str) -> Any:
 
     `shoal install` and Ansible never write to a release in use, but pip and dpkg do.
     """
-    if path.partition(":")[0] not in sys.modules and _installation() != _STARTED_FROM:
-        raise ShoalError(
-            "Shoal's files on this node were replaced or removed while it ran, and this needs code that it "
-            "has not loaded: restart shoald (containers go on running)"
-        )
+    if path.partition(":")[0] not in sys.modules:
+        if _installation() != _STARTED_FROM:
+            raise ShoalError(
+                "Shoal's files on this node were replaced or removed while it ran, and this needs code that "
+                "it has not loaded: restart shoald (containers go on running)"
+            )
+        disk = os.statvfs(_home())
+        if disk.f_bavail * disk.f_frsize < _ROOM_TO_COMPILE:
+            sys.dont_write_bytecode = True
     return resolve_name(path)
+
+
+def _home() -> str:
+    """Not by `__file__`: a confined manager has changed `__path__` to one that it can reach."""
+    return sys.modules["cluster"].__path__[0]
 
 
 def _installation() -> tuple[int, int] | None:
     """Return the identity of a file that every installer writes anew; None if it is gone."""
-    try:  # by `__path__`, which a confined manager has changed to one that it can reach
-        status = os.stat(os.path.join(sys.modules["cluster"].__path__[0], "__init__.py"))
+    try:
+        status = os.stat(f"{_home()}/__init__.py")
     except FileNotFoundError:
         return None
     return status.st_ino, status.st_mtime_ns

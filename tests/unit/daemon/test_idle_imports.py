@@ -12,6 +12,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -180,6 +181,15 @@ async def test_a_daemon_loads_no_code_of_another_installation(feature, tmp_path,
         await handler("request")
     assert "late_feature" not in sys.modules
     assert StandIn("json", "loads", {})("1") == 1  # what is loaded goes on working
+
+
+@pytest.mark.parametrize(("blocks", "kept"), [(1, False), (1 << 20, True)])
+def test_on_a_full_disk_a_daemon_keeps_no_compiled_file(feature, tmp_path, monkeypatch, blocks, kept):
+    monkeypatch.setattr(sys, "dont_write_bytecode", False)
+    monkeypatch.setattr(sys, "pycache_prefix", None)
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=blocks, f_frsize=4096))
+    feature["Alias"]()
+    assert any(tmp_path.rglob("*.pyc")) == kept
 
 
 async def test_a_daemon_loads_a_handler_at_its_first_request_and_off_the_loop(feature, monkeypatch):
