@@ -136,6 +136,7 @@ class Core(Reader):
         self.cluster_id = raft.cluster_id
         self._leader = leader
         self.store.bind(MeasuredProposer(raft, self.counts, self.clock))
+        self.store.bursts.enabled = True
         await raft.start()
         stack.push_async_callback(raft.stop)
         stack.callback(raft.watch_leadership(self._leadership_changed))

@@ -93,7 +93,7 @@ class Manager(Core):
             Acme(settings.acme_directory, settings.acme_email, settings.acme_ca, settings.dns_fd),
         )
         self.ipv6 = Path("/proc/net/if_inet6").exists()  # not there in a kernel that has IPv6 off, or none
-        self.store.turns.threads = self.store.bursts.enabled = True
+        self.store.turns.threads = True
         self._settings = settings
         if pipe is not None:
             self.key_store = pipe
