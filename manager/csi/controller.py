@@ -33,6 +33,7 @@ class VolumeController(Controller):
 
     name = "volumes"
     watches = (Volume, Task, Node)
+    works_on = (Volume,)
 
     def subjects(self, view: View) -> set[str]:
         """Return all volumes."""

@@ -79,6 +79,7 @@ class FailOver(Change):
 class _VolumeController(Controller):
     """This controller takes the same steps for the volumes of either back end."""
 
+    works_on = (ReplicatedVolume,)
     _sync: bool
     """Its volumes are the sync volumes, or else all others."""
 
