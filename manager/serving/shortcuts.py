@@ -6,12 +6,14 @@ so do the requests that come before it has answered.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 from aiohttp import web
-from aiohttp.http import HttpVersion11, RawRequestMessage
+from aiohttp.http import HttpVersion11, RawRequestMessage, StreamWriter
+from aiohttp.streams import EMPTY_PAYLOAD
 from aiohttp.web_protocol import RequestHandler
+from aiohttp.web_urldispatcher import UrlMappingMatchInfo
 
 SMALL_BODY = 32 << 10
 _BODY_SECONDS = 0.05
@@ -48,7 +50,7 @@ def _is_plain(message: RawRequestMessage) -> bool:
 class ShortcutConnection(RequestHandler):
     """This connection asks its shortcut before it wakes its task."""
 
-    __slots__ = ("_body_timer", "_parked", "_taken", "shortcut")
+    __slots__ = ("_body_timer", "_handling", "_parked", "_taken", "shortcut")
 
     def __init__(self, server: web.Server, **settings: Any) -> None:
         super().__init__(server, **settings)
@@ -57,6 +59,7 @@ class ShortcutConnection(RequestHandler):
         """What the idle task waits for, while it is not to be woken."""
         self._taken = False
         self._body_timer: asyncio.TimerHandle | None = None
+        self._handling: asyncio.Task[None] | None = None
 
     @property
     def answering(self) -> bool:
@@ -91,6 +94,39 @@ class ShortcutConnection(RequestHandler):
         self._messages.clear()
         parser.message_consumed()
         return True
+
+    def handle(
+        self,
+        message: RawRequestMessage,
+        body: bytes,
+        match: UrlMappingMatchInfo,
+        respond: Callable[[web.Request], Awaitable[bytes]],
+    ) -> None:
+        """Answer a request that the shortcut takes, in a task that is cancelled when the client goes away.
+
+        `respond` returns what it has not written of the response.
+        """
+        assert self._request_factory is not None, "the connection is open"
+        writer = StreamWriter(self, self._loop)
+        request: Any = self._request_factory(message, EMPTY_PAYLOAD, self, writer, self._task_handler)  # type: ignore[arg-type]
+        request._read_bytes, request._match_info = body, match
+        self._handling = self._loop.create_task(self._run(respond, request))
+
+    async def _run(self, respond: Callable[[web.Request], Awaitable[bytes]], request: web.Request) -> None:
+        try:
+            response = await respond(request)
+        except BaseException as error:
+            self.force_close()
+            if not isinstance(error, ConnectionError):
+                raise
+        else:
+            self._answer(response)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """Cancel the shortcut's handler, too."""
+        if self._handling is not None:
+            self._handling.cancel()
+        super().connection_lost(exc)
 
     def _answer(self, response: bytes) -> None:
         self._taken = False
