@@ -260,13 +260,13 @@ class Balancers:
             if moved:
                 self._write_whole(inside)
 
-    def remove(self, record: SandboxRecord) -> None:
-        """Remove a sandbox's rules, its host ports and their conntrack entries."""
+    def remove(self, record: SandboxRecord, others: Iterable[SandboxRecord] = ()) -> None:
+        """Remove a sandbox's rules, its host ports and their conntrack entries. `others` are removed next."""
         self._inside.pop(record.sandbox.id, None)
         self.connecting.forget(record.sandbox.id)
         try:
             self._enforcer.remove(record.sandbox.id)
-            self.host.remove(record)
+            self.host.remove(record, others)
         except NetworkError as error:
             log.warning("forgetting %s in the host's rules: %s", record.sandbox.id, error)
         self._forget_flows(record, entry(record))

@@ -63,6 +63,7 @@ class Lifecycle:
         self._cluster = cluster
         self._relays = relays
         self._taken_ports = taken_ports
+        self._leaving: dict[str, SandboxRecord] = {}
 
     async def adopt(self, record: SandboxRecord) -> None:
         """Adopt a sandbox that an earlier run of the daemon created."""
@@ -232,8 +233,7 @@ class Lifecycle:
         if not self._shared.records.knows(record.spec.task_id):  # so no batch of records will forget it
             self._shared.withdrawn.discard(record.spec.task_id)
         if record.dns_port or sandbox.ports or record.spec.service_id or record.spec.stack:
-            async with self._work.lock:
-                await self._work.run(self._balancers.remove, record)
+            await self._remove_rules(record)
         self._sandboxes.close(sandbox.id)
         if sandbox.netns is not None:
             await self._namespaces.demolish(sandbox.netns, record.interfaces)
@@ -248,6 +248,16 @@ class Lifecycle:
         for network_id in record.networks:
             self._shared.networks.tell("disconnect", network_id, sandbox.id)
         await self._cluster.drop_unused(record)
+
+    async def _remove_rules(self, record: SandboxRecord) -> None:
+        """The host's rules of all sandboxes that wait here go in one transaction."""
+        self._leaving[record.sandbox.id] = record
+        try:
+            async with self._work.lock:
+                leaving, self._leaving = self._leaving, {}
+                await self._work.run(self._balancers.remove, record, leaving.values())
+        finally:
+            self._leaving.pop(record.sandbox.id, None)
 
 
 def _placed(ports: tuple[HostPort, ...]) -> tuple[HostPort, ...]:

@@ -283,10 +283,11 @@ class HostTable:
         self._run(host_rules.change(NOTHING, self._guests([record])) + self._open(record))
         self._rebalance_udp(udp_ports.numbers(record.sandbox.ports))
 
-    def remove(self, record: SandboxRecord) -> None:
-        """Remove a sandbox's host ports and anti-spoofing entries."""
-        if self._sandboxes.pop(record.sandbox.id, None) is not None:
-            self._run(host_rules.change(self._guests([record]), NOTHING) + self._close(record))
+    def remove(self, record: SandboxRecord, others: Iterable[SandboxRecord] = ()) -> None:
+        """Remove a sandbox's host ports and anti-spoofing entries. Those of `others`, whose own removal
+        follows, go in the same transaction."""
+        gone = [each for each in (record, *others) if self._sandboxes.pop(each.sandbox.id, None) is not None]
+        self._run(host_rules.change(self._guests(gone), NOTHING) + "".join(map(self._close, gone)))
         self.closed.discard(record.sandbox.id)
         self._rebalance_udp(udp_ports.numbers(record.sandbox.ports))
 

@@ -1,11 +1,13 @@
-"""What the host's tables do when the kernel refuses."""
+"""What the host's tables do when the kernel refuses, and when many sandboxes leave."""
 
 from typing import cast
 
 import pytest
 
+from cluster.values.ports import Protocol
 from netplane.errors import NetworkError
 from netplane.kernel.netlink.wire import NetlinkSocket
+from netplane.model import HostPort, Interface, Sandbox, SandboxRecord, SandboxSpec
 from netplane.rules.host import LAYOUT
 from netplane.rules.table import HostTable
 
@@ -36,3 +38,22 @@ def test_ports_that_can_not_be_carried_over_keep_no_daemon_from_starting(
     assert LAYOUT in kernel.taken[-1]
     assert "delete table ip shoal" in kernel.taken[-1]
     assert "published ports are closed until" in caplog.text
+
+
+def publishing(number: int) -> SandboxRecord:
+    id, port = f"sandbox{number}", HostPort(Protocol.TCP, 8000 + number, 80)
+    link = Interface("net", "eth0", 11, f"shv{number}", 1500, f"10.0.0.{number}", 24, "", "10.0.0.1")
+    return SandboxRecord(SandboxSpec(id), Sandbox(id, None, ports=(port,)), (link,))
+
+
+def test_sandboxes_that_leave_together_take_one_transaction() -> None:
+    kernel = Kernel()
+    table = HostTable(kernel, cast(NetlinkSocket, None), {}, {})
+    first, second, staying = map(publishing, (2, 3, 4))
+    table.start([], [first, second, staying])
+    kernel.taken.clear()
+    table.remove(first, [first, second])
+    table.remove(second)
+    (commands,) = kernel.taken
+    assert commands.count("8002") == commands.count("8003") > 0
+    assert "8004" not in commands
