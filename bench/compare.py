@@ -13,13 +13,23 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from bench import daily, floating_address, ingress, orchestrators, peer, rolling_update, volume_copies
-from bench.cluster import IMAGE, SHOAL, Options, playground, until
+from bench import (
+    create_hundred,
+    daily,
+    floating_address,
+    ingress,
+    memory,
+    orchestrators,
+    peer,
+    rolling_update,
+    volume_copies,
+)
+from bench.cluster import IMAGE, SHOAL, Options
 from bench.report import hardware, spread, table
 from bench.volume_loads import database, files
 from bench.web import failures, under_load
@@ -37,34 +47,34 @@ ABSENT = "not measured"
 Row = tuple[str, ...]
 
 
-def commands(options: Options) -> list[Row]:
-    """Time the docker command against Shoal and dockerd, in turn."""
-    rounds = options.rounds(ROUNDS)
-    titles = {
-        daily.RUN[0]: "`docker run --rm`",
-        daily.STACK[0]: f"`docker stack deploy` of {daily.SERVICES} services",
-        daily.STACK[1]: "`docker stack rm` of them",
-    }
-    with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-bench-")))
-        daily.write_stack(folder)
-        contenders = {}
-        for daemon in filter(None, (SHOAL, options.peer)):
-            place = stack.enter_context(playground(daemon, 1, 1, options.image))
-            engine = place.engine("host1")
-            contenders[engine] = daily.Contender(daemon.name, engine.host, folder)
-        for _ in range(rounds):
-            for engine, contender in contenders.items():
-                for what in titles:
-                    contender.measure(what)
-                until(
-                    "the stack's network is gone",
-                    lambda engine=engine: not engine.get("/networks", filters={"name": ["many_default"]}),
-                )
-    return [
-        (title, str(rounds), *(spread(each.times[what], "s") for each in contenders.values()))
-        for what, title in titles.items()
+def commands(options: Options) -> str:
+    """Return the table of the docker command's times on Shoal and on dockerd."""
+    ours, theirs = daily.contest(options, options.rounds(daily.ROUNDS))
+    rows = []
+    for what, times in ours.times.items():
+        cells = (spread([1000 * each for each in one.times[what]], "ms") for one in (ours, theirs))
+        ratio = statistics.median(times) / statistics.median(theirs.times[what])
+        rows.append((what, str(len(times)), *cells, f"{ratio:.2f}"))
+    return table(("Command", "Samples", ours.name, theirs.name, "Ratio"), rows)
+
+
+def limits(options: Options) -> str:
+    """Return the table of the ratios to a raw limit, to the last release and to a worker's memory."""
+    assert options.peer is not None
+    raw = create_hundred.raw_limit()
+    ours, earlier = create_hundred.contest(replace(options, peer=None))
+    start, before = (statistics.median(each.up["default"]) for each in (ours, earlier))
+    worker, theirs = (memory.measure_worker(each, options).total for each in (SHOAL, options.peer))
+    tasks = f"Start {create_hundred.COUNT} tasks"
+    rows = [
+        (f"{tasks}, beside conmon and crun alone", f"{start:.2f} s", f"{raw:.2f} s", f"{start / raw:.2f}"),
+        (f"{tasks}, beside {earlier.name}", f"{start:.2f} s", f"{before:.2f} s", f"{start / before:.2f}"),
+        (
+            f"Memory of an idle worker, beside {options.peer.name}",
+            *(f"{worker:.0f} MB", f"{theirs:.0f} MB", f"{worker / theirs:.2f}"),
+        ),
     ]
+    return table(("Measurement", "Shoal", "The other", "Ratio"), rows)
 
 
 def update(options: Options) -> Row:
@@ -92,7 +102,7 @@ def clusters(options: Options) -> str:
     """Return the table of the orchestrators."""
     names, rows = orchestrators.measure(options)
     header = ("Measurement", "Rounds", *names)
-    rows += [*commands(options), update(options), failover(options)]
+    rows += [update(options), failover(options)]
     return table(header, [(*row, *[ABSENT] * (len(header) - len(row))) for row in rows])
 
 
@@ -131,7 +141,13 @@ def volumes(options: Options) -> str:
     return table(("Load", "Rounds", *rates, "Ratio", "Slowest replicated transaction"), rows)
 
 
-SECTIONS = {"Orchestrators": clusters, "HTTP ingress": proxies, "Replicated volumes": volumes}
+SECTIONS = {
+    "Orchestrators": clusters,
+    "Daily commands": commands,
+    "Other ratios": limits,
+    "HTTP ingress": proxies,
+    "Replicated volumes": volumes,
+}
 
 
 @contextmanager

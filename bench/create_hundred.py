@@ -72,16 +72,8 @@ class Contender:
         self.down[network].append(down)
 
 
-def run(options: Options) -> Bar:
-    """Measure."""
-    bar = Bar(
-        f"2. Service create with {COUNT} replicas on one node",
-        "wall time from the request to all running: at most 1/3 of dockerd's on the default network, "
-        f"1/4 on an overlay; on the default network at most {OF_RAW} times the raw limit and {OF_RELEASE} of "
-        f"{THIRD}'s; image present",
-        ("s: median (least-greatest)", "default: create", "default: remove", "overlay: create", "remove"),
-    )
-    raw = raw_limit()
+def contest(options: Options) -> list[Contender]:
+    """Measure Shoal, its last release and the peer, in turn."""
     with ExitStack() as stack:
         contenders = []
         for daemon in [SHOAL, released(THIRD), *([options.peer] if options.peer else [])]:
@@ -94,6 +86,20 @@ def run(options: Options) -> Bar:
             for network in GOALS:
                 for contender in contenders:
                     contender.round(network)
+    return contenders
+
+
+def run(options: Options) -> Bar:
+    """Measure."""
+    bar = Bar(
+        f"2. Service create with {COUNT} replicas on one node",
+        "wall time from the request to all running: at most 1/3 of dockerd's on the default network, "
+        f"1/4 on an overlay; on the default network at most {OF_RAW} times the raw limit and {OF_RELEASE} of "
+        f"{THIRD}'s; image present",
+        ("s: median (least-greatest)", "default: create", "default: remove", "overlay: create", "remove"),
+    )
+    raw = raw_limit()
+    contenders = contest(options)
     for contender in contenders:
         cells = [seconds(times[network]) for network in GOALS for times in (contender.up, contender.down)]
         bar.rows.append((contender.name, *cells))

@@ -123,12 +123,10 @@ def write_stack(folder: Path) -> None:
     (folder / "stack.yaml").write_text(f'version: "3.8"\nservices:\n{services}\n{network}\n')
 
 
-def run(options: Options) -> Bar:
-    """Measure."""
+def contest(options: Options, rounds: int) -> list[Contender]:
+    """Time each command on Shoal and on the peer, in turn."""
     if not shutil.which("docker"):
         raise Unavailable("the docker command is needed")
-    goal = f"run --rm takes at most {RUN_SHARE} of dockerd's time, and nothing takes longer than there"
-    bar = Bar("Daily commands", goal, ("seconds",))
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-bench-daily-")))
         _files(folder)
@@ -140,9 +138,17 @@ def run(options: Options) -> Bar:
             for name in ("big", "stack.yaml"):
                 (own / name).hardlink_to(folder / name)
             contenders.append(Contender(daemon.name, place.host("host1").docker_host, own))
-        for _ in range(options.rounds(ROUNDS)):
+        for _ in range(rounds):
             for contender in contenders:
                 contender.go()
+    return contenders
+
+
+def run(options: Options) -> Bar:
+    """Measure."""
+    goal = f"run --rm takes at most {RUN_SHARE} of dockerd's time, and nothing takes longer than there"
+    bar = Bar("Daily commands", goal, ("seconds",))
+    contenders = contest(options, options.rounds(ROUNDS))
     ours, *peers = contenders
     bar.header = ("seconds: median (all)", *(each.name for each in contenders))
     bar.rows += [(what, *(seconds(each.times[what], 3) for each in contenders)) for what in ours.times]
