@@ -40,6 +40,9 @@ _PATIENT = """\
   hash-type consistent
   http-request del-header Shoal-Balance
 """
+# A client's first request gets a new connection, which no task has closed. If a later one meets a close, the
+# client's connection is closed too: it sees what it would see of the task without a proxy.
+_NEVER_TWICE = "  retry-on conn-failure\n  http-reuse safe\n"
 _STICKY = "dynamic-cookie-key"
 # At each delay HAProxy halves its estimate of the connections needed, and closes half of those above it
 # (server.c, srv_cleanup_idle_conns). So one idle connection goes within 0.3 s, and thousands within the 2 s
@@ -156,7 +159,7 @@ def sections(name: str, options: Options, servers: Iterable[str] = ()) -> str:
     rules = options.rules.replace(OWN_NAME, name).splitlines(keepends=True)
     shared = [line for line in rules if not line.lstrip().startswith("stick-table ")]
     text = []
-    for section, lines in ((name, rules), (name + ONCE, [*shared, "  retry-on conn-failure\n"])):
+    for section, lines in ((name, rules), (name + ONCE, [*shared, _NEVER_TWICE])):
         text += [f"\nbackend {section}\n", *lines]
         text += [f"  server {each} {server_arguments(each, section)}\n" for each in sorted(servers)]
     return "".join(text) + options.sections

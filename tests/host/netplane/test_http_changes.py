@@ -146,6 +146,10 @@ async def connections_are_kept(run_dir: Path) -> None:
         each.keep_alive = 0
     for _ in range(4):
         assert (await client.ask("web"))[0] == 200
+    posts = sum(head.startswith("POST") for each in tasks for head in each.heads)
+    for method in ("POST", "GET", "PUT", "POST") * 5:  # the tasks close unannounced, as uWSGI does
+        assert (await ask("web", method=method))[0] == 200
+    assert sum(head.startswith("POST") for each in tasks for head in each.heads) == posts + 10
 
 
 async def a_post_meets_no_idle_close_and_is_never_repeated(run_dir: Path) -> None:
@@ -154,8 +158,10 @@ async def a_post_meets_no_idle_close_and_is_never_repeated(run_dir: Path) -> Non
     await node.join(site("web", A))
     assert await ask("web") == (200, A)  # its connection is the first to set HAProxy's timer
 
+    clients = [Client() for _ in range(50)]
+
     async def burst() -> set[tuple[int, str]]:
-        return set(await asyncio.gather(*(ask("web", method="POST") for _ in range(50))))
+        return set(await asyncio.gather(*(client.ask("web", method="POST") for client in clients)))
 
     assert await burst() == {(200, A)}
     await asyncio.sleep(task.keep_alive)

@@ -32,7 +32,7 @@ def test_each_service_has_a_backend_and_its_names_and_path_lead_to_it() -> None:
     assert owners == {"*.b.example/": "s1", "a.example/": "s1", "a.example/api/": "s2"}
     repeated, once = sections_of(found, "a.example/")
     assert " 10.0.0.3:80 weight 1 pool-max-conn -1" in repeated
-    assert once == "  retry-on conn-failure\n" + repeated
+    assert once == "  retry-on conn-failure\n  http-reuse safe\n" + repeated
     assert "server" not in "".join(sections_of(found, "a.example/api/"))
 
 
