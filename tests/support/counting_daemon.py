@@ -54,6 +54,7 @@ class _Counting:
 
 
 def _run_daemon() -> None:
+    os.environ.pop("SHOAL_STALLS", None)  # counting makes each step several times as long
     counting, listener = _Counting(), socket.create_server(sys.argv.pop(1), family=socket.AF_UNIX)
     threading.Thread(target=counting.serve, args=(listener,), daemon=True).start()
     sys.addaudithook(counting.audit)
