@@ -18,7 +18,7 @@ _EARLY = Option(
     node_feature="early-discovery",
 )
 DISCOVERY = Extension(
-    "Early discovery", "how-to/service-discovery.md#before-a-task-is-ready", [_EARLY], who=Who.TEAM
+    "Early discovery", "how-to/service-discovery.md#reach-tasks-before-they-are-ready", [_EARLY], who=Who.TEAM
 )
 
 

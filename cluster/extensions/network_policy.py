@@ -112,4 +112,6 @@ _ALLOW = Option(
     node_feature=FEATURE,
     from_flag=lambda text: rules_text(read(text)),
 )
-NETWORK_POLICY = Extension("Network policy", "how-to/networks.md#network-policies", [_ALLOW], who=Who.TEAM)
+NETWORK_POLICY = Extension(
+    "Network policy", "how-to/networks.md#restrict-who-may-connect", [_ALLOW], who=Who.TEAM
+)

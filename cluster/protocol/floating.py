@@ -1,4 +1,4 @@
-"""Nodes report on floating addresses and get leases from the leader (docs/how-to/floating-address.md)."""
+"""Nodes report on floating addresses and get leases from the leader (docs/reference/ingress.md)."""
 
 import msgspec
 

@@ -1,1 +1,1 @@
-"""A node holds the floating addresses that the leader leases to it (docs/how-to/floating-address.md)."""
+"""A node holds the floating addresses that the leader leases to it (docs/reference/ingress.md)."""
