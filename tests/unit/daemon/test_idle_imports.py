@@ -220,3 +220,10 @@ from pyroute2 import NDB, IPRoute, config
 print(first is IPRoute, NDB.__name__, config.__name__)
 """
     assert printed("shoal.daemon", code).split() == ["True", "NDB", "pyroute2.config"]
+
+
+def test_a_started_manager_answers_every_call_about_volumes():
+    """A module that declares handlers when it is imported can't be late."""
+    report = "from manager.rpc.storage.volume_calls import HANDLERS\nprint(*sorted(HANDLERS))"
+    everything = "import manager.rpc.storage.volume_users, manager.rpc.storage.sync_volumes\n"
+    assert printed("manager", report) == printed("manager", everything + report)
