@@ -33,7 +33,7 @@ FIREWALLS = {
     "firewalld with settings that a reload forgets": (
         f"systemctl stop shoald; {FIREWALLD}; firewall-cmd --add-port=2377/tcp --add-port=4787-4789/udp;"
         "systemctl start shoald; "
-        + block("docs/how-to/firewalls.md", "firewall-cmd --runtime-to-permanent").text,
+        + block("docs/reference/hosts-and-firewalls.md", "firewall-cmd --runtime-to-permanent").text,
         f"{NO_FIREWALLD}; {FORGOTTEN}",
     ),
     "ufw": (

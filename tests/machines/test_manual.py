@@ -25,7 +25,7 @@ def test_a_user_without_root_comes_from_another_machine(cluster: Cluster) -> Non
     cluster.manager.run(ANN)
     cluster.manager.type(block("docs/how-to/install.md", "sudo usermod -aG docker ann").text)
     trust(cluster.worker, cluster.manager)
-    listed = cluster.worker.type(block("docs/how-to/install.md", "export DOCKER_HOST=ssh:").text)
+    listed = cluster.worker.type(block("docs/how-to/remote-access.md", "export DOCKER_HOST=ssh:").text)
     assert listed.count("Ready") == 2
 
 
@@ -117,13 +117,13 @@ def test_upgrades_from_a_manager_with_debian_packages(cluster: Cluster) -> None:
         (
             "ufw --force enable",
             "iptables -S SHOAL-FORWARD",
-            block("docs/how-to/firewalls.md", "iptables -D FORWARD"),
+            block("docs/reference/hosts-and-firewalls.md", "iptables -D FORWARD"),
             "ufw --force reset",
         ),
         (
             "systemctl enable --now firewalld",
             "firewall-cmd --info-zone=shoal",
-            block("docs/how-to/firewalls.md", "firewall-cmd --permanent --delete-policy"),
+            block("docs/reference/hosts-and-firewalls.md", "firewall-cmd --permanent --delete-policy"),
             "systemctl disable --now firewalld",
         ),
     ],
@@ -199,7 +199,9 @@ def test_machines_move_from_docker(empty: Cluster) -> None:
     empty.worker.run(joined)
     empty.worker.type(block("docs/how-to/migrate-from-swarm.md", "sudo docker swarm leave").text)
     empty.manager.run("docker swarm leave --force")
-    empty.manager.type(block("docs/how-to/install.md", "sudo systemctl disable --now docker.socket").text)
+    empty.manager.type(
+        block("docs/reference/installation.md", "sudo systemctl disable --now docker.socket").text
+    )
     for machine in empty.machines:
         machine.type(block("docs/how-to/install.md", "sudo make install").text, CLONE)
     remains = "ip link | grep ' sh' || nft list tables | grep shoal || systemctl is-active shoald"
