@@ -1,4 +1,4 @@
-"""The API for automation; see docs/how-to/python.md. Only the names in `__all__` are offered.
+"""The API for automation; see docs/reference/python.md. Only the names in `__all__` are offered.
 
 Each loads at its first use, since every command imports a part of this package.
 """

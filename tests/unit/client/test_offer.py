@@ -9,7 +9,8 @@ import pytest
 import shoal.client
 from tests.manual.blocks import ROOT, blocks
 
-PAGE = "docs/how-to/python.md"
+PAGE = "docs/reference/python.md"
+GUIDE = "docs/how-to/python.md"
 OURS = {"cluster", "shoal"}
 
 
@@ -33,8 +34,8 @@ def test_the_page_lists_the_methods() -> None:
     assert listed == {name for name in vars(shoal.client.Client) if not name.startswith("_")}
 
 
-def test_the_page_opens_with_ten_lines() -> None:
-    assert len(blocks(PAGE)[0].text.splitlines()) == 10
+def test_the_guide_opens_with_ten_lines() -> None:
+    assert len(blocks(GUIDE)[0].text.splitlines()) == 10
 
 
 def loaded_by(program: str) -> set[str]:
