@@ -31,7 +31,11 @@ _CONSTRAINTS = Option(
     CONSTRAINTS, _items, "Constraint of a later service in the group", "node.role==worker", form=Form.LIST
 )
 AFFINITY = Extension(
-    "Affinity", "how-to/placement.md#affinity", [_GROUP, _VOLUMES, _CONSTRAINTS], who=Who.TEAM, carried=True
+    "Affinity",
+    "reference/placement.md#affinity",
+    [_GROUP, _VOLUMES, _CONSTRAINTS],
+    who=Who.TEAM,
+    carried=True,
 )
 
 

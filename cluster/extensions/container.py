@@ -165,7 +165,7 @@ def _option(
 _OWN_OR_HOST = choice("private", "host", any_case=True)
 CONTAINER: Extension = Extension(
     "Container options",
-    "how-to/services.md#gpus-and-devices",
+    "reference/services.md#gpus-and-devices",
     [
         _option("privileged", boolean, "Give the containers all privileges on their node", "true", Form.FLAG),
         _option("ipc", _OWN_OR_HOST, "IPC namespace: private or host", "host"),

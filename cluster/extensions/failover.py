@@ -25,4 +25,4 @@ def _delay(text: str) -> int:
 
 
 AFTER = Option(LABEL, _delay, "Failover delay for a task whose node is down: a time, 0 or never", "90s")
-FAILOVER = Extension("Failover", "how-to/placement.md#when-a-node-is-down", [AFTER], who=Who.TEAM)
+FAILOVER = Extension("Failover", "reference/placement.md#when-a-node-is-down", [AFTER], who=Who.TEAM)

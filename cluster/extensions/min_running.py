@@ -7,7 +7,7 @@ LABEL = "shoal.min-running"
 _MINIMUM = Option(LABEL, share, "Disruption budget: the tasks that keep running in updates and drains", "80%")
 DISRUPTION_BUDGET = Extension(
     "Disruption budget",
-    "how-to/rolling-updates.md#disruption-budget",
+    "reference/services.md#disruption-budget",
     [_MINIMUM],
     who=Who.TEAM,
     modes=Modes.REPLICATED,

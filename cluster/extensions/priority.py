@@ -18,7 +18,7 @@ def _parse(text: str) -> int:
 
 _PRIORITY = Option(LABEL, _parse, "Priority, -1000 to 1000: higher tasks may preempt lower ones", "100")
 PRIORITY = Extension(
-    "Priority", "how-to/placement.md#priority-and-preemption", [_PRIORITY], who=Who.TEAM, carried=True
+    "Priority", "reference/placement.md#priority-and-preemption", [_PRIORITY], who=Who.TEAM, carried=True
 )
 
 

@@ -97,7 +97,7 @@ def _page(text: str) -> tuple[int, str]:
 
 READINESS = Extension(
     "Readiness check",
-    "how-to/services.md#readiness-checks",
+    "reference/services.md#readiness-checks",
     [
         Option(
             HTTP,

@@ -6,7 +6,7 @@ from cluster.extensions.parsers import boolean
 LABEL = "shoal.rebalance"
 _ALLOWED = Option(LABEL, boolean, "Rebalance: move tasks to nodes with less load", "true", form=Form.SWITCH)
 REBALANCING = Extension(
-    "Rebalancing", "how-to/placement.md#rebalancing", [_ALLOWED], who=Who.TEAM, modes=Modes.REPLICATED
+    "Rebalancing", "reference/placement.md#rebalancing", [_ALLOWED], who=Who.TEAM, modes=Modes.REPLICATED
 )
 
 

@@ -23,7 +23,7 @@ STAYS_UNREADY = Option(
     node_feature="health-action",
 )
 HEALTH = Extension(
-    "Health action", "how-to/services.md#health-checks", [STAYS_UNREADY], who=Who.TEAM, replaces_tasks=True
+    "Health action", "reference/services.md#health-checks", [STAYS_UNREADY], who=Who.TEAM, replaces_tasks=True
 )
 
 
@@ -39,7 +39,7 @@ RESTARTS_LOST = Option(
     node_feature="lost-tasks",
 )
 RESTART = Extension(
-    "Lost tasks", "how-to/services.md#restart-policy", [RESTARTS_LOST], who=Who.TEAM, modes=Modes.NO_JOBS
+    "Lost tasks", "reference/services.md#restart-policy", [RESTARTS_LOST], who=Who.TEAM, modes=Modes.NO_JOBS
 )
 
 TIMEOUT = Option(
