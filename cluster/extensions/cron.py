@@ -134,7 +134,7 @@ _OVERLAP = Option(OVERLAP_LABEL, choice(*OVERLAPS), "If the last run goes on: wa
 _MISSED = Option(MISSED_LABEL, choice(*MISSED), "If a run was missed: run once (default) or skip", "skip")
 CRON = Extension(
     "Cron schedule",
-    "how-to/jobs.md#cron-jobs",
+    "how-to/jobs.md#schedule-a-cron-job",
     [_TIMES, _ZONE, _OVERLAP, _MISSED],
     who=Who.TEAM,
     modes=Modes.JOBS,

@@ -98,5 +98,5 @@ _DEPENDENCIES = Option(
     LABEL, read, "Service to wait for", f"db:{HEALTHY}", form=Form.LIST, from_flag=dependency, doubt=_warning
 )
 START_ORDER = Extension(
-    "Start order", "how-to/stacks.md#start-order", [_DEPENDENCIES], who=Who.TEAM, carried=True
+    "Start order", "reference/deployments.md#start-order", [_DEPENDENCIES], who=Who.TEAM, carried=True
 )

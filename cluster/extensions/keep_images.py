@@ -8,7 +8,7 @@ DEFAULT = 10
 _KEEP = Option(
     LABEL, number(2, 1000), f"Latest builds to keep for rollbacks, 2 to 1000 (default {DEFAULT})", "30"
 )
-KEEP_IMAGES = Extension("Image retention", "how-to/images.md#retention", [_KEEP], who=Who.TEAM)
+KEEP_IMAGES = Extension("Image retention", "reference/images.md#retention", [_KEEP], who=Who.TEAM)
 
 
 def keep_images(labels: Labels) -> int:

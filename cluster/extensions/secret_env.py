@@ -91,7 +91,7 @@ _OPTION = Option(
 )
 SECRET_ENV = Extension(
     "Secrets as variables",
-    "how-to/secrets.md#secrets-as-environment-variables",
+    "how-to/secrets.md#read-it-from-a-variable",
     [_OPTION],
     who=Who.TEAM,
     build=lambda spec: secret_variables(spec.labels, spec.task_template.container_spec),

@@ -49,4 +49,6 @@ TIMEOUT = Option(
     "30m",
     node_feature="job-timeout",
 )
-JOB_TIMEOUT = Extension("Job timeout", "how-to/jobs.md#time-limit", [TIMEOUT], who=Who.TEAM, modes=Modes.JOBS)
+JOB_TIMEOUT = Extension(
+    "Job timeout", "how-to/jobs.md#limit-its-time", [TIMEOUT], who=Who.TEAM, modes=Modes.JOBS
+)

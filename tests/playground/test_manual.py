@@ -25,6 +25,7 @@ ON_THE_MACHINE = "docs/how-to/playground.md"
 """This page drives a playground from outside; the last thing that it does is to remove it."""
 IN_A_CLONE = "docs/concepts/simulator.md"
 BUILDING = "docs/how-to/building.md"
+WEB_APPLICATION = "docs/how-to/web-application.md"
 TYPED = ("bash", "console", "nft")
 CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
 TABLE = "table inet firewall {\nchain rules {\n%s}\n}\n"
@@ -74,7 +75,7 @@ def manual_cluster(docker_command: None, tmp_path_factory: pytest.TempPathFactor
         yield cluster
 
 
-ELSEWHERE = (ON_THE_MACHINE, IN_A_CLONE, BUILDING, TUTORIAL)
+ELSEWHERE = (ON_THE_MACHINE, IN_A_CLONE, BUILDING, WEB_APPLICATION, TUTORIAL)
 
 
 @pytest.mark.parametrize("page", [page for page in pages() if page not in ELSEWHERE and typed(page)])
@@ -101,6 +102,29 @@ def test_the_page_about_building(manual_cluster: Cluster, tmp_path: Path) -> Non
             "docker build --help | grep -q -e --check || docker buildx install"  # before version 23
         )
         read(reader, BUILDING)
+    finally:
+        reader.close()
+        manual_cluster.clear()
+
+
+def test_the_page_about_a_web_application(manual_cluster: Cluster, tmp_path: Path) -> None:
+    """Scripts stand for Django and PostgreSQL. Each needs its secrets, and the migration its database."""
+    has_secrets = '#!/bin/sh -e\n[ "$PGPASSWORD" = "$(cat /run/secrets/db_password)" ]\n[ "$SECRET_KEY" ]\n'
+    project = {
+        "Dockerfile": "FROM nginx\nCOPY --chmod=755 python gunicorn /usr/bin/\n",
+        "gunicorn": f"{has_secrets}exec httpd -f -p 8000\n",
+        "python": f'{has_secrets}wget -O- "$PGHOST:5432"\n[ "$2" != db_worker ] || exec sleep 1000\n',
+    }
+    database = (
+        "test -s $POSTGRES_PASSWORD_FILE && ln -s /usr/sbin/nginx /bin/pg_isready"
+        " && chmod +x /usr/sbin/nginx && exec httpd -f -p 5432 -h /srv"
+    )
+    manual_cluster.load(image(tmp_path, "postgres:17", "sh", "-c", database))
+    reader = at_a_host(manual_cluster.playground, tmp_path)
+    try:
+        for name, text in project.items():
+            (tmp_path / "home" / name).write_text(text)
+        read(reader, WEB_APPLICATION)
     finally:
         reader.close()
         manual_cluster.clear()
