@@ -124,12 +124,53 @@ def test_a_locked_manager_is_opened(machines: Cluster, log_in: Log) -> None:
     machines.docker("swarm", "update", "--autolock=false")
 
 
+@pytest.fixture(scope="module")
+def share(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A folder that outlives the hosts, for the backups and their passphrase."""
+    return tmp_path_factory.mktemp("share")
+
+
+def with_share(text: str, share: Path) -> str:
+    """A block as it is typed where the backups are."""
+    return f"cd {share}\n" + text.replace("/mnt/backups", str(share))
+
+
+def orders(cluster: Cluster) -> str:
+    """What the service db finds in its volume."""
+    return cluster.enter(cluster.running("db", 1)[0], "cat /data/orders")
+
+
+def test_backups_are_set_up_and_tried(machines: Cluster, log_in: Log, share: Path, tmp_path: Path) -> None:
+    """The service db goes to host3, which has its volume."""
+    machines.load(image(tmp_path, "nginx:latest", *WEB_SERVER))
+    log_in("host3").run(
+        "docker run --rm --pull never -v shop_db:/data --entrypoint sh nginx -c 'echo 42 >/data/orders'\n"
+        "shoal service create --detach --name db --data-guard --no-resolve-image --stop-grace-period 0s"
+        " --constraint node.hostname==host3 --mount type=volume,source=shop_db,target=/data nginx"
+    )
+    assert orders(machines) == "42"
+    reader = log_in("host1")
+    reader.run("shoal service update --detach --no-resolve-image --constraint-rm node.hostname==host3 db")
+    reader.run(with_share(block("docs/how-to/production.md", "head -c 24").text, share))
+    reader.run(block("docs/how-to/production.md", "shoal restore volume").text)
+    assert "orders" in reader.run("shoal volume export shop_db-trial trial.tar; tar -tf trial.tar")
+    reader.run("shoal volume rm shop_db-trial")
+
+
 def test_a_dead_manager_is_replaced(machines: Cluster, log_in: Log) -> None:
     machines.playground.kill("host3")
     assert "Leader" in machines.docker("node", "ls")  # at once: a look waits for the next one
+    status = ("node", "inspect", "host3", "--format", "{{.Status.State}}")
+    eventually("host3 is down", lambda: machines.docker(*status) == "down")
+    reader = log_in("host1")
+    health = block("docs/how-to/disasters.md", "shoal cluster health").text.strip()
+    assert "host3" in reader.run(f"{health} || [ $? -ge 3 ]")
+    reader.run(block("docs/how-to/disasters.md", "shoal restore volume").text)
+    assert orders(machines) == "42"
     printed = log_in("host1").run(
-        block("docs/how-to/high-availability.md", "docker node demote host3\ndocker node rm").text
+        block("docs/how-to/disasters.md", "docker node demote host3\ndocker node rm").text
     )
+    machines.docker("service", "rm", "db")
     replace_disk(machines, "host3")
     log_in("host3").run(join_command(printed))
     eventually("three managers", lambda: managers(machines) == 3)
@@ -138,9 +179,7 @@ def test_a_dead_manager_is_replaced(machines: Cluster, log_in: Log) -> None:
 def test_a_cluster_without_a_quorum_goes_on(machines: Cluster, log_in: Log) -> None:
     machines.playground.kill(*OTHERS)
     eventually("host1 misses them", lambda: machines.attempt("node", "ls").returncode)
-    log_in("host1").run(
-        block("docs/how-to/high-availability.md", "docker swarm init --force-new-cluster").text
-    )
+    log_in("host1").run(block("docs/how-to/disasters.md", "docker swarm init --force-new-cluster").text)
     assert managers(machines) == 1
 
 
@@ -155,3 +194,15 @@ def test_a_cluster_without_managers_is_restored(machines: Cluster, log_in: Log) 
     reader.run(f"cp {file} .")
     reader.converse(block("docs/how-to/backup.md", "sudo shoal restore managers").text, PASSPHRASE)
     assert machines.docker("config", "ls", "--format", "{{.Name}}") == "kept"
+
+
+def test_a_cluster_is_restored_from_its_repository(machines: Cluster, log_in: Log, share: Path) -> None:
+    """First without volumes, then with them: db's goes to host1, as host3 stays away."""
+    state = block("docs/how-to/disasters.md", "sudo shoal restore cluster /mnt/backups/shoal --state-only")
+    whole = block("docs/how-to/disasters.md", "sudo shoal restore cluster /mnt/backups/shoal \\")
+    for text in (state.text, f"{whole.text.strip()} --node host3=host1"):
+        machines.playground.kill("host1")
+        replace_disk(machines, "host1")
+        log_in("host1").run(with_share(text, share))
+        assert machines.docker("service", "ls", "--format", "{{.Name}}") == "db"
+    assert orders(machines) == "42"

@@ -16,7 +16,7 @@ LOKI = {"loki-url": "http://logs:3100/loki/api/v1/push"}
 
 @pytest.mark.parametrize("name", DRIVERS)
 def test_every_option_has_a_reason_and_is_in_the_manual(name: str) -> None:
-    manual = (Path(__file__).parents[3] / "docs/how-to/logs.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/reference/logs.md").read_text()
     table = option_table(DRIVERS[name])
     assert DRIVERS[name].options <= table.entries.keys()
     assert [option for option in table.entries if f"`{option}`" not in manual] == []
