@@ -65,5 +65,5 @@ LOAD = Option(
     sensitive=True,
 )
 BACKUP = Extension(
-    "Backups", "how-to/backup.md#what-is-backed-up", [EXCLUDE, DUMP, LOAD], who=Who.TEAM, doubts=_warnings
+    "Backups", "reference/backups.md#what-is-backed-up", [EXCLUDE, DUMP, LOAD], who=Who.TEAM, doubts=_warnings
 )

@@ -8,6 +8,8 @@ import pytest
 from shoal.tools.demo.base_images import POSTGRES
 from tests.apps.stack import Shop, soon
 from tests.apps.stores import DB, PSQL, STACK
+from tests.manual.blocks import block, blocks
+from tests.manual.reader import at_a_host
 from tests.support.cluster import playground
 
 pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(600)]
@@ -60,3 +62,20 @@ def test_a_dump_is_loaded_only_into_an_empty_volume(tmp_path: Path, driver: str)
         said = shop.shoal("backup", "restore", "cluster", *store, "--advertise-addr", address)
         assert "the dump of shop_db is loaded" in said
         assert rows(shop) == ROWS
+
+
+def test_the_manual_runs_a_database_and_fetches_its_dump(tmp_path: Path) -> None:
+    (file,) = (each for each in blocks("docs/how-to/databases.md") if each.file)
+    with playground(hosts=1, managers=1) as cluster:
+        cluster.load(POSTGRES.archive())
+        reader = at_a_host(cluster.playground, tmp_path)
+        try:
+            reader.run('SHOAL_BACKUP_PASSPHRASE="a long passphrase" shoal backup setup "$PWD/backups"')
+            reader.save(file)
+            for step in (
+                block("docs/how-to/databases.md", "$ openssl rand"),
+                block("docs/how-to/databases.md", "$ id=$(shoal backup now)"),
+            ):
+                assert not (wrong := list(reader.compare(step.text))), "\n".join(wrong)
+        finally:
+            reader.close()

@@ -11,6 +11,7 @@ from tests.machines import lan
 from tests.machines.cluster import joining
 from tests.machines.machine import CommandFailed, Machine
 from tests.machines.trio import Trio
+from tests.manual.blocks import block, blocks
 from tests.support.cluster import eventually
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(3600)]
@@ -51,6 +52,14 @@ def test_a_volume_outlives_its_managers_and_its_cluster_and_leaves_with_its_node
         stage(trio)
 
 
+def test_the_manual_makes_a_volume(trio: Trio) -> None:
+    (file,) = (each for each in blocks("docs/how-to/sync-volumes.md") if each.file)
+    machine = trio.managers[0]
+    machine.run(f"printf %s {shlex.quote(file.text)} >/root/{file.file}")
+    assert NAME in machine.type(block("docs/how-to/sync-volumes.md", "shoal deploy").text)
+    _until("the copies are in sync", lambda: _in_sync(trio))
+
+
 def made(trio: Trio) -> None:
     port = "docker service create --detach --no-resolve-image --replicas 0 --name port -p 4786:80 busybox"
     trio.ask(port)
@@ -77,7 +86,7 @@ def encrypted(trio: Trio) -> None:
 
 
 def grown(trio: Trio) -> None:
-    trio.ask(f"shoal volume resize {NAME} 192m")
+    trio.ask(block("docs/how-to/sync-volumes.md", "shoal volume resize").text)
     _until("it has grown", lambda: _volume(trio)["Sync"]["Capacity"] == 192 << 20)
     assert int(_primary(trio).run(f"df -m --output=size {HOME}/_data | tail -n 1")) > 160
 
@@ -102,7 +111,7 @@ def rebuilt(trio: Trio) -> None:
 
 
 def verified(trio: Trio) -> None:
-    trio.ask(f"shoal volume verify {NAME}")
+    trio.ask(block("docs/how-to/sync-volumes.md", "shoal volume verify").text)
     _until("it is verified", lambda: _volume(trio)["Sync"]["Verification"]["EndedAt"])
     result = _volume(trio)["Sync"]["Verification"]
     assert (result["Different"], result["Error"]) == (0, "")

@@ -192,7 +192,7 @@ def test_a_cluster_without_managers_is_restored(machines: Cluster, log_in: Log) 
     replace_disk(machines, "host1")
     reader = log_in("host1")
     reader.run(f"cp {file} .")
-    reader.converse(block("docs/how-to/backup.md", "sudo shoal restore managers").text, PASSPHRASE)
+    reader.converse(block("docs/how-to/restore.md", "sudo shoal restore managers").text, PASSPHRASE)
     assert machines.docker("config", "ls", "--format", "{{.Name}}") == "kept"
 
 
