@@ -197,7 +197,7 @@ def _trust_system_later(context: ssl.SSLContext) -> None:
         vars(context).pop("wrap_bio", None)
         return context.wrap_bio(*arguments, **keywords)
 
-    if context.verify_mode != ssl.CERT_NONE:
+    if context.verify_mode == ssl.CERT_REQUIRED:
         vars(context)["wrap_bio"] = wrap_bio
 
 

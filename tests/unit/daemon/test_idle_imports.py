@@ -222,8 +222,32 @@ print(first is IPRoute, NDB.__name__, config.__name__)
     assert printed("shoal.daemon", code).split() == ["True", "NDB", "pyroute2.config"]
 
 
-def test_a_started_manager_answers_every_call_about_volumes():
-    """A module that declares handlers when it is imported can't be late."""
-    report = "from manager.rpc.storage.volume_calls import HANDLERS\nprint(*sorted(HANDLERS))"
-    everything = "import manager.rpc.storage.volume_users, manager.rpc.storage.sync_volumes\n"
-    assert printed("manager", report) == printed("manager", everything + report)
+GROWN = """
+import importlib
+from cluster.system.late_imports import listed
+
+def sizes():
+    own = [name for name in sys.modules if name.partition(".")[0] in {packages!r}]
+    values = {{f"{{name}}:{{key}}": each for name in own for key, each in vars(sys.modules[name]).items()}}
+    for name, value in list(values.items()):
+        if type(value).__module__.partition(".")[0] in {packages!r} or isinstance(value, type):
+            members = {{}} if type(value) is StandIn else getattr(value, "__dict__", {{}})
+            values |= {{f"{{name}}.{{key}}": member for key, member in members.items()}}
+    return {{
+        name: len(value)
+        for name, value in values.items()
+        if type(value) in (dict, list, set) and "__" not in name and "_unadapted" not in name
+    }}
+
+before = sizes()
+for module in sorted(listed({package!r})):
+    importlib.import_module(module.removesuffix(".__init__"))
+print(json.dumps([name for name, size in sizes().items() if size > before.get(name, size)]))
+"""
+
+
+@pytest.mark.parametrize("package", DAEMONS)
+def test_no_late_module_registers_anything_when_it_loads(package):
+    """Until then the daemon would lack it. Take the module that adds to these off `late_modules.txt`."""
+    grown = json.loads(printed(package, GROWN.format(package=package, packages=tuple(PACKAGES))))
+    assert not grown
