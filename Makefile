@@ -44,7 +44,7 @@ demo:
 	@$(OWNED) $(BIN)/python -P -m shoal.tools.demo.main
 
 tutorial:
-	@./setup/system $(RUNNING) $(RECOMMENDED)
+	@./setup/system $(RUNNING) $(RECOMMENDED) restic
 	@./setup/python
 
 install:

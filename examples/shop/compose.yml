@@ -26,7 +26,6 @@ services:
       start_interval: 1s
     deploy:
       replicas: 2
-      update_config: {order: start-first, failure_action: rollback}
     x-shoal:
       http:
         host: ${SHOP_HOST:-shop.example.org}

@@ -95,7 +95,8 @@ class Shop:
             for store in STORES
         }
         no_route = {"http": dict.fromkeys(("host", "port", "tls"))}
-        services[WEB] = {"ports": [f"{WEB_PORT}:8000"], "x-shoal": no_route}
+        safe = {"update_config": {"order": "start-first", "failure_action": "rollback"}}
+        services[WEB] = {"ports": [f"{WEB_PORT}:8000"], "deploy": safe, "x-shoal": no_route}
         for name in (WEB, "migrate", "reviews"):  # loaded on each host, in place of a build on each cluster
             services.setdefault(name, {})["image"] = SHOP.name
         direct = {"services": services, "secrets": {"db_password": {"content": PASSWORD}}}

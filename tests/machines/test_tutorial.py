@@ -16,7 +16,6 @@ from pathlib import Path
 import pytest
 
 from shoal.tools.demo.base_images import POSTGRES, PYTHON, REDIS
-from tests.machines.cluster import WAIT_SECONDS
 from tests.machines.group import Group
 from tests.machines.image import bare_image
 from tests.machines.lan import GATEWAY
@@ -25,7 +24,6 @@ from tests.machines.workshop import run, scratch, workshop
 from tests.manual.blocks import ROOT, TUTORIAL, Block, blocks, prose
 from tests.manual.reader import Reader
 from tests.support.certificates import certificate
-from tests.support.cluster import eventually
 from tests.support.internet import libraries, program
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(3600)]
@@ -129,7 +127,7 @@ def steps() -> list[str]:
     text = "\n".join(re.findall(r"^\d\. `([^`]+)`", section, re.MULTILINE))
     for theirs, ours in {
         "USER@ONE USER@TWO USER@THREE": "ann@host1 ann@host2 ann@host3",
-        "acme-v02.api.letsencrypt.org/directory": f"{AUTHORITY}:14000/dir --acme-ca-file $TMPDIR/ca.pem",
+        "letsencrypt": f"https://{AUTHORITY}:14000/dir --acme-ca-file $TMPDIR/ca.pem",
         "your.name": NAME,
         "shoal deploy": "shoal deploy --yes --resolve-image never",
     }.items():
@@ -173,10 +171,8 @@ def test_the_shop_on_bare_machines(hosts: Group, tmp_path: Path) -> None:
         lost = lose_the_database(hosts, reader)
         follow(reader, between("$ visit $other / --retry", "shoal playground start"))
         lost.start()
-        follow(reader, between("shoal playground start", "shoal volume import"))
-        tasks = "shoal service ps shop_db --format '{{.CurrentState}}'"
-        eventually("PostgreSQL has stopped", lambda: "Running" not in reader.run(tasks), WAIT_SECONDS, 2)
-        follow(reader, between("shoal volume import", "shoal playground down"))
+        hosts.run("apt-get install -y restic")
+        follow(reader, between("shoal playground start", "shoal playground down"))
 
 
 def lose_the_database(hosts: Group, reader: Reader) -> Machine:

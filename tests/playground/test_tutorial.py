@@ -46,11 +46,9 @@ def test_the_tutorial(future_cluster: Cluster, tmp_path: Path) -> None:
         ordered = 0
         shop = Shop(future_cluster, {})
         for block in blocks(TUTORIAL):
-            # A person takes longer to get to these blocks than the cluster does.
+            # A person takes longer to get to this block than the cluster does.
             if "shoal volume ls" in block.text:
                 shop.await_copies(ordered, [DB])
-            elif "shoal volume import" in block.text:
-                shop.scale(0, [DB])  # it is at 0 already; this waits for its end
             if block.language == "console":
                 assert not (wrong := list(reader.compare(block.text))), "\n".join([block.place, *wrong])
             else:

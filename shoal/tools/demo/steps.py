@@ -232,14 +232,10 @@ class Demo:
         if self._playground.layout.directory != USUAL_DIRECTORY:  # sudo drops SHOAL_PLAYGROUND_DIR
             option = f" --dir {shlex.quote(str(self._playground.layout.directory))}"
         program = Path(sys.executable).with_name("shoal")
-        unpacked = program.with_name("docker")
-        docker = "docker" if shutil.which("docker") else str(unpacked if unpacked.exists() else program)
         self._print("The cluster is up. Try:")
         self._print(f'  eval "$({program} playground env{option} host2)"')
-        self._print(f"  {docker} service ps web")
-        self._print(f"  {docker} service scale web=20")
-        if docker == str(program):
-            self._print("Docker's own client works as well; in a clone, `make docker-cli` brings it.")
+        self._print(f"  {program} service ps web")
+        self._print(f"  {program} service scale web=20")
         self._print("docs/how-to/playground.md has more to try. Take the cluster down with:")
         self._print(f"  sudo {program} playground down{option}")
 
