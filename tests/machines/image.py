@@ -37,7 +37,7 @@ DOCKER = "/srv/docker"
 _DOWNLOAD = f"{INSTALL} --download-only"
 ARCHIVE = f"""
 mkdir -p /srv/archive/partial; cd /srv/archive; apt-get update
-{_DOWNLOAD} -o Dir::Cache::archives=/srv/archive {" ".join(sorted({*NEEDED, *RECOMMENDED}))}
+{_DOWNLOAD} -o Dir::Cache::archives=/srv/archive {" ".join(sorted({*NEEDED, *RECOMMENDED, "restic"}))}
 for each in *.deb; do
   dpkg-deb --field $each; echo "Filename: ./$each"; echo "Size: $(stat -c %s $each)"
   echo "SHA256: $(sha256sum <$each | cut -c -64)"; echo
