@@ -8,7 +8,8 @@
 # sudo make test   installs what the tests need too; unit and kernel tests, the simulator, a story of each stable feature
 #                  or some of all that CI runs, as by pytest's -k: SHOAL_TESTS=secrets
 # sudo make test-rest  the other tests that CI runs (tests/tiers.toml)
-# sudo make test-all   all three tiers; then other Pythons, minimal systems and machines, if their tools are here
+# sudo make test-all   all three tiers; then live migration, other Pythons, minimal systems and machines, if their tools work here
+# sudo make test-criu  live migration and checkpoints, with this machine's CRIU or that of Debian's testing
 # sudo make test-apps  PostgreSQL, Redis and SQLite under faults, held against what they acknowledged
 # sudo make test-long  the other tests that are marked `long`
 # make test-roots  the README's first commands in a minimal Debian 12 and 13
@@ -35,7 +36,7 @@ UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground 
 # The oldest and the newest Python, but for that of .venv, on which `make unit` and `make test` run.
 PYTHONS ?= $(filter-out $(shell $(BIN)/python -c 'import sys; print("%d.%d" % sys.version_info[:2])'),3.11 3.14)
 
-.PHONY: install deb docker-cli setup tools demo tutorial unit pythons unit-pythons test test-rest test-all test-apps test-long test-roots test-machines check audit docs screenshots fuzz chaos chaos-engine simulate bench clean
+.PHONY: install deb docker-cli setup tools demo tutorial unit pythons unit-pythons test test-rest test-all test-criu test-apps test-long test-roots test-machines check audit docs screenshots fuzz chaos chaos-engine simulate bench clean
 
 demo:
 	@echo "Shoal's demo: a cluster of three hosts on this machine"
@@ -87,9 +88,16 @@ test-rest: setup
 test-all: setup
 	@$(OWNED) ./setup/tests || exit; failed=0; \
 	  $(BIN)/python -m tests.run --tier 1 --tier 2 --tier 3 || failed=1; \
+	  make test-criu || failed=1; \
 	  for each in micromamba:unit-pythons debootstrap:test-roots debootstrap:test-machines; do \
 	    if command -v $${each%:*} >/dev/null; then make $${each#*:} || failed=1; \
 	    else echo "Not run: make $${each#*:}, which needs $${each%:*}."; fi; done; exit $$failed
+
+# The playground's nodes find CRIU in .venv/bin. It does not stay there, as other tests need it to be absent.
+test-criu: setup
+	@$(OWNED) ./setup/tests && criu=$$(./setup/criu) || exit; [ -n "$$criu" ] || exit 0; \
+	  trap 'rm -f $(BIN)/criu; ./setup/hand-over' EXIT; ln -sf "$$criu" $(BIN)/criu; \
+	  PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python -m pytest -v tests/playground/test_live_migration.py tests/playground/test_checkpoints.py
 
 test-apps: setup
 	@$(OWNED) ./setup/tests && PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python -m pytest -v -m playground tests/apps

@@ -17,21 +17,27 @@ SETTINGS = {
 }
 """The reader says yes to apt; the way to the package servers is in the environment."""
 
-_BOOT = """
-bind() { mkdir -p "$1" "$root/$2"; mount --bind "$1" "$root/$2"; }
-mount --make-rprivate /
-mount --bind "$root" "$root"
+ENTER = """
 mount --rbind /sys "$root/sys"
 mount --rbind /dev "$root/dev"
 mount -t tmpfs tmpfs "$root/run"
 mount -t proc proc "$root/proc"
-bind "$cache/apt-$suite" var/cache/apt/archives
-bind "$cache/pip" root/.cache/pip
 cd "$root"
 mkdir -p .outside
 pivot_root . .outside
+hash -r
 umount -l /.outside
 cd /
+"""
+"""A shell with mounts of its own makes the mount point $root its root."""
+
+_BOOT = f"""
+bind() {{ mkdir -p "$1" "$root/$2"; mount --bind "$1" "$root/$2"; }}
+mount --make-rprivate /
+mount --bind "$root" "$root"
+bind "$cache/apt-$suite" var/cache/apt/archives
+bind "$cache/pip" root/.cache/pip
+{ENTER}
 echo up
 exec sleep infinity
 """
@@ -63,9 +69,9 @@ class Root:
     def on(self) -> Iterator[Callable[..., "subprocess.Popen[str]"]]:
         """Give it power; all its processes are gone at the end. Yields what starts a command in the clone."""
         spaces = ["unshare", "--mount", "--pid", "--fork", "--kill-child"]
-        environment = os.environ | self._settings
+        settings = os.environ | self._settings
         with subprocess.Popen(
-            [*spaces, "sh", "-ec", _BOOT], env=environment, stdout=subprocess.PIPE, text=True
+            [*spaces, "sh", "-ec", _BOOT], env=settings, stdout=subprocess.PIPE, text=True
         ) as outer:
             try:
                 assert outer.stdout is not None
@@ -77,7 +83,7 @@ class Root:
                     enter += ["sh", "-ec", 'cd /root/shoal; exec "$@"', "sh"]
                     return subprocess.Popen(
                         [*enter, *command],
-                        env=_environment(self._tests),
+                        env=environment(self._tests),
                         text=True,
                         stdin=subprocess.DEVNULL,
                         stdout=subprocess.PIPE,
@@ -93,7 +99,7 @@ def _playground() -> Path:
     return Path(f"/var/lib/playground-{os.getpid()}")
 
 
-def _environment(tests: str) -> dict[str, str]:
+def environment(tests: str = "") -> dict[str, str]:
     """What a root shell has there, and this machine's way to the package servers.
 
     Control groups are the machine's, where the usual playground's name may be taken: it gets another folder.

@@ -33,7 +33,7 @@ _KINDS = {
     "long": Kind.KERNEL,
 }
 """The first of these markers that a test has gives its kind."""
-_REAL_FOLDERS = ("tests/apps/", "tests/host/", "tests/machines/", "tests/playground/")
+_REAL_FOLDERS = ("tests/apps/", "tests/host/", "tests/machines/", "tests/playground/", "tests/roots/")
 """These have no pure tests."""
 
 
@@ -59,6 +59,7 @@ class Tiers(msgspec.Struct, forbid_unknown_fields=True):
     later: list[str] = []
     outside_ci: dict[str, list[str]] = {}
     features: dict[str, list[str]] = {}
+    systems: dict[str, list[str]] = {}
     guarantees: dict[str, list[str]] = {}
 
     @classmethod
@@ -68,7 +69,7 @@ class Tiers(msgspec.Struct, forbid_unknown_fields=True):
     def listed(self) -> dict[str, int]:
         """Return the tier of each module and function that the file names."""
         return (
-            dict.fromkeys(self.later, 2)
+            dict.fromkeys(chain(self.later, *self.systems.values()), 2)
             | dict.fromkeys(chain(*self.outside_ci.values()), 3)
             | dict.fromkeys(chain(*self.features.values(), *self.guarantees.values()), 1)
         )

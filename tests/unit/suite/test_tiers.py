@@ -39,10 +39,19 @@ def test_every_name_is_a_test() -> None:
 
 
 def test_each_stable_feature_has_real_stories() -> None:
-    assert set(TIERS.features) == {row for row, status in STATUS.items() if status == "stable"}
+    assert {*TIERS.features, *TIERS.systems} == {row for row, status in STATUS.items() if status == "stable"}
+    for system, stories in TIERS.systems.items():
+        assert set().union(*map(groups_of, stories)) == {Group(2, Kind.PLAYGROUND)}, system
     for feature, stories in TIERS.features.items():
         assert stories, feature
         assert [name for name in stories if not is_story(name)] == []
+
+
+def test_each_experimental_row_says_what_it_lacks() -> None:
+    page = (ROOT / "docs/reference/stability.md").read_text()
+    rows = re.findall(r"^\| (.+?) \| experimental \| (.*)", page, re.M)
+    assert rows
+    assert [feature for feature, cells in rows if not re.fullmatch(r"[^|]+ \| [^|]+ \|", cells)] == []
 
 
 def test_each_guarantee_has_a_real_story_among_its_proofs() -> None:
