@@ -95,6 +95,7 @@ UserKnownHostsFile {keys}/known_hosts
 
 
 @pytest.mark.skipif(not WORKS or ssh.server() is None, reason="there is no CRIU that works, or no sshd")
+@pytest.mark.skipif(str(CRIU).startswith("/srv/"), reason="the hosts' own /srv would hide this CRIU")
 def test_a_container_moves_as_the_manual_says(hosts: Cluster, tmp_path: Path) -> None:
     """Each host has an /srv of its own, and host1 knows host2 as `other`."""
     folders = [tmp_path / name for name in ("keys", "host1", "host2")]
