@@ -121,7 +121,7 @@ def test_each_way_to_install_brings_what_replicated_volumes_and_the_ingress_use(
 
 
 def test_the_tutorial_takes_the_demos_python_environment() -> None:
-    (target,) = re.findall(r"^1\. `make (\w+)`", (ROOT / "docs/tutorial.md").read_text(), re.MULTILINE)
+    (target,) = re.findall(r"^\d\. `make (\w+)`", (ROOT / "docs/tutorial.md").read_text(), re.MULTILINE)
     for name in ("demo", target):
         (recipe,) = re.findall(rf"^{name}:\n((?:\t.*\n)+)", (ROOT / "Makefile").read_text(), re.MULTILINE)
         assert re.findall(r"setup/python.*", recipe) == ["setup/python"]
