@@ -44,13 +44,13 @@ NO_QUORUM = _of_quorum(
 NO_WRITES = _of_quorum(
     "no-writes",
     meaning="The leader can't store anything, as on a full disk.",
-    cure="Fix that on the leader, which `docker node ls` names.",
+    cure="Fix that on the leader, which `shoal node ls` names.",
     ended="The cluster takes changes again.",
 )
 AT_RISK = _of_quorum(
     "quorum-at-risk",
     meaning="Managers are missing, and one more failure would stop all changes.",
-    cure="Bring back those that `docker node ls` shows as down, or demote them and promote others.",
+    cure="Bring back those that `shoal node ls` shows as down, or demote them and promote others.",
     ended="The quorum is no longer at risk.",
     hold=_OUTAGE_HOLD,
 )
@@ -275,7 +275,7 @@ def frequent_elections(managers: Sequence[ManagerHealth]) -> Iterator[Problem]:
     if causes := "; ".join(each.slowness for each in managers if each.slowness):
         timeout = max(each.election_timeout for each in managers)
         advice = (
-            "Take load off the managers (`docker node update --availability drain`), give them faster disks "
+            "Take load off the managers (`shoal node update --availability drain`), give them faster disks "
             "or links, or raise `election-timeout` in their daemon.json above that time and restart shoald; "
             f"it is {timeout / SECOND:.2g} s now."
         )

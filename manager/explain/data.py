@@ -66,7 +66,7 @@ def advice_for(view: View, task: Task) -> str:
         backup = not all(each.data.kind is DataKind.FOLDER for each in there)
         first = f"Bring node {name} back" + (", or use `shoal restore volume`." if backup else ".")
     elif node.spec.availability is not Availability.ACTIVE:
-        first = f"`docker node update --availability active {name}` lets it start there."
+        first = f"`shoal node update --availability active {name}` lets it start there."
     elif len(there) < len(located):
         return (
             "Scale the service to 0, and bring its data to one node: `shoal volume export NAME | "
@@ -134,7 +134,7 @@ def _left_folder(view: View, task: Task, tasks: Sequence[Task]) -> Iterator[Left
     had = {each.source for each in data_of(before) if each.kind is DataKind.FOLDER}
     if folders := sorted(had & {each.source for each in data_of(task)}):
         there, node = host(view, before.node_id), view.get(Node, before.node_id)
-        back = f"run `docker service update --constraint-add node.hostname=={there} {task.service_name}`"
+        back = f"run `shoal service update --constraint-add node.hostname=={there} {task.service_name}`"
         if node is None or unfit(task.spec, node) or not available(node):
             back = f"let node {there} take the task again: it must be up, active, and meet the constraints"
         yield LeftData(

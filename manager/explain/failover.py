@@ -43,7 +43,7 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
     has_data = bool(guarded) or has_local_volumes(task) or follows_task(task)
     waits = f"node {name} is down{' and has its data' if has_data else ''}: the task waits for it"
     drain = guarded or (
-        f"If node {name} is gone for good, `docker node update --availability drain {name}` ends the wait."
+        f"If node {name} is gone for good, `shoal node update --availability drain {name}` ends the wait."
     )
     until = now + delay - view.downtimes.get(node.id, now - node.status.down_at)
     if delay == NEVER:
@@ -114,7 +114,7 @@ def left_data_of(view: View, data: LocalData, task: Task) -> LeftData | None:
     move = (
         f"`shoal task move {place(task)} {there}`"
         if task.job_iteration is None
-        else f"`docker service update --constraint-add node.hostname=={there} {task.service_name}`"
+        else f"`shoal service update --constraint-add node.hostname=={there} {task.service_name}`"
     )
     if unfit(task.spec, stranded.node):
         back += f", after changing the constraints that rule out {there}"

@@ -32,7 +32,7 @@ def job_advice(view: View, service: Service, faults: Problems, *, runs: bool) ->
         caution = (
             f"Its run may still be alive on {hosts}. When you are sure that it has stopped, " if hosts else ""
         )
-        advice.append(f"{caution}`docker service update --force {service.spec.name}` runs it again")
+        advice.append(f"{caution}`shoal service update --force {service.spec.name}` runs it again")
     return list(filter(None, advice))
 
 

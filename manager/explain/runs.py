@@ -22,7 +22,7 @@ _ERRNO = re.compile(r"\[Errno -?\d+\] ")
 OUT_OF_MEMORY = "out of memory"
 _DISK_FULL = os.strerror(errno.ENOSPC)
 _ADVICE: dict[str, str] = {
-    TaskReason.NO_IMAGE: "See that the image exists and may be pulled (`docker service update "
+    TaskReason.NO_IMAGE: "See that the image exists and may be pulled (`shoal service update "
     "--with-registry-auth`), and that the node reaches its registry.",
     TaskReason.PORT_IN_USE: "Publish another port, or stop what has this one there, unless that is shoald.",
 }
@@ -89,7 +89,7 @@ def failure_advice(task: Task) -> str:
     if task.status.state == TaskState.FAILED:
         if task.status.known_reason == TaskReason.OUT_OF_MEMORY:
             return (
-                f"Give it more memory (`docker service update --limit-memory … {task.service_name}`), or "
+                f"Give it more memory (`shoal service update --limit-memory … {task.service_name}`), or "
                 "find out why it takes so much."
             )
         return f"{logs_command(task)} shows what it wrote"
@@ -102,7 +102,7 @@ def failure_advice(task: Task) -> str:
 
 def logs_command(task: Task) -> str:
     """Return a manager's command for a task's log. A worker's overview puts its own in its place."""
-    return f"`docker service logs {task.id}`"
+    return f"`shoal service logs {task.id}`"
 
 
 def _limit(task: Task) -> str:

@@ -265,8 +265,8 @@ def _update(report: ServiceExplanation, status: UpdateStatus, now: int) -> None:
             report.why.append(status.message)
             report.next.append("tasks that fail are still replaced; no further slot is updated")
             report.advice.append(
-                f"Fix it and `docker service update {spec.name}`, which goes on, or "
-                f"`docker service rollback {spec.name}`."
+                f"Fix it and `shoal service update {spec.name}`, which goes on, or "
+                f"`shoal service rollback {spec.name}`."
             )
         case _:
             cause = f": {status.cause}" if status.cause else ""

@@ -330,6 +330,4 @@ def _successor(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | 
         if policy.condition == RestartCondition.NONE or policy.max_attempts:
             alive = task.node_id and not task.status.state.terminal
             caution = "It may still run on its node. When you are sure that it has stopped, " if alive else ""
-            report.advice.append(
-                f"{caution}`docker service update --force {task.service_name}` runs it again"
-            )
+            report.advice.append(f"{caution}`shoal service update --force {task.service_name}` runs it again")

@@ -36,7 +36,7 @@ NODE_DOWN = node_kind(
     level=Level.CRITICAL,
     meaning="The managers have lost a node. What it took along is part of this problem. A worker that "
     "was emptied by a drain or has left counts as planned work for 30 minutes.",
-    cure="See to its power, its network and its shoald, or remove it with `docker node rm`.",
+    cure="See to its power, its network and its shoald, or remove it with `shoal node rm`.",
     ended="Node {subject} is back.",
     hold=4 * SECOND,
     shown=5,
@@ -86,7 +86,7 @@ UNAVAILABLE = node_kind(
     "node-drained",
     level=Level.INFO,
     meaning="A node is drained or paused.",
-    cure="`docker node update --availability active NAME` changes that.",
+    cure="`shoal node update --availability active NAME` changes that.",
     ended="Node {subject} takes new tasks again.",
     shown=5,
 )
@@ -120,7 +120,7 @@ def _cause_and_advice(view: View, node: Node, observed: Observed) -> tuple[str, 
     if node.id in observed.refused:
         return observed.refused[node.id], _REFUSED
     if node.id in observed.left or joined_anew(view, node):
-        return "it left the cluster", f"`docker node rm {node.id}` takes it off the list"
+        return "it left the cluster", f"`shoal node rm {node.id}` takes it off the list"
     look = "see to its power and its line, then to `systemctl status shoald` there"
     if node.nat is not None and not node.nat.followed:
         return f"nothing is heard of it, and behind its NAT ({node.nat.public}) others can't look", look
@@ -167,7 +167,7 @@ def _promotion(node: Node) -> Iterator[Problem]:
             "start its shoald with --advertise-addr"
         )
     text = f"Node {name} was promoted, and is no manager yet: {advice}."
-    yield of_node(node, NO_VOTE, "promotion", text, f"`docker node demote {name}` undoes it.")
+    yield of_node(node, NO_VOTE, "promotion", text, f"`shoal node demote {name}` undoes it.")
 
 
 def node_problems(view: View, seen: View, observed: Observed, now: int) -> Iterator[Problem]:
@@ -188,7 +188,7 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
             yield from _room(seen, node, used)
         if (availability := node.spec.availability) is not Availability.ACTIVE:
             text = f"Node {node.display_name} takes no new tasks: its availability is {availability}."
-            advice = f"`docker node update --availability active {node.display_name}` changes that."
+            advice = f"`shoal node update --availability active {node.display_name}` changes that."
             yield of_node(node, UNAVAILABLE, "availability", text, advice)._replace(expected=True)
 
 

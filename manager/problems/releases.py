@@ -42,7 +42,7 @@ UNDONE = _kind(
     "deployment-failed",
     level=Level.WARNING,
     meaning="A deployment has failed, and left nothing down or was rolled back. This shows for 5 minutes.",
-    cure="`shoal release ls` says why. Deploy a corrected release.",
+    cure="`shoal releases NUMBER` says why. Deploy a corrected release.",
     ended="Stack {subject} goes on as its failed deployment has left it.",
     hold=5 * SECOND,
 )
@@ -74,7 +74,9 @@ def _of_release(snapshot: Snapshot, release: Deployment) -> Problem | None:
     elif now - release.ended_at < SETBACK_SHOWN:
         undone = ", and was rolled back" if release.status is DeploymentStatus.ROLLED_BACK else ""
         kind, text, services = UNDONE, f"{subject} has failed{undone}.", [each for _, each in steps]
-        advice = f"`shoal release ls {release.stack}` says why. Deploy a corrected release."
+        advice = (
+            f"`shoal releases --stack {release.stack} {release.number}` says why. Deploy a corrected release."
+        )
     else:
         return None
     ids = tuple(each.id for each in services)

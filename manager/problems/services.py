@@ -68,12 +68,12 @@ BY_CAUSE = {
     Cause.CRASHES: _of_failures(
         "service-crashes",
         meaning="A task's program fails, or ends again and again.",
-        cure="`docker service logs NAME` shows what it wrote.",
+        cure="`shoal service logs NAME` shows what it wrote.",
     ),
     Cause.STOPPED: _of_tasks(
         "service-stopped",
         meaning="A task has ended, and the restart policy starts no other.",
-        cure="Run `docker service update --force NAME`. Work that is meant to end belongs in a job.",
+        cure="Run `shoal service update --force NAME`. Work that is meant to end belongs in a job.",
     ),
     Cause.UNPLACED: _of_tasks(
         "service-unplaced",
@@ -97,14 +97,14 @@ JOB_FAILED = service_kind(
     "job-failed",
     noun="job",
     meaning="A job's last run has failed.",
-    cure="Remove the cause. `docker service update --force NAME` runs it again.",
+    cure="Remove the cause. `shoal service update --force NAME` runs it again.",
     ended="Job {subject} has run successfully.",
 )
 JOB_MISSED = JOB_FAILED._replace(name="job-missed", meaning="A job's schedule could not start a run.")
 UPDATE_PAUSED = service_kind(
     "update-paused",
     meaning="An update or a rollback has stopped, because new tasks failed.",
-    cure="Fix the service and update it again, or run `docker service rollback NAME`.",
+    cure="Fix the service and update it again, or run `shoal service rollback NAME`.",
     ended="The update of service {subject} is no longer paused.",
 )
 UPDATE_UNDONE = service_kind(
@@ -244,7 +244,7 @@ def _of_update(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
     name = service.spec.name
     if update_paused(service):
         advice = (
-            f"Fix it and `docker service update {name}`, which goes on, or `docker service rollback {name}`."
+            f"Fix it and `shoal service update {name}`, which goes on, or `shoal service rollback {name}`."
         )
         text = f"Service {name}: {sentence(status.message or 'its update is paused')}"
         yield of_service(service, UPDATE_PAUSED, "update", text, advice)._replace(
@@ -261,7 +261,7 @@ def _of_update(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
             UPDATE_UNDONE,
             "update",
             text,
-            f"`docker service ps --no-trunc {name}` shows how its tasks failed. {UPDATE_UNDONE.cure}",
+            f"`shoal service ps --no-trunc {name}` shows how its tasks failed. {UPDATE_UNDONE.cure}",
         )
         yield problem._replace(
             since=status.completed_at, causes=_which_update(service), part_of=f"release/{stack_of(service)}"

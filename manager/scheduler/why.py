@@ -187,15 +187,15 @@ def _unmet(condition: expression.Constraint, node: Node) -> str:
 
 
 _ADVICE = {
-    "ready": "Bring nodes back: `docker node ls` shows their state, and "
-    "`docker node update --availability active NODE` lets one take tasks.",
+    "ready": "Bring nodes back: `shoal node ls` shows their state, and "
+    "`shoal node update --availability active NODE` lets one take tasks.",
     "resources": "Add a node, free some by scaling or removing services, or lower the service's reservations "
-    "(`docker service update --reserve-cpu … --reserve-memory …`).",
+    "(`shoal service update --reserve-cpu … --reserve-memory …`).",
     "plugins": "Use drivers that the nodes have.",
     "encryption": "Give nodes WireGuard (`modprobe wireguard`, or install wireguard-go): `shoal doctor`.",
     "devices": "Describe the device on a node that has it, in a file in `/etc/cdi`, or ask for another one.",
-    "constraints": "Label a node (`docker node update --label-add KEY=VALUE NODE`), or take the constraint "
-    "away (`docker service update --constraint-rm CONSTRAINT SERVICE`).",
+    "constraints": "Label a node (`shoal node update --label-add KEY=VALUE NODE`), or take the constraint "
+    "away (`shoal service update --constraint-rm CONSTRAINT SERVICE`).",
     "platform": "Use an image for the nodes' platform, or add a node that the image is for.",
     "host-ports": "Publish another port, use the routing mesh (`mode=ingress`), or run no more tasks than "
     "there are nodes.",

@@ -205,7 +205,7 @@ async def test_a_node_that_left_is_no_riddle(api: Api) -> None:
     api.manager.known = Observed(left={"n1"}, reached={"n1": {"n3": ""}, "n2": {"n3": ""}})
     problems = (await api.ok("GET", "/shoal/overview"))["Problems"]
     for number in (1, 2):  # the machine of the second has joined again
-        gone = f"Node host{number} (10.0.0.2) is down: it left the cluster. `docker node rm n{number}`"
+        gone = f"Node host{number} (10.0.0.2) is down: it left the cluster. `shoal node rm n{number}`"
         assert any(each.startswith(gone) for each in problems)
 
 
@@ -214,7 +214,7 @@ async def test_a_leader_without_room_says_that_nothing_can_be_changed(api: Api) 
     first = (await api.ok("GET", "/shoal/overview"))["Problems"][0]
     assert first == (
         "Nothing can be changed at present: the disk of /var/lib/shoal is full: free 64 MiB there. "
-        "Fix that on the leader, which `docker node ls` names."
+        "Fix that on the leader, which `shoal node ls` names."
     )
 
 
@@ -241,7 +241,7 @@ async def test_the_last_managers_that_are_needed_are_told(api: Api) -> None:
         assert last not in str((await api.ok("GET", "/shoal/overview"))["Problems"])
         await api.node(f"m{number}", f"host{number}", role=Role.MANAGER, status=NodeStatus(state=state))
     # with the founder of this cluster
-    cure = "Bring back those that `docker node ls` shows as down, or demote them and promote others."
+    cure = "Bring back those that `shoal node ls` shows as down, or demote them and promote others."
     assert f"2 of 3 managers are left: {last} {cure}" in (await api.ok("GET", "/shoal/overview"))["Problems"]
 
 
@@ -292,7 +292,7 @@ async def test_a_crash_loop_is_told_between_two_crashes_too(api: Api) -> None:
         found = await api.ok("GET", "/shoal/overview")
         assert found["Problems"][-1] == (
             "Service web: 1 of 1 run. Task web.1: 3 runs in a row ended soon after they began: it failed "
-            '(exit code 3); it wrote "no <b>database". `docker service logs web1` shows what it wrote.'
+            '(exit code 3); it wrote "no <b>database". `shoal service logs web1` shows what it wrote.'
         )
     assert len(api.manager.log_requests) == 1  # an ended run writes nothing more
 
