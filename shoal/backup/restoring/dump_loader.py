@@ -7,6 +7,8 @@ from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 from urllib.parse import urlencode
 
+from msgspec.structs import replace
+
 from cluster.engine_json import Json
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.extensions.backup import LOAD
@@ -15,7 +17,7 @@ from shoal.backup.dumps import write_dump
 from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restic import Repository, Stored
-from shoal.backup.restoring.dump_plan import NotLoaded, volumes_to_fill
+from shoal.backup.restoring.dump_plan import NotLoaded, restored_volumes, volumes_to_fill
 from shoal.backup.restoring.run import PAUSE_SECONDS, read_restore
 from shoal.backup.volumes import held_volumes
 from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
@@ -44,6 +46,12 @@ class DumpLoader:
     ) -> None:
         self._swarm, self._proxy, self._has_data, self._report = swarm, swarm.proxy, has_data, report
         self._found: dict[str, _Empty | NotLoaded] = {}
+        self._written: set[tuple[str, str]] = set()
+
+    def note_written(self, step: RestoreStep) -> None:
+        """Note a step that has succeeded. The restore's record calls a skipped one done, too."""
+        if step.kind is StepKind.VOLUME:
+            self._written.add((step.name, step.host))
 
     async def take(self, step: RestoreStep, manifest: Manifest, repository: Repository) -> None:
         """Take a step. Raises ShoalError, also if a dump should be loaded and is not."""
@@ -64,7 +72,10 @@ class DumpLoader:
                 f"the restore was interrupted, so it may not be loaded, or only in part. {by_hand}"
             )
         if isinstance(target, NotLoaded):
-            self._report(f"the dump of {name} was not loaded: {target}. {by_hand}")
+            if volumes := await self._restored_volumes(name, manifest):
+                self._report(f"the dump of {name} is not needed: the data is back in {', '.join(volumes)}")
+            else:
+                self._report(f"the dump of {name} was not loaded: {target}. {by_hand}")
             return
         stored = next(part.stored for part in manifest.dumps if part.service == name)
         try:
@@ -77,6 +88,15 @@ class DumpLoader:
         if (service := next((each for each in services if each["Spec"]["Name"] == name), None)) is None:
             raise NotLoaded("the service is gone")
         return service
+
+    async def _restored_volumes(self, name: str, manifest: Manifest) -> list[str]:
+        if not self._written or (restore := await read_restore(self._proxy)) is None:
+            return []
+        steps = [replace(each, done=(each.name, each.host) in self._written) for each in restore.steps]
+        try:
+            return restored_volumes((await self._service(name))["Spec"], manifest, steps)
+        except NotLoaded:
+            return []
 
     async def _why_not(self, step: RestoreStep) -> NotLoaded | None:
         """Return why a resumed restore goes on without the dump, or None if the user has yet to be told."""

@@ -69,6 +69,19 @@ def volumes_to_fill(spec: Json) -> list[str]:
     return [each["Source"] for each in mounts]
 
 
+def restored_volumes(spec: Json, backup: Manifest, steps: Sequence[RestoreStep]) -> list[str]:
+    """Return a service's volumes if all that it writes came back from this backup, else nothing."""
+    mounts = (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or ()
+    written = [each for each in mounts if not each.get("ReadOnly") and each.get("Type") != "tmpfs"]
+    if EXCLUDE.get(spec.get("Labels")) or not all(map(_is_plain, written)):
+        return []
+    names = {each["Source"] for each in written}
+    lacking = {name for each in backup.failed for name in each.key.split(" ")[1:2]}
+    own = [each for each in steps if each.kind is StepKind.VOLUME and each.name in names - lacking]
+    complete = all(each.done and each.backup == backup.id for each in own)
+    return sorted(names) if complete and {each.name for each in own} == names else []
+
+
 def _is_plain(mount: Json) -> bool:
     """Return whether a mount is of a volume with a fixed name, whose content the nodes report."""
     source = mount.get("Source")

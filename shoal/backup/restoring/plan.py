@@ -24,7 +24,7 @@ from manager.explain.formatting import span
 from manager.replicated_volumes.users import services_naming
 from manager.store import View
 from manager.store.tables import stack_of
-from shoal.backup.manifest import Manifest, VolumePart, stand_in
+from shoal.backup.manifest import Manifest, Missing, VolumePart, stand_in
 from shoal.backup.restoring.dump_plan import dump_steps
 
 CLUSTER = "the cluster"
@@ -63,6 +63,18 @@ def stack_plan(backups: Sequence[Manifest], state: View, stack: str, present: Se
     steps = [*_images(backups, state, stack), *_parts(backups, state, stack, everyone), definitions]
     steps += dump_steps(backups, state, stack)
     return _plan(f"stack {stack}", backups, state, steps)
+
+
+def concerns_stack(missing: Missing, state: View, stack: str) -> bool:
+    """Return whether a stack may need a part that a backup lacks. `state` is that backup's."""
+    kind, _, image = missing.key.partition(" ")
+    if kind != "image":
+        return missing.stack in (None, stack)
+    services = [each for each in state.all(Service) if stack_of(each) == stack]
+    tasks = [spec.task_template for e in services for spec in (*e.served_specs, e.previous_spec) if spec]
+    containers = [task.container_spec for task in tasks if task.container_spec]
+    names = {name for each in containers for name in (each.image, *(m.source for m in each.mounts or ()))}
+    return image in names.union(*map(images_of, tasks))
 
 
 def unrecorded(backup: Manifest, state: View, stack: str) -> list[tuple[str, str]]:

@@ -6,6 +6,7 @@ import io
 import random
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -130,7 +131,7 @@ class Restorer:
     async def stack(self, name: str, asked: StackRequest) -> Json:
         """Restore a stack's volumes and definitions."""
         await self._open(asked)
-        backups = await self._backups(asked, lambda missing: missing.stack in (None, name))
+        backups = await self._backups(asked, lambda _: True, name)
         services = {
             each["Spec"]["Name"]: Service(id=each["ID"], spec=converted(each["Spec"], ServiceSpec))
             for each in await self._proxy.call("GET", "/services")
@@ -255,7 +256,13 @@ class Restorer:
                 step, restore.backup, await self._manifest(step.backup), time.time_ns()
             ):
                 self._report(origin)
-        run = Run(self._proxy, restore, self._take, self._report)
+
+        async def take(step: RestoreStep, node: Json | None) -> str:
+            node_id = await self._take(step, node)
+            self._dumps.note_written(step)
+            return node_id
+
+        run = Run(self._proxy, restore, take, self._report)
         await run.run(expected)
         warnings = [*await run.warnings(), *still_awaited(run.steps, await claimed_data(self._swarm))]
         outcome = {"AbsentNodes": sorted(run.absent), "Errors": run.errors, "Warnings": warnings}
@@ -299,10 +306,12 @@ class Restorer:
             self._passphrase = record.settings.store.passphrase if record else ""
         self._repository, self._force = opened.repository, asked.force
 
-    async def _backups(self, asked: StackRequest, concerns: Callable[[Missing], bool]) -> list[Manifest]:
+    async def _backups(
+        self, asked: StackRequest, concerns: Callable[[Missing], bool], stack: str = ""
+    ) -> list[Manifest]:
         """Return the chosen backup, then as many earlier ones as its failed parts need.
 
-        What it lacks is reported, as far as that `concerns` the restore.
+        What it lacks is reported, as far as that `concerns` the restore, or the `stack` if one is given.
         """
         snapshots, membership = await manifest_snapshots(self._repository), self._swarm.membership()
         if not asked.backup:
@@ -335,6 +344,8 @@ class Restorer:
             raise NotFound(f"the repository has no backup {asked.backup or ''}".strip())
         chosen = manifests[0]
         self._report(f"restoring from backup {chosen.id}, {restore_plan.age(chosen.time, time.time_ns())}")
+        if stack:
+            concerns = partial(restore_plan.concerns_stack, state=await self._state(chosen), stack=stack)
         for missing in filter(concerns, chosen.failed):
             if any(part.key == missing.key for part in chosen.volumes):
                 instead = "that of another node with this hostname stands for it"

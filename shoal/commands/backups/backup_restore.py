@@ -177,6 +177,8 @@ def _restore(session: Session, path: str, common: Json, own: Json, detach: bool 
         eprint(f"failed: {line}")
     if left["Errors"]:
         raise Unavailable(f"the restore is not finished, and services may wait for it: {_next(left, common)}")
+    if not own.get("Target"):  # a volume under a new name has no services
+        eprint("the services may still be starting: `shoal service ls` shows when they run")
     print_line("The restore is complete.")
 
 

@@ -10,12 +10,19 @@ from cluster.extensions.backup import EXCLUDE, LOAD
 from cluster.objects import Service
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.rbac import STACK
-from cluster.spec import ServiceSpec
+from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
 from manager.store import Transaction, View
 from shoal.backup.manifest import DumpPart, Manifest, Missing
 from shoal.backup.restic import Stored
 from shoal.backup.restoring.dump_loader import DumpLoader
-from shoal.backup.restoring.dump_plan import NotLoaded, dump_steps, too_early, volumes_to_fill
+from shoal.backup.restoring.dump_plan import (
+    NotLoaded,
+    dump_steps,
+    restored_volumes,
+    too_early,
+    volumes_to_fill,
+)
+from shoal.backup.restoring.plan import concerns_stack
 from shoal.backup.restoring.run import RECORD, Run
 
 NOTHING = Stored("", 0, "")
@@ -57,6 +64,41 @@ def test_the_excluded_volumes_of_a_single_replica_are_those_to_fill():
 def test_any_other_service_gets_no_dump(given, reason):
     with pytest.raises(NotLoaded, match=reason):
         volumes_to_fill(given)
+
+
+def test_a_dump_is_needless_only_if_all_the_data_came_back_from_its_backup():
+    done, chosen = RestoreStep(kind=StepKind.VOLUME, name="data", backup="b", done=True), backup("b", "db")
+    assert restored_volumes(spec({}), chosen, [done]) == ["data"]
+    for steps in ([], [replace(done, done=False)], [done, replace(done, backup="older")]):
+        assert not restored_volumes(spec({}), chosen, steps)
+    assert not restored_volumes(spec(), chosen, [done])
+    assert not restored_volumes(spec({}, Type="bind"), chosen, [done])
+
+
+@pytest.mark.parametrize("skipped", [False, True])
+async def test_the_dump_is_advised_unless_its_volume_was_written(monkeypatch, skipped):
+    volume, said = RestoreStep(kind=StepKind.VOLUME, name="data", backup="b", done=True), []
+
+    async def call(method, path):
+        return [{"Spec": spec({})}]
+
+    async def read_restore(proxy):
+        return Restore(subject="stack shop", backup="b", steps=(volume,))
+
+    monkeypatch.setattr("shoal.backup.restoring.dump_loader.read_restore", read_restore)
+    loader = DumpLoader(SimpleNamespace(proxy=SimpleNamespace(call=call)), None, said.append)
+    loader.note_written(replace(volume, name="other") if skipped else volume)
+    await loader.take(RestoreStep(kind=StepKind.DUMP, name="db"), backup("b", "db"), None)
+    assert ("To load it" in said[0], "is not needed" in said[0]) == (skipped, not skipped)
+
+
+def test_a_stacks_restore_names_only_the_missing_images_that_it_runs():
+    state = Transaction(View.empty())
+    task = TaskSpec(container_spec=ContainerSpec(image="redis:7"))
+    state.create(Service(id="a", spec=ServiceSpec(name="a", labels={STACK: "shop"}, task_template=task)))
+    missing = Missing("image redis:7", "", "")
+    assert [concerns_stack(missing, state, stack) for stack in ("shop", "notes")] == [True, False]
+    assert concerns_stack(Missing("node:n", "", ""), state, "notes")
 
 
 def test_a_stack_waits_for_its_dump_which_may_be_an_earlier_backups():
