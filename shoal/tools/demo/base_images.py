@@ -133,6 +133,7 @@ def _redis(rootfs: Path) -> None:
 def _python(rootfs: Path) -> None:
     (python,) = rootfs.glob("usr/bin/python3.*")
     (rootfs / "usr/bin/python3").symlink_to(python.name)
+    (rootfs / "usr/local/bin/python").symlink_to("/usr/bin/python3")
     modules = "http.server, pathlib, psycopg2, redis, signal, sqlite3, urllib.request, uuid"
     _inside(rootfs, "/usr/bin/python3", "-E", "-c", f"import {modules}")  # compiles what each start would
 
