@@ -36,7 +36,8 @@ def test_warnings_are_shown(engine: FakeEngine, run: Run) -> None:
     outcome = {"AbsentNodes": [], "Errors": [], "Warnings": ["db can't run there"]}
     engine.on("POST", "/shoal/backup/restore/volumes/db", outcome)
     done = run("restore", "volume", "db")
-    assert (done.status, done.err) == (0, "warning: db can't run there\n")
+    starting = "the services may still be starting: `shoal service ls` shows when they run\n"
+    assert (done.status, done.err) == (0, "warning: db can't run there\n" + starting)
 
 
 @pytest.mark.parametrize(
