@@ -1,18 +1,28 @@
 """A real webhook hears of a lost host once, with what it took along, and of a start without data."""
 
+import time
 from pathlib import Path
 
 import pytest
 
-from tests.support.cluster import Json, eventually, playground
+from tests.support.cluster import Cluster, Json, eventually, playground
 from tests.support.shoal_command import attempt, shoal
 from tests.support.webhook import URL, Webhook
+from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(400)]
 
 
 def _of_data(hook: Webhook) -> list[Json]:
     return [each for each in hook.entries("began") if each["kind"] == "data-left-behind"]
+
+
+def _write_data(cluster: Cluster, service: str) -> None:
+    """Write into the service's volume, and wait until its node has reported that. No route shows the report:
+    `shoal volume ls` asks the nodes themselves."""
+    (task,) = cluster.tasks_in(service, "running")
+    cluster.enter(task, "date > /d/rows")
+    time.sleep(3 * VOLUMES_INTERVAL_SECONDS)
 
 
 def test_a_lost_host_is_one_message_and_lost_data_another(
@@ -24,9 +34,9 @@ def test_a_lost_host_is_one_message_and_lost_data_another(
         pinned = ("--constraint", "node.hostname==host2")
         cluster.run("pinned", *pinned)
         cluster.docker("node", "update", "--availability", "pause", "host1")
-        writer = ("--", "sh", "-c", "date > /d/rows; sleep infinity")
+        writer = ("--", "sleep", "infinity")
         cluster.run("db", "--mount", "source=data,target=/d", "--label", "shoal.failover.after=15s", *writer)
-        eventually("host2 has reported the data", lambda: "data" in shoal(cluster, "volume", "ls"))
+        _write_data(cluster, "db")
         cluster.docker("node", "update", "--availability", "active", "host1")
         shoal(cluster, "notify", "add", "ops", URL)
 
@@ -51,7 +61,7 @@ def test_a_lost_host_is_one_message_and_lost_data_another(
             "other", "--mount", "source=other,target=/d", "--label", "shoal.failover.after=1h", *writer
         )
         cluster.docker("node", "update", "--availability", "active", "host1")
-        eventually("host2 has reported the data", lambda: "other" in shoal(cluster, "volume", "ls"))
+        _write_data(cluster, "other")
         cluster.playground.kill("host2")
         eventually("host2 is down", lambda: cluster.nodes()["host2"]["Status"]["State"] == "down")
         cluster.docker("node", "rm", "--force", "host2")
