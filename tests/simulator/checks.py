@@ -278,7 +278,7 @@ class Checks:
                                 state.pop(key, None)
                             else:
                                 state[key] = event.new
-                        if not watch.waiting:
+                        if not watch.waiting and not store.bursts.held.events:  # those come later
                             self._check_watched(node, state, store.view())
                 except WatchLagged:
                     continue
