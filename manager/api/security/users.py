@@ -13,6 +13,7 @@ from cluster.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from cluster.objects import User
 from cluster.objects.formats import TASK_RIGHTS
 from cluster.objects.user import with_removed
+from cluster.protocol.messages import UsersChanged
 from cluster.rbac import digest, new_token, rights_named, role_named
 from cluster.released.structs import Adaptable
 from cluster.validation.stack_pattern import is_pattern
@@ -55,16 +56,18 @@ async def known_users(request: web.Request) -> web.Response:
     """GET /internal/users gives shoald the users that this manager knows, with their tokens' digests.
 
     `since`: the version that the node knows already. Raises Unavailable if this manager is behind that.
+    `versioned`: the answer is a `UsersChanged`; nodes of earlier releases take a plain list.
     """
     access = request.app[ACCESS]
     cluster = access.store.view().cluster()
-    if (cluster.version if cluster is not None else 0) < (whole(request.query.get("since", "")) or 0):
+    version = cluster.version if cluster is not None else 0
+    if version < (whole(request.query.get("since", "")) or 0):
         raise Unavailable("this manager knows older users than the node does: ask another one")
     users = with_removed(cluster.users, cluster.removed_users) if cluster is not None else ()
     if "node_id" in request.match_info and "since" not in request.query:  # its version knows no expiry
         now = access.clock.now()
         users = tuple(replace(user, token="") if user.expired(now) else user for user in users)
-    return answer(users)
+    return answer(UsersChanged(users=users, version=version) if "versioned" in request.query else users)
 
 
 @documented(body=Wanted, returns=Json, status=201)

@@ -91,6 +91,8 @@ class KnownUsers:
         self._file = store.root / "users.json"
         self._kept: _Kept | None = None
         self._asked: int | None = None
+        self._answered = 0
+        """A manager's answer gave the cached users as of this version; the session may lag behind it."""
         self._asking = asyncio.Lock()
         self._uses = LastUses(store.root / "users-seen.json")
         self.by_session = False
@@ -125,10 +127,16 @@ class KnownUsers:
         self.by_session = False
 
     def told(self, message: UsersChanged) -> None:
-        """Take the leader's users in place of the cached ones, even older ones: a restore goes back."""
-        if (node := self._membership()) is not None:
-            self._keep(_Kept(node.cluster_id, message.users, message.version))
-            self.by_session = True
+        """Take the leader's users, unless a manager has answered with newer ones. A session's first are
+        always taken: a restore goes back."""
+        if (node := self._membership()) is None:
+            return
+        if not self.by_session or message.version >= self._answered:
+            self._answered = 0
+        self._keep(
+            _Kept(node.cluster_id, self._known().users if self._answered else message.users, message.version)
+        )
+        self.by_session = True
 
     def _keep(self, kept: _Kept) -> None:
         before, self._kept = self._kept, kept
@@ -172,33 +180,35 @@ class KnownUsers:
 
     async def _ask(self, node: Membership) -> None:
         since, before = self._known().version, self._kept
+        query = f"?since={since}&versioned"
         try:
-            users = await (self._own_manager(since) if self._proxy.attached else self._others(node, since))
+            said = await (self._own_manager(query) if self._proxy.attached else self._others(node, query))
+            answer = msgspec.convert({"users": said} if isinstance(said, list) else said, UsersChanged)
         except (ShoalError, OSError, TimeoutError, *UNREADABLE) as error:
             log.warning(
                 "no manager says which users there are: going by what this node knew",
                 extra={"reason": str(error) or type(error).__name__},
             )
             return
-        if self._kept is before:  # what the session has told meanwhile may be newer
-            self._keep(_Kept(node.cluster_id, users, since))
+        # The session may have told meanwhile. An earlier release's answer has no version.
+        if self._kept is before or answer.version > self._known().version:
+            self._answered = answer.version
+            self._keep(_Kept(node.cluster_id, answer.users, self._known().version))
 
-    async def _own_manager(self, since: int) -> tuple[User, ...]:
-        query = f"?since={since}" if since else ""
-        users = await self._proxy.call("GET", f"/internal/users{query}", timeout=_TIMEOUT_SECONDS)
-        return msgspec.convert(users, tuple[User, ...])
+    async def _own_manager(self, query: str) -> object:
+        return await self._proxy.call("GET", f"/internal/users{query}", timeout=_TIMEOUT_SECONDS)
 
-    async def _others(self, node: Membership, since: int) -> tuple[User, ...]:
+    async def _others(self, node: Membership, query: str) -> object:
         why = "this node knows none"
         async with posting(self._store.identity(), _ASKING) as post:
             for manager in node.managers:
                 try:
-                    said = await post(manager.address, f"/users/{node.node_id}?since={since}", b"")
+                    said = await post(manager.address, f"/users/{node.node_id}{query}", b"")
                 except (OSError, TimeoutError) as error:
                     why = f"{manager.address}: {str(error) or type(error).__name__}"
                     continue
                 if said.status < 400:
-                    return msgspec.json.decode(said.text, type=tuple[User, ...])
+                    return msgspec.json.decode(said.text)
                 why = f"{manager.address}: {said.text[:200]}"
         raise Unavailable(why)
 

@@ -45,6 +45,7 @@ async def test_a_manager_that_is_behind_the_node_tells_no_users(api: Api) -> Non
     version = (await api.ok("GET", "/swarm"))["Version"]["Index"]
     assert (await api("GET", f"/internal/users?since={version}"))[0] == 200
     assert (await api("GET", f"/internal/users?since={version + 1}"))[0] == 503
+    assert (await api.ok("GET", "/internal/users?versioned"))["version"] == version
 
 
 async def test_another_role_keeps_the_stacks(api: Api) -> None:

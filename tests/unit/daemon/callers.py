@@ -19,7 +19,7 @@ class Managers:
         self.attached, self.away = True, False
 
     async def call(self, method: str, path: str, *, timeout: float) -> Any:
-        assert (method, path) == ("GET", "/internal/users")
+        assert (method, path.partition("?")[0]) == ("GET", "/internal/users")
         if self.away:
             raise Unavailable("no manager")
         return self.users

@@ -181,13 +181,31 @@ async def test_a_cluster_without_users_leaves_no_file(node: Node) -> None:
 
 async def test_an_answer_that_was_under_way_brings_nobody_back(node: Node) -> None:
     async def overtaken(method: str, path: str, *, timeout: float) -> Any:
-        assert path == "/internal/users?since=7"
+        assert path == "/internal/users?since=7&versioned"
         node.users.told(UsersChanged(version=8))
         return msgspec.to_builtins([ADMIN])
 
     node.users.told(UsersChanged(users=(ADMIN,), version=7))
     node.managers.call = overtaken  # type: ignore[method-assign]
     assert await node.users.all() == ()
+
+
+async def test_a_session_that_lags_behind_an_answer_brings_no_right_back(node: Node) -> None:
+    viewer = replace(ADMIN, role="viewer")
+
+    async def ahead(method: str, path: str, *, timeout: float) -> Any:
+        return msgspec.to_builtins(UsersChanged(users=(viewer,), version=9))
+
+    node.users.told(UsersChanged(version=7))
+    node.managers.call = ahead  # type: ignore[method-assign]
+    assert await node.users.all() == (viewer,)
+    node.users.told(UsersChanged(users=(ADMIN,), version=8))
+    assert node.users.latest == (viewer,)
+    node.users.session_opened()
+    node.users.told(UsersChanged(users=(ADMIN,), version=3))  # as after a restore
+    assert node.users.latest == (ADMIN,)
+    node.users.told(UsersChanged(version=4))
+    assert node.users.latest == ()
 
 
 @pytest.mark.parametrize(
