@@ -117,6 +117,7 @@ def proxies(options: Options) -> str:
         "Caddy": f"Caddy {peer.version(CADDY, 'version')}",
     }
     names[ingress.OWN_POST] = f"{names[ingress.OWN]}, POST"
+    names[ingress.KEPT_POST] = f"{names[ingress.OWN]}, POST with `keep-alive`"
     names[ingress.BY_HAND_POST] = f"{names[ingress.BY_HAND]}, POST"
     with ingress.contested(options.rounds(INGRESS_ROUNDS)) as (_, _, contest):
         rows = [

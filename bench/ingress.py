@@ -38,6 +38,7 @@ ROUNDS, REPLICAS, NAMES, NAMES_A_SERVICE, CLIENTS = 9, 4, 1000, 100, 8
 IMAGE, HOST = "web:1", "web.example"
 OWN, BY_HAND = "Shoal", "HAProxy by hand"
 OWN_POST, BY_HAND_POST = f"{OWN}, POST", f"{BY_HAND}, POST"
+KEPT_POST, KEPT_HOST = f"{OWN_POST} with keep-alive", "kept.example"
 SHARE = 0.95
 _HAPROXY = """\
 defaults
@@ -95,6 +96,7 @@ def _contest(tools: Tools, client: Spot, address: str, ports: dict[str, int], ro
         for name, port in ports.items()
     }
     ways |= {OWN_POST: partial(ways[OWN], post=True), BY_HAND_POST: partial(ways[BY_HAND], post=True)}
+    ways[KEPT_POST] = partial(ways[OWN_POST], host=KEPT_HOST)
     for name, way in ways.items():
         until(f"{name} answers", lambda way=way: not way().failed, 20)
     contest = Contest(dict(ways))
@@ -108,13 +110,12 @@ def _speed(bar: Bar, contest: Contest) -> None:
         bar.rows.append(
             (f"requests a second, {name}", f"{contest.rate(name):,.0f}", str(contest.failed(name)))
         )
-        if name in (OWN, OWN_POST):
-            bar.check(not contest.failed(name), f"{contest.failed(name)} failed with {name}")
-        else:
-            ratio = contest.rates(OWN_POST if name == BY_HAND_POST else OWN, name)
-            bar.check(
-                ratio >= SHARE if name in (BY_HAND, BY_HAND_POST) else ratio > 1, f"{ratio:.2f} of {name}"
-            )
+    for name in (OWN, OWN_POST, KEPT_POST):
+        bar.check(not contest.failed(name), f"{contest.failed(name)} failed with {name}")
+    for own, other in ((OWN, BY_HAND), (OWN_POST, BY_HAND_POST), (KEPT_POST, BY_HAND_POST)):
+        bar.check((ratio := contest.rates(own, other)) >= SHARE, f"{own}: {ratio:.2f} of {other}")
+    for other in ("Traefik", "Caddy"):
+        bar.check((ratio := contest.rates(OWN, other)) > 1, f"{ratio:.2f} of {other}")
 
 
 @contextmanager
@@ -300,7 +301,8 @@ def contested(rounds: int) -> Iterator[tuple[Playground, str, Contest]]:
         command = ("env", f"PATH={path}", *SHOAL.command, "--http-port=80", "--https-port=443")
         with playground(Daemon(OWN, command, SHOAL.process), 2, 1, folder / "web.tar") as place:
             engine, spot = place.engine("host1"), host_spot(place, CLIENT)
-            service = _site(engine, "web", HOST, REPLICAS)
+            kept = {"kept.host": KEPT_HOST, "kept.keep-alive": "true"}
+            service = _site(engine, "web", HOST, REPLICAS, **kept)
             until("the tasks run", lambda: len(running(engine, service)) == REPLICAS)
             addresses = (each["NetworksAttachments"][0]["Addresses"][0] for each in running(engine, service))
             tasks = [f"{each.partition('/')[0]}:{web_image.PORT}" for each in addresses]

@@ -26,6 +26,7 @@ PREFIX = "shoal.http."
 HOST, PATH, PORT, TLS, PROTOCOL = (f"{PREFIX}{name}" for name in ("host", "path", "port", "tls", "protocol"))
 STRIP, REDIRECT, STICKY = (f"{PREFIX}{name}" for name in ("strip-prefix", "redirect", "sticky"))
 PASSWORD, ALLOW, MAX_BODY, RATE = (f"{PREFIX}{name}" for name in ("password", "allow", "max-body", "rate"))
+KEEP_ALIVE = f"{PREFIX}keep-alive"
 _NOT_INHERITED = (PATH, STRIP, REDIRECT)
 """A named route takes all other options from the service's first route, unless it sets them itself."""
 
@@ -84,6 +85,7 @@ class HttpRoute(Record, frozen=True):
     allow: tuple[str, ...] = ()  # the subnets of the only clients; empty: all
     max_body: int = 0  # bytes; 0: no limit
     rate: tuple[int, int] | None = None  # a client may make so many requests in so many seconds
+    keep_alive: bool = False  # the containers keep idle connections, so a POST can take one too
 
     @property
     def guarded(self) -> bool:
@@ -418,6 +420,7 @@ HTTP = Extension(
         Option(ALLOW, _allow, "Serve only these addresses and subnets, or off", "10.0.0.0/8", form=Form.LIST),
         Option(MAX_BODY, _max_body, "Max size of a request's body, or off", "10m"),
         Option(RATE, _rate, "Max requests of a client at a node, per s, m or h; or off", "20/s"),
+        Option(KEEP_ALIVE, boolean, "Reuse connections to the containers for POST, too", "true"),
     ],
     who=Who.TEAM,
     modes=Modes.NO_JOBS,

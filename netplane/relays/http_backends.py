@@ -1,8 +1,9 @@
 """Describes each HTTP route as a backend of HAProxy, with a server for each task. It does no I/O.
 
-A backend has two sections with the same options. GET and HEAD go to the first, which keeps a copy of each
-and sends it again if the task breaks off. Other requests must not be sent twice, and go to `NAME.once`. Both
-keep their connections, but close an idle one before its task would, so that no request meets that close.
+A backend has two sections with the same options. GET and HEAD go to the first, on connections that are kept:
+if a task closes one just then, the request is sent again. Other requests must not be sent twice, so each gets
+a new connection in the section `NAME.once`. There connections are kept only if no close comes unannounced: by
+HTTP/2, or on a route with `keep-alive`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -10,7 +11,7 @@ from functools import lru_cache
 from hashlib import sha256
 from typing import NamedTuple
 
-from cluster.extensions.http import ACME, H2C, HttpRoute
+from cluster.extensions.http import ACME, H2C, HTTP1, HttpRoute
 from netplane.model import Routed
 from netplane.relays import http_site
 from netplane.relays.http_edge import HOST, SCHEME
@@ -40,15 +41,9 @@ _PATIENT = """\
   hash-type consistent
   http-request del-header Shoal-Balance
 """
-# A client's first request gets a new connection, which no task has closed. If a later one meets a close, the
-# client's connection is closed too: it sees what it would see of the task without a proxy.
-_NEVER_TWICE = "  retry-on conn-failure\n  http-reuse safe\n"
 _STICKY = "dynamic-cookie-key"
-# At each delay HAProxy halves its estimate of the connections needed, and closes half of those above it
-# (server.c, srv_cleanup_idle_conns). So one idle connection goes within 0.3 s, and thousands within the 2 s
-# after which gunicorn closes them. All servers need the same delay: they share a timer, and a shorter delay
-# does not bring it forward (srv_add_to_idle_list).
-_POOL = "pool-max-conn -1 pool-purge-delay 100ms"
+_KEPT = "kept"
+"""In a server's name, this protocol is HTTP/1.1 on connections that are kept for every method."""
 
 
 class Options(NamedTuple):
@@ -130,7 +125,10 @@ def _servers(part: Routed, virtual_ip: str, virtual_port: int) -> Iterator[str]:
     ports, on_trial = dict(part.ports), set(part.on_trial)
     for address in part.backends:
         kind = TRIAL_SERVER if part.untried or address in on_trial else "task"
-        yield f"{kind}_{address}_{ports.get(address, part.route.port)}_{part.route.protocol}"
+        # HAProxy 3.0 does not count a request that a task breaks off on a kept connection; trials must.
+        kept = part.route.keep_alive and part.route.protocol == HTTP1 and kind != TRIAL_SERVER
+        protocol = _KEPT if kept else part.route.protocol
+        yield f"{kind}_{address}_{ports.get(address, part.route.port)}_{protocol}"
 
 
 @lru_cache(maxsize=4096)
@@ -142,9 +140,8 @@ def digest(options: Options) -> str:
 def server_arguments(server: str, section: str) -> str:
     """Return what follows a server's name in the configuration, and in the command `add server`."""
     kind, address, port, protocol = server.split("_")
-    # HAProxy 3.0 does not count a request that a task breaks off on a kept connection, unless it repeats it.
-    uncounted = kind == TRIAL_SERVER and section.endswith(ONCE) and protocol != H2C
-    pool = "pool-max-conn 0" if kind == "wake" or uncounted else _POOL
+    kept = kind != "wake" and not (protocol == HTTP1 and section.endswith(ONCE))
+    pool = "pool-max-conn -1 pool-purge-delay 5s" if kept else "pool-max-conn 0"
     return f"{address}:{port} weight 1 {pool}{' proto h2' if protocol == H2C else ''}"
 
 
@@ -159,7 +156,7 @@ def sections(name: str, options: Options, servers: Iterable[str] = ()) -> str:
     rules = options.rules.replace(OWN_NAME, name).splitlines(keepends=True)
     shared = [line for line in rules if not line.lstrip().startswith("stick-table ")]
     text = []
-    for section, lines in ((name, rules), (name + ONCE, [*shared, _NEVER_TWICE])):
+    for section, lines in ((name, rules), (name + ONCE, [*shared, "  retry-on conn-failure\n"])):
         text += [f"\nbackend {section}\n", *lines]
         text += [f"  server {each} {server_arguments(each, section)}\n" for each in sorted(servers)]
     return "".join(text) + options.sections

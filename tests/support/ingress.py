@@ -1,11 +1,9 @@
 """A node's HTTP ingress with a real HAProxy, and tasks on loopback, for tests in namespaces of their own."""
 
 import asyncio
-import math
 import os
 import subprocess
 import sys
-import time
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -145,8 +143,8 @@ class Task:
         self.status = status
         """With 0, it closes the connection without an answer."""
         self.headers = ""
-        self.keep_alive = math.inf
-        """It closes a connection that was idle for so many seconds, just as the next request arrives."""
+        self.hangs_up = False
+        """If set, it closes a connection just as a second request arrives."""
         self.heads: list[str] = []
         self.connections: Counter[str] = Counter()
         """Connections are counted by the method of their first request."""
@@ -157,16 +155,14 @@ class Task:
         return self
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        first, answered = True, math.inf
+        first = True
         try:
-            while head := (await reader.readuntil(b"\r\n\r\n")).decode():
-                if time.monotonic() - answered >= self.keep_alive:
-                    break
+            while (head := (await reader.readuntil(b"\r\n\r\n")).decode()) and (first or not self.hangs_up):
                 self.heads.append(head)
                 self.connections[head.split()[0]] += first
                 if not self.status:
                     break
-                first, answered, length = False, time.monotonic(), f"Content-Length: {len(self.address)}"
+                first, length = False, f"Content-Length: {len(self.address)}"
                 writer.write(
                     f"HTTP/1.1 {self.status} X\r\n{self.headers}{length}\r\n\r\n{self.address}".encode()
                 )

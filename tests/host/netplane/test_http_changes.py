@@ -29,8 +29,9 @@ A, B, C = (f"127.0.1.{number}" for number in (1, 2, 3))
 STICKY = Options("  cookie task insert indirect nocache dynamic\n  dynamic-cookie-key k\n")
 
 
-def site(name: str, *tasks: str, path: str = "/", **more: Any) -> Routed:
-    return Routed(name, HttpRoute(hosts=(name.partition("/")[0],), path=path, port=8080), tasks, name, **more)
+def site(name: str, *tasks: str, path: str = "/", keep_alive: bool = False, **more: Any) -> Routed:
+    route = HttpRoute(hosts=(name.partition("/")[0],), path=path, port=8080, keep_alive=keep_alive)
+    return Routed(name, route, tasks, name, **more)
 
 
 def give_options(options: dict[str, Options]) -> None:
@@ -131,45 +132,34 @@ async def certificates_change_in_one_process(run_dir: Path) -> None:
     assert node.pid == pid
 
 
-async def connections_are_kept(run_dir: Path) -> None:
+async def connections_are_kept_and_no_post_is_lost(run_dir: Path) -> None:
     tasks = [await Task(each).start() for each in (A, B)]
     node, client = Node(run_dir), Client()
     await node.join(site("web", A))
     await node.route(site("web", A, B))
-    for method in ("GET", "POST"):
-        begun = time.monotonic()
-        assert Counter([(await client.ask("web", method=method))[1] for _ in range(40)]) == {A: 20, B: 20}
-        purges = (time.monotonic() - begun) / 0.1
-        assert all(each.connections[method] <= 2 + purges for each in tasks), [t.connections for t in tasks]
-
+    assert Counter([(await client.ask("web"))[1] for _ in range(40)]) == {A: 20, B: 20}
+    assert all(each.connections["GET"] <= 2 for each in tasks), [each.connections for each in tasks]
     for each in tasks:
-        each.keep_alive = 0
-    for _ in range(4):
-        assert (await client.ask("web"))[0] == 200
-    posts = sum(head.startswith("POST") for each in tasks for head in each.heads)
-    for method in ("POST", "GET", "PUT", "POST") * 5:  # the tasks close unannounced, as uWSGI does
-        assert (await ask("web", method=method))[0] == 200
-    assert sum(head.startswith("POST") for each in tasks for head in each.heads) == posts + 10
+        each.hangs_up = True
+    for method in ("POST", "GET", "PUT", "POST") * 5:
+        assert (await client.ask("web", method=method))[0] == 200
+    assert sum(head.startswith("POST") for each in tasks for head in each.heads) == 10
 
 
-async def a_post_meets_no_idle_close_and_is_never_repeated(run_dir: Path) -> None:
+async def keep_alive_keeps_connections_for_post_and_repeats_none(run_dir: Path) -> None:
     task, node = await Task(A).start(), Node(run_dir)
-    task.keep_alive = 2  # as gunicorn
     await node.join(site("web", A))
-    assert await ask("web") == (200, A)  # its connection is the first to set HAProxy's timer
-
-    clients = [Client() for _ in range(50)]
-
-    async def burst() -> set[tuple[int, str]]:
-        return set(await asyncio.gather(*(client.ask("web", method="POST") for client in clients)))
-
-    assert await burst() == {(200, A)}
-    await asyncio.sleep(task.keep_alive)
-    assert await burst() == {(200, A)}
+    pid = node.pid
+    for keep_alive, connections in ((True, range(1, 3)), (False, [20]), (True, range(3))):
+        await node.route(site("web", A, keep_alive=keep_alive))
+        task.connections.clear()
+        assert {await ask("web", method="POST") for _ in range(20)} == {(200, A)}
+        assert task.connections["POST"] in connections, (keep_alive, task.connections)
+    assert node.pid == pid
     task.status = 0
     with contextlib.suppress(asyncio.IncompleteReadError):  # HAProxy 3.0 hangs up as the task did
         assert (await ask("web", method="POST"))[0] == 502
-    assert sum(head.startswith("POST") for head in task.heads) == 101
+    assert sum(head.startswith("POST") for head in task.heads) == 61
 
 
 async def an_older_process_follows_withdrawals(run_dir: Path) -> None:
@@ -311,8 +301,8 @@ async def a_frozen_proxy_is_reported_until_it_answers(run_dir: Path) -> None:
         routes_change_in_one_process,
         heads_are_bounded,
         certificates_change_in_one_process,
-        connections_are_kept,
-        a_post_meets_no_idle_close_and_is_never_repeated,
+        connections_are_kept_and_no_post_is_lost,
+        keep_alive_keeps_connections_for_post_and_repeats_none,
         an_older_process_follows_withdrawals,
         a_cookie_picks_the_task_and_bad_options_harm_no_other,
         requests_count_for_the_version_that_got_them,

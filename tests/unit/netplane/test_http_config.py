@@ -30,9 +30,9 @@ def test_each_service_has_a_backend_and_its_names_and_path_lead_to_it() -> None:
     found = configuration(services)
     owners = {name: found.layout.owners[at] for name, at in map(str.split, found.routes.splitlines())}
     assert owners == {"*.b.example/": "s1", "a.example/": "s1", "a.example/api/": "s2"}
-    repeated, once = sections_of(found, "a.example/")
-    assert " 10.0.0.3:80 weight 1 pool-max-conn -1" in repeated
-    assert once == "  retry-on conn-failure\n  http-reuse safe\n" + repeated
+    kept, once = sections_of(found, "a.example/")
+    assert " 10.0.0.3:80 weight 1 pool-max-conn -1" in kept
+    assert " 10.0.0.3:80 weight 1 pool-max-conn 0" in once
     assert "server" not in "".join(sections_of(found, "a.example/api/"))
 
 
