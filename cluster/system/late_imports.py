@@ -33,6 +33,10 @@ _daemons: set[str] = set()  # the packages whose lists are in use
 _loaders: list[ThreadPoolExecutor] = []
 
 
+class FilesReplaced(ShoalError):
+    """The code for a request can't be loaded. This is no verdict on the request, as a refusal is."""
+
+
 class StandIn:
     """Stands for a module, or for a function or class in it, until it is used."""
 
@@ -98,7 +102,7 @@ def _load(path: str) -> Any:
     """
     if path.partition(":")[0] not in sys.modules:
         if _installation() != _STARTED_FROM:
-            raise ShoalError(
+            raise FilesReplaced(
                 "Shoal's files on this node were replaced or removed while it ran, and this needs code that "
                 "it has not loaded: restart shoald (containers go on running)"
             )

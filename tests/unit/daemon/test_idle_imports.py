@@ -18,10 +18,16 @@ import pytest
 
 import cluster
 from cluster.errors import ShoalError
+from cluster.objects import Service
 from cluster.pki.self_signed import self_signed
+from cluster.seams import SystemClock
+from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
 from cluster.system import late_imports
 from cluster.system.late_imports import StandIn
+from manager.admission import services
 from manager.api.routes import ROUTES
+from manager.store import Store, Transaction
+from manager.store.entry import SCHEMA, Entry, encode
 from shoal.tools.install.collisions import PACKAGES
 from tests.support.stand_ins import unserved_uses
 from worker.build.builder import PRELOADED
@@ -181,6 +187,40 @@ async def test_a_daemon_loads_no_code_of_another_installation(feature, tmp_path,
         await handler("request")
     assert "late_feature" not in sys.modules
     assert StandIn("json", "loads", {})("1") == 1  # what is loaded goes on working
+
+
+APPLY = """
+from cluster.errors import ShoalError
+from cluster.seams import SystemClock
+from cluster.system import late_imports
+from manager.store import Store
+
+late_imports._STARTED_FROM = (0, 0)
+store = Store(SystemClock())
+try:
+    print(store.apply(1, {entry!r}))
+except ShoalError as error:
+    print("stops at", store.view().index, error)
+"""
+
+
+def test_a_manager_that_lacks_code_for_an_entry_stops_and_does_not_skip_it():
+    """The other managers apply the entry, so this one's state would differ from theirs for good."""
+    container = ContainerSpec(image="db", mounts=(Mount(source="data", target="/data"),))
+    tx = Transaction(Store(SystemClock()).view())
+    tx.create(Service(id="db", spec=ServiceSpec(name="db", task_template=TaskSpec(container_spec=container))))
+    entry = encode(Entry(SCHEMA, 1, "request", tx.changes(), {}, False))
+    assert re.match("stops at 0 .*restart shoald", printed("manager", APPLY.format(entry=entry)))
+
+
+def test_a_check_whose_code_is_lacking_lets_no_write_of_a_controller_pass(feature, tmp_path, monkeypatch):
+    """Such a write may keep a fault that the stored service has already, but this is not known to be one."""
+    monkeypatch.setattr(cluster, "__path__", [str(tmp_path)])
+    origin = next(each for each in services.Origin if each not in services._MANUAL)
+    monkeypatch.setitem(services._BY_ORIGIN, origin, [feature["Alias"]])
+    service = Service(id="db", spec=ServiceSpec(name="db"))
+    with pytest.raises(ShoalError, match="restart shoald"):
+        services._validate(Transaction(Store(SystemClock()).view()), service, service, origin)
 
 
 @pytest.mark.parametrize(("blocks", "kept"), [(1, False), (1 << 20, True)])
