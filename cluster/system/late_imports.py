@@ -22,7 +22,6 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from cluster import lazy, released
-from cluster.errors import ShoalError
 
 Handler = Callable[[Any], Awaitable[Any]]
 
@@ -33,8 +32,8 @@ _daemons: set[str] = set()  # the packages whose lists are in use
 _loaders: list[ThreadPoolExecutor] = []
 
 
-class FilesReplaced(ShoalError):
-    """The code for a request can't be loaded. This is no verdict on the request, as a refusal is."""
+class FilesReplaced(Exception):
+    """Code can't be loaded. It is no ShoalError, as those are taken for a verdict on an entry or a spec."""
 
 
 class StandIn:

@@ -20,7 +20,6 @@ from cluster.log_drivers.options import log_warnings
 from cluster.objects import Endpoint, Node, Service
 from cluster.objects.formats import AFFINITY_GROUPS, REPLICATED_VOLUMES
 from cluster.spec import EndpointSpec, ServiceSpec
-from cluster.system.late_imports import FilesReplaced
 from cluster.validation.combinations import precedence_warnings
 from cluster.validation.handover import claims
 from cluster.validation.network_options import check_endpoint_options
@@ -183,8 +182,6 @@ def _validate(tx: Transaction, old: Service | None, new: Service, origin: Origin
     for validator in _BY_ORIGIN[origin]:
         try:
             validator(tx, old, new)
-        except FilesReplaced:
-            raise
         except ShoalError:
             if origin in _MANUAL or old is None or _passes(validator, tx, old):
                 raise

@@ -8,7 +8,7 @@ from aiohttp import web
 from cluster.api.request import check_api_version, flag, refusal, refusal_code
 from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
 from cluster.seams import MILLISECOND
-from cluster.system.late_imports import late_handler
+from cluster.system.late_imports import FilesReplaced, late_handler
 from manager.api import reads
 from manager.api.access import ACCESS, OVERVIEWS, Access, SelfLeads
 from manager.api.answer import answer
@@ -179,6 +179,8 @@ async def errors(request: web.Request, handler: Handler) -> web.StreamResponse:
         return await handler(request)
     except ShoalError as error:
         return not_done(str(error)) if isinstance(error, NotLeader) else _refusal(request, error)
+    except FilesReplaced as error:
+        return problem(500, str(error))
     except web.HTTPException as error:
         return problem(error.status, refusal(error.status, error.reason), refusal_code(error.status))
     except web.RequestPayloadError as error:

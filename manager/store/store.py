@@ -12,7 +12,6 @@ from cluster.errors import InvalidArgument, OutOfSequence, ShoalError, Unavailab
 from cluster.ids import new_id
 from cluster.objects import Cluster, Config, Node, Secret, Service, StoreObject, Volume
 from cluster.seams import MILLISECOND, Clock, Random, system_random
-from cluster.system.late_imports import FilesReplaced
 from cluster.system.turns import Turns
 from manager.gc_tuning import no_collections
 from manager.store import snapshot
@@ -199,8 +198,7 @@ class Store:
     def apply(self, index: int, entry: bytes) -> Outcome:
         """Apply a committed entry; deterministic. A refused one changes nothing and says so in its outcome;
         one that was applied before (same request) has its first outcome again. Raises UnknownSchema,
-        msgspec.DecodeError or ValueError on an entry that can't be read, and FilesReplaced if the code for it
-        is lacking: the manager must stop, not skip it.
+        msgspec.DecodeError or ValueError on an entry that can't be read: the manager must stop, not skip it.
         """
         decoded = decode(entry)
         known = self._outcomes.get(decoded.request)
@@ -215,7 +213,7 @@ class Store:
             else:
                 self._view, events = applied(self._view, index, decoded.at, decoded.changes)
             outcome = Outcome(index)
-        except (UnknownSchema, FilesReplaced):  # the other managers apply the entry
+        except UnknownSchema:
             raise
         except ShoalError as error:
             self._view = self._view.at(index)

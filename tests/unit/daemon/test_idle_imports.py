@@ -17,7 +17,6 @@ from types import SimpleNamespace
 import pytest
 
 import cluster
-from cluster.errors import ShoalError
 from cluster.objects import Service
 from cluster.pki.self_signed import self_signed
 from cluster.seams import SystemClock
@@ -181,16 +180,15 @@ async def test_a_daemon_loads_no_code_of_another_installation(feature, tmp_path,
     if replaced:
         (tmp_path / "__init__.py").touch()
     monkeypatch.setattr(cluster, "__path__", [str(tmp_path)])
-    with pytest.raises(ShoalError, match="restart shoald"):
+    with pytest.raises(late_imports.FilesReplaced, match="restart shoald"):
         feature["Alias"]()
-    with pytest.raises(ShoalError, match="restart shoald"):
+    with pytest.raises(late_imports.FilesReplaced, match="restart shoald"):
         await handler("request")
     assert "late_feature" not in sys.modules
     assert StandIn("json", "loads", {})("1") == 1  # what is loaded goes on working
 
 
 APPLY = """
-from cluster.errors import ShoalError
 from cluster.seams import SystemClock
 from cluster.system import late_imports
 from manager.store import Store
@@ -199,7 +197,7 @@ late_imports._STARTED_FROM = (0, 0)
 store = Store(SystemClock())
 try:
     print(store.apply(1, {entry!r}))
-except ShoalError as error:
+except late_imports.FilesReplaced as error:
     print("stops at", store.view().index, error)
 """
 
@@ -219,7 +217,7 @@ def test_a_check_whose_code_is_lacking_lets_no_write_of_a_controller_pass(featur
     origin = next(each for each in services.Origin if each not in services._MANUAL)
     monkeypatch.setitem(services._BY_ORIGIN, origin, [feature["Alias"]])
     service = Service(id="db", spec=ServiceSpec(name="db"))
-    with pytest.raises(ShoalError, match="restart shoald"):
+    with pytest.raises(late_imports.FilesReplaced, match="restart shoald"):
         services._validate(Transaction(Store(SystemClock()).view()), service, service, origin)
 
 
