@@ -225,9 +225,10 @@ def _until_over(session: Session, id: str) -> Json:
 
 
 def _progress(progress: Json) -> str:
-    number = f"part {progress['Number']} of {progress['Total']}: " if progress["Total"] else ""
+    """Count the parts that are done: progress is sampled, so a quick part may never be seen under way."""
+    done = f"{progress['Number'] - 1} of {progress['Total']} parts done, now " if progress["Total"] else ""
     stored = f", {size(progress['Size'])} so far" if progress["Size"] else ""
-    return f"{number}{progress['Part']}{stored}"
+    return f"{done}{progress['Part']}{stored}"
 
 
 def _row(entry: Json) -> Record:
