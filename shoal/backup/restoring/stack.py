@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from cluster.api.deployments import Progress, Release, WantedService, WantedStack
+from cluster.api.deployments import Progress, Release, Releases, WantedService, WantedStack
 from cluster.api.spec_json import spec_json
 from cluster.engine_json import Json
 from cluster.errors import Conflict, ErrorCode, ShoalError
@@ -15,7 +15,8 @@ from cluster.objects import Config, Network, Secret, Service, Variables
 from cluster.objects.deployment import StepAction
 from cluster.spec import ServiceSpec
 from cluster.values.logins import bound
-from manager.deployments.releases import services_of
+from cluster.values.timestamps import rfc3339
+from manager.deployments.releases import history, services_of
 from manager.deployments.safe_defaults import is_safe
 from manager.orchestrator.rollout import as_good
 from manager.store import View
@@ -65,6 +66,20 @@ async def restore_stack(
             raise Conflict(step.error or f"release {release.number} has ended early: {release.message}")
         if step.action != StepAction.PULL:
             report(f"{step.action}d {step.kind} {step.name}")
+    if _lost_releases(state, stack, msgspec.convert(await proxy.call("GET", path), Releases)):
+        report(
+            f"warning: the releases that stack {stack} had at the backup are not restored, so "
+            f"`shoal rollback` can't return to them. This restore is release {release.number}"
+        )
+
+
+def _lost_releases(state: View, stack: str, present: Releases) -> bool:
+    """Return whether the backup has releases of a stack, and the cluster none of them.
+
+    Numbers alone won't do: they begin anew when a stack was removed with its volumes.
+    """
+    had = {(each.number, rfc3339(each.created_at)) for each in history(state, stack)}
+    return bool(had) and had.isdisjoint((each.number, each.created_at) for each in present.releases)
 
 
 async def _restore_objects(

@@ -14,6 +14,7 @@ from manager.store import View
 from shoal.backup.restoring.stack import restore_stack
 from tests.unit.api.proxy import Proxy
 from tests.unit.deployments.live import PATH, Live, migration, service
+from tests.unit.deployments.test_removal import remove
 
 RECORD = "/shoal/backup/restore/record"
 AFTER_MIGRATION = {"DependsOn": "migrate:service_completed_successfully"}
@@ -91,6 +92,28 @@ async def test_a_removed_stack_comes_back_with_new_ids_and_its_own_texts(live: L
     assert spec.task_template.container_spec.secrets[0].secret_id == live.view.by_name(Secret, "shop_key").id
     assert spec.labels == specs(backup)["shop_web"].labels
     assert live.view.count(Deployment) == (3 if format is Format.FOURTH else 2)
+
+
+@pytest.mark.parametrize(("volumes", "anew"), [(True, False), (True, True), (False, False)])
+async def test_a_restore_tells_of_the_releases_that_are_lost(live: Live, volumes: bool, anew: bool) -> None:
+    await live.deploy(service("web"))
+    await live.deploy(service("web", "v2"))
+    backup = live.view
+    await remove(live, Volumes=volumes)
+    await live.run(2)
+    if anew:
+        await live.deploy(service("web", "v3"))
+
+    _, *warnings = await restore(live, backup)
+
+    listed = await live.api.ok("GET", PATH)
+    number = 1 + anew if volumes else 3
+    assert (len(listed["Releases"]), listed["RollbackTo"]) == (number, int(anew))
+    warning = (
+        "warning: the releases that stack shop had at the backup are not restored, so `shoal rollback` "
+        f"can't return to them. This restore is release {number}"
+    )
+    assert warnings == [warning] * volumes
 
 
 async def test_a_restore_takes_the_place_of_a_deployment_and_gives_way_to_the_next(live: Live) -> None:
