@@ -55,7 +55,8 @@ class LocalVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """One node has this local volume, or claimed folder (`Kind` is `local` or `folder`).
 
     `Size` is in bytes; null if it is not known, and a lower bound with `SizeIsPartial`. `Stack` owns the
-    volume; an external one has none. `Services` use it, or would. `Writers` are tasks and plain containers.
+    volume; one that is external or lacks a stack's label has none. `Services` use it, or would. `MountedBy`
+    are the services that mount a volume of its name, on any node. `Writers` are tasks and plain containers.
     `Unreached` says why the node was not heard: the rest is then what the managers last knew.
     """
 
@@ -74,6 +75,7 @@ class LocalVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     last_backup: str | None = None
     set_aside_from: str = ""
     unreached: str = ""
+    mounted_by: tuple[str, ...] = ()
 
 
 class Catalog(msgspec.Struct, frozen=True, rename="pascal"):

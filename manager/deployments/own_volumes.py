@@ -1,8 +1,12 @@
-"""The managers know these local volumes of a stack without asking its nodes. Pure."""
+"""A volume is a stack's own if it has the stack's label, and the stack does not mount it as external. Pure.
+
+A mount gives the label only to a volume that it creates, so data that was there before is never the stack's.
+"""
 
 from collections.abc import Collection
+from functools import cache, partial
 
-from cluster.objects import Node, Service
+from cluster.objects import Node, Service, StackRemoval
 from cluster.spec import Mount
 from cluster.values.stack_label import STACK
 from cluster.volumes.task_data import mount_key
@@ -13,13 +17,29 @@ from manager.store.tables import stack_of
 
 
 def mounted(view: View, stack: str) -> tuple[set[str], set[str]]:
-    """Return the names of the stack's own volumes that its services mount, and those of the external ones."""
+    """Return the names of the stack's own volumes that its services mount, and those of the external ones.
+
+    What was external at the stack's last removal stays so, until the stack mounts it as its own.
+    """
     own, external = set[str](), set[str]()
     for service in view.of_stack(Service, stack):
         for name, mount in volume_names(service.id, service.spec).items():
             labels = (mount.volume_options and mount.volume_options.labels) or {}
             (own if labels.get(STACK) == stack else external).add(name)
+    if (last := view.get(StackRemoval, stack)) is not None:
+        external.update(set(last.external) - own)
     return own - external, external
+
+
+class Ownership:
+    """Ownership looks up whose volumes are, and reads each stack's mounts only once."""
+
+    def __init__(self, view: View) -> None:
+        self._mounted = cache(partial(mounted, view))
+
+    def stack_of(self, name: str, labelled: str) -> str:
+        """Return the stack that owns a volume with this stack label, or ""."""
+        return "" if not labelled or name in self._mounted(labelled)[1] else labelled
 
 
 def is_used_by_others(view: View, stack: str, name: str) -> bool:

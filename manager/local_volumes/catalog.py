@@ -15,6 +15,7 @@ from manager.data.claims import is_used
 from manager.data.copies import last_backup_of
 from manager.data.location import holds, location_of
 from manager.data.writers import stack_in, writes
+from manager.deployments.own_volumes import Ownership
 from manager.replicated_volumes.users import volume_names
 from manager.store import View
 
@@ -24,17 +25,17 @@ def mount_labels(mount: Mount) -> dict[str, str]:
     return dict((mount.volume_options and mount.volume_options.labels) or {})
 
 
-def owning_stack(labelled: str, mounts: Iterable[Mount]) -> str:
-    """Return the stack that owns a volume with this stack label; none if a service mounts it as external."""
-    stacks = {mount_labels(each).get(STACK, "") for each in mounts}
-    return "" if "" in stacks else labelled or min(stacks, default="")
+def _likely_label(claims: Iterable[DataClaim], mounts: Iterable[Mount]) -> str:
+    """Return the stack label that a volume has if a task made it. Only its node could tell for sure."""
+    stacks = [each.stack for each in claims if each.of_image]
+    return min(filter(None, stacks or [mount_labels(each).get(STACK, "") for each in mounts]), default="")
 
 
 class Uses:
     """Uses looks up who uses a volume or folder on a node."""
 
     def __init__(self, view: View) -> None:
-        self.view = view
+        self.view, self.ownership = view, Ownership(view)
         self.mounts: dict[str, dict[str, Mount]] = defaultdict(dict)
         """These are the mounts of each volume, by their services' names."""
         self.tasks: dict[str, list[Task]] = defaultdict(list)
@@ -162,9 +163,10 @@ def _row(
         status = Standing.GIVEN_UP
     else:
         status = Standing.SET_ASIDE if origin else Standing.UNUSED
-    labelled = volume.stack or min((each.stack for each in claims if each.of_image), default="")
-    stack = owning_stack(labelled, uses.mounts[name].values())
+    labelled = listed.stack if listed else _likely_label(claims, uses.mounts[name].values())
+    stack, mounted_by = uses.ownership.stack_of(name, labelled), set(uses.mounts[name])
     if stacks:
+        mounted_by = {each for each in mounted_by if _stack_of(view, each) in stacks}
         services = {each for each in services if _stack_of(view, each) in stacks}
         owners = (stack, volume.stack, *(each.stack for each in claims))
         if not services and not any(each in stacks for each in owners):
@@ -189,6 +191,7 @@ def _row(
         last_backup=rfc3339(backed_up) if backed_up is not None else None,
         set_aside_from=origin,
         unreached=unreached,
+        mounted_by=tuple(sorted(mounted_by)),
     )
 
 

@@ -55,7 +55,7 @@ def planned(view: View, stack: str, caller: Caller, wanted: WantedRemoval, now: 
         variables=wanted.variables,
         began=now,
         own=tuple(sorted({*own, *last.own} - external)),
-        external=tuple(sorted({*external, *last.external} - own)),
+        external=tuple(sorted(external)),
         nodes=tuple(node.id for node in view.all(Node)),
     )
 

@@ -23,12 +23,12 @@ from manager.api.caller import caller, writes
 from manager.api.reads import confirm, read, seen
 from manager.audit.volumes import failover_text, missing
 from manager.backup.schedule import last_backed_up
-from manager.local_volumes.catalog import owning_stack
+from manager.deployments.own_volumes import Ownership
 from manager.replicated_volumes.backend import backend_of
 from manager.replicated_volumes.nodes import owner_host
 from manager.replicated_volumes.problem_kinds import short_name
 from manager.replicated_volumes.problems import hostname, printable, volume_problems
-from manager.replicated_volumes.users import services_naming, volume_names
+from manager.replicated_volumes.users import services_naming
 from manager.replicated_volumes.visible import names_of, visible_volumes
 from manager.store import Transaction, View
 
@@ -125,7 +125,6 @@ def _volume_json(view: View, volume: ReplicatedVolume, services: Sequence[Servic
     uses = task is not None and not task.status.state.terminal
     names = sorted(service.spec.name for service in services)
     writers = [task.name] if task is not None and uses and task.service_name in names else []
-    mounts = filter(None, (volume_names(each.id, each.spec).get(volume.id) for each in services))
     backed_up = last_backed_up(cluster.backups if (cluster := view.cluster()) else None, volume.id)
     return {
         "Name": volume.id,
@@ -137,7 +136,7 @@ def _volume_json(view: View, volume: ReplicatedVolume, services: Sequence[Servic
         "Storage": volume.storage,
         "Error": printable(volume.errors.get(volume.node_id, "")),
         "Services": names,
-        "Stack": owning_stack(dict(volume.labels).get(STACK, ""), mounts),
+        "Stack": Ownership(view).stack_of(volume.id, dict(volume.labels).get(STACK, "")),
         "Writers": writers or (["a container"] if volume.in_use and not uses else []),
         "LastBackup": rfc3339(backed_up) if backed_up is not None else None,
         "TaskID": volume.task_id if uses else "",

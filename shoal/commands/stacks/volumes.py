@@ -39,6 +39,8 @@ class StackVolume(msgspec.Struct, frozen=True, rename="pascal"):
     set_aside: tuple[object, ...] = ()
     set_aside_from: str = ""
     stays: str = ""
+    mounted_by: tuple[str, ...] = ()
+    unreached: str = ""
 
     def __str__(self) -> str:
         return f"{_KINDS.get(self.kind, self.kind)} {self.name} on {self.node or 'no node'}"
@@ -47,18 +49,34 @@ class StackVolume(msgspec.Struct, frozen=True, rename="pascal"):
 def _why_it_stays(volume: StackVolume, stacks: Collection[str], other_services: set[str]) -> str:
     if volume.kind == "folder":
         return "a folder of the host"
-    if others := [*sorted(other_services.intersection(volume.services)), *volume.containers]:
+    services = other_services & {*volume.services, *volume.mounted_by}
+    if others := [*sorted(services), *volume.containers]:
         return f"used by {', '.join(others)}"
     if is_only_copy(volume.name) or volume.set_aside:
         return "it has data that was set aside"
-    return "" if volume.stack in stacks else "external"
+    return "" if volume.stack in stacks else "external, or not created by the stack"
+
+
+def _loss(volume: StackVolume) -> str:
+    """Announce a deletion. The label of a volume whose node is not heard is only a guess."""
+    unsure = f", if the stack created it ({volume.unreached})" if volume.unreached else ""
+    return f"{volume} will be deleted, with its data{unsure}"
+
+
+def _guessed(volume: StackVolume, stacks: Collection[str]) -> StackVolume:
+    """Go by the name where neither the volume's node nor a mount tells whose it is: it may well go."""
+    if volume.stack or volume.mounted_by or not volume.unreached or is_only_copy(volume.name):
+        return volume
+    return replace(volume, stack=next((each for each in stacks if volume.name.startswith(f"{each}_")), ""))
 
 
 def _look_up(session: Session, stacks: Sequence[str]) -> list[StackVolume]:
     """Return the volumes that these stacks own or use, and what was set aside of them."""
     listed = [*local.catalog(session).volumes, *(each.json for each in session.client.volumes())]
     volumes = [
-        each for each in msgspec.convert(listed, list[StackVolume]) if not _ANONYMOUS.fullmatch(each.name)
+        _guessed(each, stacks)
+        for each in msgspec.convert(listed, list[StackVolume])
+        if not _ANONYMOUS.fullmatch(each.name)
     ]
     existing: list[ServiceJson] = session.engine.get("/services") if volumes else []
     stack_of = {name_of(each): (each["Spec"].get("Labels") or {}).get(STACK) for each in existing}
@@ -120,9 +138,12 @@ def _remove_with_volumes(
             others = ". No stack was removed: leave that one out" * (len(plans) > 1)
             raise NotFound(f"nothing found in stack: {plan.stack}{others}")
     objects = [each for plan in plans for each in plan.objects]
-    doomed = [str(each) for each in volumes if not each.stays]
-    doomed += [f"cluster volume {each.name}" for each in objects if each.kind == "volume"]
-    losses = [f"{each} will be deleted, with its data" for each in doomed]
+    losses = [_loss(each) for each in volumes if not each.stays]
+    losses += [
+        f"cluster volume {each.name} will be deleted, with its data"
+        for each in objects
+        if each.kind == "volume"
+    ]
     losses += [
         f"the kept variables of {each.name} will be deleted" for each in objects if each.kind == "variables"
     ]

@@ -151,6 +151,14 @@ def test_an_external_volume_is_no_stack_s_whatever_its_label(external: bool, own
     assert row.stack == owner
 
 
+def test_a_volume_stays_its_stack_s_when_another_borrows_it() -> None:
+    view = world(node(1), service(), service("bank_report", external=True))
+    (row,) = rows(view, n1=[NodeVolume(name=NAME, stack="shop")])
+    assert (row.stack, row.mounted_by) == ("shop", ("bank_report", "shop_db"))
+    (row,) = rows(view, ("shop",), n1=[NodeVolume(name=NAME, stack="shop")])
+    assert row.mounted_by == ("shop_db",)
+
+
 @pytest.mark.parametrize("remove", [False, True])
 @pytest.mark.parametrize(("at", "why"), [("n1", "is in use by task"), ("", "is about to be used by task")])
 def test_data_that_a_task_uses_or_would_use_is_refused(remove: bool, at: str, why: str) -> None:

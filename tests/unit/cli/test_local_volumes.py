@@ -93,7 +93,10 @@ def shop(engine: FakeEngine) -> FakeEngine:
         local("shop_data-before-20260102-120000-0000", set_aside_from="shop_data"),
         local("theirs", services=db),
         local("shop_shared", stack="shop", services=("bank_report", "shop_db")),
+        local("shop_twin", stack="shop", services=db, mounted_by=("bank_report", "shop_db")),
         local("shop_far", 3, stack="shop", unreached="node down"),
+        local("shop_idle", 3, unreached="node down"),
+        local("bank_idle", 3, unreached="node down"),
         local("/srv", kind="folder", services=db),
         local("bank_data", stack="bank"),
         local("0" * 64, services=db),
@@ -117,9 +120,11 @@ def test_removing_a_stack_names_the_volumes_that_stay(shop: FakeEngine, run: Run
     assert done.err.splitlines()[:-1] == [
         "volume shop_data on host2 stays",
         "volume shop_data-before-20260102-120000-0000 on host2 stays (it has data that was set aside)",
-        "volume theirs on host2 stays (external)",
+        "volume theirs on host2 stays (external, or not created by the stack)",
         "volume shop_shared on host2 stays (used by bank_report)",
+        "volume shop_twin on host2 stays (used by bank_report)",
         "volume shop_far on host3 stays",
+        "volume shop_idle on host3 stays",
         "folder /srv on host2 stays (a folder of the host)",
         "replicated volume db on host2 stays",
     ]
@@ -141,13 +146,11 @@ def test_volumes_asks_first_and_says_what_the_managers_have_done(shop: FakeEngin
     asked = run("stack", "rm", "--volumes", "shop").err
     assert "say --yes" in asked
     assert [line for line in asked.splitlines() if "will be deleted" in line] == [
-        f"{each} will be deleted, with its data"
-        for each in (
-            "volume shop_data on host2",
-            "volume shop_far on host3",
-            "replicated volume db on host2",
-            "cluster volume shop_csi",
-        )
+        "volume shop_data on host2 will be deleted, with its data",
+        "volume shop_far on host3 will be deleted, with its data, if the stack created it (node down)",
+        "volume shop_idle on host3 will be deleted, with its data, if the stack created it (node down)",
+        "replicated volume db on host2 will be deleted, with its data",
+        "cluster volume shop_csi will be deleted, with its data",
     ]
     assert all(call.query for call in shop.asked("POST", path))
     done = run("stack", "rm", "--volumes", "--yes", "shop")

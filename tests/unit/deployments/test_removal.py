@@ -21,8 +21,9 @@ from cluster.objects import (
 )
 from cluster.rbac import CALLER, STACK, Caller, UserRole
 from cluster.states import NodeState
-from cluster.volumes.catalog import Leftovers, NodeVolume
+from cluster.volumes.catalog import Leftovers, Listing, Listings, NodeVolume
 from manager.api.monitoring.events import EVENT_LOG
+from manager.local_volumes.catalog import catalog
 from manager.removals import nodes
 from manager.store import Transaction
 from tests.unit.deployments.live import PATH, Json, Live, service
@@ -151,6 +152,35 @@ async def test_what_is_not_only_the_stack_s_stays(live: Live) -> None:
         names[2]: "it has data that was set aside",
         names[3]: "deleted",
     }
+
+
+@pytest.mark.parametrize("removed_before", [False, True])
+async def test_the_volumes_listed_as_a_stack_s_are_those_that_go(live: Live, removed_before: bool) -> None:
+    await live.deploy(db(mount("shop_imported"), mount("shop_external", ""), mount("bank_data")))
+    volumes = [
+        DATA,
+        NodeVolume(name="shop_unused", stack="shop"),
+        NodeVolume(name="shop_imported"),
+        NodeVolume(name="shop_external", stack="shop"),
+        NodeVolume(name="bank_data", stack="bank"),
+    ]
+    live.volumes = {"host1": list(volumes), "host2": []}
+    if removed_before:
+        await remove(live)
+    listings = Listings({id: Listing(tuple(has)) for id, has in live.volumes.items()}, {})
+    rows = catalog(live.view, listings).volumes
+    listed = {each.name for each in rows if (each.stack, each.node_id) == ("shop", "host1")}
+    await remove(live, Volumes=True)
+    gone = {each.name for each in volumes if each not in live.volumes["host1"]}
+    assert listed == gone == {"shop_data", "shop_unused"}
+
+
+async def test_a_replicated_volume_without_the_label_is_not_the_stack_s(live: Live) -> None:
+    await live.deploy(db())
+    await live.api.put(ReplicatedVolume(id="shop_data", node_id="host1"))
+    assert (await live.api.ok("GET", "/shoal/volumes/shop_data"))["Stack"] == ""
+    await remove(live, Volumes=True)
+    assert [each.removed for each in live.view.all(ReplicatedVolume)] == [False]
 
 
 @pytest.mark.parametrize("pinned", [False, True])
