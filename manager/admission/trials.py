@@ -76,7 +76,11 @@ def _shared_names(good: ServiceSpec, new: ServiceSpec) -> Iterator[tuple[str, Ht
 def _route_warnings(name: str, was: HttpRoute, now: HttpRoute) -> Iterator[str]:
     for option in HTTP.options:
         field, key = option.field_name, option.label.removeprefix(PREFIX)
-        if field == "hosts" or option.label == PORT or getattr(was, field) == getattr(now, field):
+        if (
+            field in ("hosts", "keep_alive")
+            or option.label == PORT
+            or getattr(was, field) == getattr(now, field)
+        ):
             continue
         if field in ("password", "allow") and getattr(now, field):
             yield f"the canary does not hold back http.{key} of {name}: it counts at once, until an abort"

@@ -37,10 +37,27 @@ def main_route(service: Service) -> HttpRoute | None:
     return None if any(route.guarded for route in (*routes, *http_routes(service.spec))) else routes[0]
 
 
+def _routes(service: Service, spec: ServiceSpec) -> tuple[HttpRoute, ...]:
+    """Return a version's routes. `keep-alive` is about its server, so it rests while others may serve."""
+    routes = http_routes(spec)
+    if any(route.keep_alive for route in routes) and _is_updating(service):
+        return tuple(replace(route, keep_alive=False) for route in routes)
+    return routes
+
+
+def _is_updating(service: Service) -> bool:
+    status, before = service.update_status, service.previous_spec
+    if service.last_good is not None:
+        return True
+    if status is not None:
+        return status.state not in _ENDED
+    return before is not None and before.task_template != service.spec.task_template
+
+
 def _good_routes(service: Service) -> tuple[HttpRoute, ...]:
     """Return the last good version's routes, if it has any; else the service's."""
-    new = http_routes(service.spec)
-    old = http_routes(service.last_good.spec) if service.last_good else ()
+    new = _routes(service, service.spec)
+    old = _routes(service, service.last_good.spec) if service.last_good else ()
     if service.rollout is None or service.rollout.share != ALL:
         return old or new
     ports = {route.name: route.port for route in new}
@@ -53,7 +70,7 @@ def served_routes(service: Service) -> tuple[HttpRoute, ...]:
     A name of both keeps the last good version's options, but a new password or list of addresses counts at
     once: the version on trial gets requests, too.
     """
-    old, new = _good_routes(service), http_routes(service.spec)
+    old, new = _good_routes(service), _routes(service, service.spec)
     if old == new:
         return new
     both = [

@@ -123,11 +123,9 @@ def _servers(part: Routed, virtual_ip: str, virtual_port: int) -> Iterator[str]:
     if part.sleeps and not part.backends:  # a connection to the virtual IP wakes it (netplane.rules.routes)
         yield f"wake_{virtual_ip}_{virtual_port}_{part.route.protocol}"
     ports, on_trial = dict(part.ports), set(part.on_trial)
+    protocol = _KEPT if part.route.keep_alive and part.route.protocol == HTTP1 else part.route.protocol
     for address in part.backends:
         kind = TRIAL_SERVER if part.untried or address in on_trial else "task"
-        # HAProxy 3.0 does not count a request that a task breaks off on a kept connection; trials must.
-        kept = part.route.keep_alive and part.route.protocol == HTTP1 and kind != TRIAL_SERVER
-        protocol = _KEPT if kept else part.route.protocol
         yield f"{kind}_{address}_{ports.get(address, part.route.port)}_{protocol}"
 
 

@@ -12,8 +12,9 @@ from cluster.extensions.http import HTTP, Redirect, acme_secret, http_routes, is
 from cluster.extensions.options import Option
 from cluster.extensions.registry import label_warnings
 from cluster.objects import Secret, Service
-from cluster.objects.service import GoodVersion, Rollout
+from cluster.objects.service import GoodVersion, Rollout, UpdateStatus
 from cluster.spec import SecretSpec, ServiceSpec
+from cluster.states import UpdateState
 from cluster.validation.combinations import check_extensions
 from cluster.validation.handover import without_claims
 from cluster.values.htpasswd import users_of
@@ -175,3 +176,17 @@ def test_no_value_brings_a_blank_or_a_line_end_to_the_proxy(option: Option[objec
 def test_a_redirect_into_its_own_route_gets_a_warning(options: str, target: str) -> None:
     words = f"label shoal.http.b.redirect goes in a circle, unless another service takes {target}"
     assert label_warnings(site(options)) == ([words] if target else [])
+
+
+def test_keep_alive_rests_while_tasks_of_another_version_may_serve() -> None:
+    def kept(**fields) -> list[bool]:
+        return [route.keep_alive for route in served_routes(Service(id="s", spec=on, **fields))]
+
+    off, on = site(""), site("keep-alive=true")
+    other = replace(off, task_template=replace(off.task_template, force_update=1))
+    assert kept() == kept(previous_spec=off) == [True]
+    assert kept(previous_spec=other) == [False]
+    for state in UpdateState:
+        ended = state in (UpdateState.COMPLETED, UpdateState.ROLLBACK_COMPLETED)
+        assert kept(previous_spec=other, update_status=UpdateStatus(state=state)) == [ended]
+    assert kept(rollout=Rollout(trial=on, good=GoodVersion(spec=on), canary="1")) == [False]
