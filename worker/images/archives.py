@@ -9,7 +9,7 @@ from cluster.system.turns import Pace
 from cluster.values.reference import Reference
 from worker.images.archiving.load import Arriving, Loader
 from worker.images.archiving.save import tar_header, tar_padding, write_images
-from worker.images.background import Threads
+from worker.images.background import Threads, stop_if_cancelled
 from worker.images.errors import NoSuchImage
 from worker.images.factory import new_name
 from worker.images.index import ImageIndex
@@ -140,5 +140,9 @@ def _joined(pieces: Iterator[bytes]) -> bytes:
 
 
 def _digest(path: Path) -> str:
+    digest = hashlib.sha256()
     with path.open("rb") as file:
-        return f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"
+        while chunk := file.read(_COPY):
+            stop_if_cancelled()
+            digest.update(chunk)
+    return f"sha256:{digest.hexdigest()}"

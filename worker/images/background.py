@@ -5,6 +5,7 @@ import contextlib
 import threading
 from collections.abc import Callable, Coroutine, Hashable
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import Context, ContextVar
 from typing import Any, TypeVar
 
 from cluster.cancellation import cancel_and_wait
@@ -13,10 +14,18 @@ from cluster.errors import ShoalError
 _T = TypeVar("_T")
 Report = Callable[[str, int, int], None]
 """A callback receives a status, the bytes done and the total bytes."""
+_cancelled: ContextVar[threading.Event] = ContextVar("cancelled")
 
 
 class Stopped(Exception):
     """A thread raises this when its caller no longer wants the result."""
+
+
+def stop_if_cancelled() -> None:
+    """Raise Stopped in the work of `Threads.run` if its caller was cancelled; elsewhere do nothing. Every
+    loop over a layer's or an archive's bytes calls this, as a daemon that stops waits for those."""
+    if (cancelled := _cancelled.get(None)) is not None and cancelled.is_set():
+        raise Stopped
 
 
 class Threads:
@@ -26,11 +35,15 @@ class Threads:
         self._pool = ThreadPoolExecutor(size, thread_name_prefix="images")
 
     async def run(self, work: Callable[[], _T], stop: threading.Event | None = None) -> _T:
-        """Run `work` in a thread; `stop` is set when the caller is cancelled, for long work to look at."""
-        future = asyncio.get_running_loop().run_in_executor(self._pool, work)
+        """Run `work` in a thread. When the caller is cancelled, `stop_if_cancelled` raises there, and `stop`
+        is set."""
+        context, cancelled = Context(), threading.Event()
+        context.run(_cancelled.set, cancelled)
+        future = asyncio.get_running_loop().run_in_executor(self._pool, lambda: context.run(work))
         try:
             return await asyncio.shield(future)
         except asyncio.CancelledError:
+            cancelled.set()
             if stop is not None:
                 stop.set()
             while not future.done():

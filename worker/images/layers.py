@@ -27,6 +27,7 @@ import msgspec
 
 from cluster.files import closing_fd, remove_path, replace_synced, sync_directory
 from cluster.protocol.codec import UNREADABLE
+from worker.images.background import stop_if_cancelled
 from worker.images.errors import InvalidImage
 from worker.images.oci.digest import hex_of
 from worker.images.tar.decompress import decompressed
@@ -146,6 +147,7 @@ class LayerStore:
         """Make a staged layer permanent: everything reaches the disk before its name does."""
         (staging / "layer.json").write_bytes(msgspec.json.encode(layer))
         staging.chmod(0o711)
+        stop_if_cancelled()
         sync_below(staging)
         with self._lock:
             target = self._layers_dir / layer.key

@@ -16,6 +16,7 @@ import msgspec
 
 from cluster.errors import InvalidArgument
 from cluster.values.reference import Reference
+from worker.images.background import stop_if_cancelled
 from worker.images.catalog import looks_like_id
 from worker.images.distribution.registry import verify
 from worker.images.errors import InvalidImage, ManifestUnknown
@@ -265,6 +266,7 @@ def inflate(source: Path, target: Path, max_bytes: int) -> None:
         written = 0
         with target.open("wb") as plain:
             while chunk := read(_COPY):
+                stop_if_cancelled()
                 written += len(chunk)
                 if written > max_bytes:
                     raise InvalidImage("image archive is too large")

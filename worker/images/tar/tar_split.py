@@ -19,6 +19,7 @@ from pathlib import Path
 import zstandard
 
 from cluster.files import closing_fd, exactly, remove_path
+from worker.images.background import stop_if_cancelled
 from worker.images.errors import DigestMismatch, InvalidImage
 from worker.images.tar.header import header
 from worker.images.tar.unpack import Limits, Unpacked
@@ -141,6 +142,7 @@ class _Tar:
         self._flush(b"", 0)
 
     def _count(self, data: bytes) -> None:
+        stop_if_cancelled()
         self.state.update(data)
         self.total += len(data)
 

@@ -21,6 +21,7 @@ from typing import IO, Protocol
 
 from cluster.files import closing_fd
 from worker import syscalls
+from worker.images.background import stop_if_cancelled
 from worker.images.errors import DigestMismatch, InvalidImage
 from worker.images.tar import attributes
 from worker.images.tar.decompress import decompressed
@@ -159,6 +160,7 @@ class _HashedTar:
 
     def read(self, size: int) -> bytes:
         if self._position == len(self._buffer):
+            stop_if_cancelled()
             self._buffer = self._source(_READ_AHEAD)
             self._position = 0
             self._hash.update(self._buffer)
