@@ -84,6 +84,11 @@ class ContainerPaths:
         return self.bundle / "cgroup"
 
     @property
+    def own_freeze(self) -> Path:
+        """Return the file that exists while the daemon, and no user, has the container paused."""
+        return self.bundle / "own-freeze"
+
+    @property
     def private_files(self) -> Path:
         """Return the directory for writable copies of configs. It is on disk, as a task may fill them."""
         return self.home / "private"

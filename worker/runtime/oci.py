@@ -6,8 +6,9 @@ restarted daemon misses nothing.
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -41,9 +42,9 @@ from worker.runtime.mounts.filesystems import VolumeUnavailable
 from worker.runtime.mounts.view import clear_views
 from worker.runtime.process import open_process, send_signal
 from worker.runtime.recorder import Recorder
-from worker.runtime.resources.cgroups import Cgroups, detect
+from worker.runtime.resources.cgroups import Cgroups, detect, thaw
 from worker.runtime.resources.controllers import LIMITS, Controllers
-from worker.runtime.spawn import Programs, find, find_program, must_run, thread_pool
+from worker.runtime.spawn import Programs, RuntimeFailed, find, find_program, must_run, thread_pool
 from worker.runtime.stopping import KILL, ends_within, parse_signal
 from worker.runtime.table import Entry, Observer
 from worker.runtime.user_namespaces import UserNamespace
@@ -154,6 +155,7 @@ class OCIRuntime(Execs):
         if pidfd is not None:
             log.info("adopted a running container", extra={"container": config.id})
             self._ends.hold(config.id, pidfd)
+            await self._end_own_freeze(entry)
             await self._recording.finish_update(config)
         elif state.running:
             code = read_exit_code(self._layout.of(config.id).exit_file)
@@ -168,6 +170,9 @@ class OCIRuntime(Execs):
 
     async def close(self) -> None:
         """Shut the runtime down; the containers keep running."""
+        for entry in self._table:
+            if entry.state.status is ContainerStatus.PAUSED:
+                await self._end_own_freeze(entry)
         await self._logs.close()
         if self._inotify is not None:
             self._inotify.close()
@@ -335,14 +340,59 @@ class OCIRuntime(Execs):
         """Thaw a frozen container."""
         await self._freeze(id, "resume", ContainerStatus.PAUSED, ContainerStatus.RUNNING)
 
+    @asynccontextmanager
+    async def frozen(self, id: str) -> AsyncIterator[None]:
+        """Pause a container for the daemon's own work: until the block ends, the runtime closes, or the next
+        one starts. A container that is paused already, or does not run, is left as it is."""
+        entry = self._table.find(id)
+        mine = False
+
+        async def begin() -> None:
+            nonlocal mine
+            async with entry.lock:
+                if entry.state.status is ContainerStatus.RUNNING:
+                    self._layout.of(id).own_freeze.touch()
+                    mine = True
+                    with suppress(RuntimeFailed):  # one that has just ended is still anyway
+                        await self._switch(entry, "pause", ContainerStatus.RUNNING, ContainerStatus.PAUSED)
+
+        try:
+            await whole(begin())
+            yield
+        finally:
+            if mine:
+                await whole(self._end_own_freeze(entry))
+
+    async def _end_own_freeze(self, entry: Entry) -> None:
+        """Go by the mark, not the state: a daemon may have been killed before it recorded that."""
+        id = entry.config.id
+        mark = self._layout.of(id).own_freeze
+        async with entry.lock:
+            if not (entry.state.running and mark.exists()):
+                return
+            try:
+                await self._threaded(must_run, self._launcher.programs_of(id).command("resume", id))
+            except RuntimeFailed:  # as runc does for one that is not frozen
+                thaw(self._launcher.cgroups.freezer(self._launcher.cgroup(id)))
+            self._record_switch(entry, ContainerStatus.PAUSED, ContainerStatus.RUNNING)
+            mark.unlink(missing_ok=True)
+
     async def _freeze(self, id: str, verb: str, before: ContainerStatus, after: ContainerStatus) -> None:
         entry = self._table.find(id)
         async with entry.lock:
             if entry.state.status is not before:
                 raise Conflict(f"container {id[:12]} is not {before}")
-            await self._threaded(must_run, self._launcher.programs_of(id).command(verb, id))
-            if entry.state.status is before:
-                self._recording.set_state(entry, msgspec.structs.replace(entry.state, status=after))
+            await self._switch(entry, verb, before, after)
+            self._layout.of(id).own_freeze.unlink(missing_ok=True)  # the caller has taken over
+
+    async def _switch(self, entry: Entry, verb: str, before: ContainerStatus, after: ContainerStatus) -> None:
+        id = entry.config.id
+        await self._threaded(must_run, self._launcher.programs_of(id).command(verb, id))
+        self._record_switch(entry, before, after)
+
+    def _record_switch(self, entry: Entry, before: ContainerStatus, after: ContainerStatus) -> None:
+        if entry.state.status is before:
+            self._recording.set_state(entry, msgspec.structs.replace(entry.state, status=after))
 
     async def checkpoint(
         self,

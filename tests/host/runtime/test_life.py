@@ -411,3 +411,59 @@ async def test_health_checks(runtime: OCIRuntime, config: MakeConfig) -> None:
     finally:
         supervisor.cancel()
         await asyncio.gather(supervisor, return_exceptions=True)
+
+
+async def _started(runtime: OCIRuntime, config: MakeConfig) -> str:
+    made = config("sleep", "1000")
+    await runtime.create(made)
+    await runtime.start_container(made.id)
+    return made.id
+
+
+@pytest.mark.parametrize("end", ["closed", "killed", "killed before the record"])
+async def test_the_daemons_own_freeze_ends_with_it_and_a_users_pause_stays(
+    node: Node, config: MakeConfig, monkeypatch: pytest.MonkeyPatch, end: str
+) -> None:
+    before = await node.runtime()
+    own, users = await _started(before, config), await _started(before, config)
+    await before.pause(users)
+    if end == "killed before the record":
+        monkeypatch.setattr(before, "_record_switch", lambda *_: None)
+    async with before.frozen(own), before.frozen(users):
+        if end != "closed":
+            monkeypatch.setattr(before, "_end_own_freeze", lambda _: asyncio.sleep(0))
+        await before.close()
+        assert (before.get(own)[1].status is ContainerStatus.PAUSED) == (end == "killed")
+    after = await node.runtime()
+    assert after.get(own)[1].status is ContainerStatus.RUNNING
+    assert (await after.exec(own, ["echo", "here"])).output == b"here\n"
+    assert after.get(users)[1].status is ContainerStatus.PAUSED
+
+
+async def test_a_users_pause_within_the_daemons_own_freeze_stays(
+    runtime: OCIRuntime, config: MakeConfig
+) -> None:
+    id = await _started(runtime, config)
+    async with runtime.frozen(id):
+        await runtime.resume(id)
+        await runtime.pause(id)
+    assert runtime.get(id)[1].status is ContainerStatus.PAUSED
+
+
+@pytest.mark.parametrize("turns", range(1, 5))
+async def test_a_freeze_that_is_cancelled_again_and_again_ends(
+    runtime: OCIRuntime, config: MakeConfig, turns: int
+) -> None:
+    id = await _started(runtime, config)
+
+    async def hold() -> None:
+        async with runtime.frozen(id):
+            await asyncio.Event().wait()
+
+    holding = asyncio.create_task(hold())
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    while holding.cancel():
+        await asyncio.wait([holding], timeout=0.001)
+    assert runtime.get(id)[1].status is ContainerStatus.RUNNING
+    assert (await runtime.exec(id, ["echo", "here"])).output == b"here\n"

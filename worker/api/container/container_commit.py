@@ -1,14 +1,13 @@
 """`/commit` creates an image from a container."""
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import nullcontext
 from datetime import UTC, datetime
 
 from aiohttp import web
 
 from cluster.api.request import body, flag
 from cluster.api.rules import ADMIN
-from cluster.errors import Conflict, InvalidArgument
+from cluster.errors import InvalidArgument
 from cluster.values.reference import tagged
 from worker.api.http import add_route, answer
 from worker.containers.commit import changed_config
@@ -20,8 +19,6 @@ from worker.engine import Engine
 from worker.images.changes import apply_changes
 from worker.images.oci.config import image_config
 from worker.images.tar.upper import Upper
-from worker.model.container import ContainerStatus
-from worker.runtime.spawn import RuntimeFailed
 
 
 def routes(app: web.Application, engine: Engine, containers: Containers) -> None:
@@ -32,7 +29,7 @@ def routes(app: web.Application, engine: Engine, containers: Containers) -> None
         name = query.get("container", "")
         if not name:
             raise InvalidArgument("no container is named: give container")
-        config, state = containers.find(name)
+        config, _ = containers.find(name)
         image = engine.images.get(config.image_id)
         record = record_of(config)
         made = changed_config(
@@ -46,25 +43,13 @@ def routes(app: web.Application, engine: Engine, containers: Containers) -> None
         )
         made = apply_changes(made, query.getall("changes", []))
         reference = tagged(query.get("repo", ""), query.get("tag", ""))
-        freeze = flag(request, "pause", default=True) and state.status is ContainerStatus.RUNNING
+        freeze = flag(request, "pause", default=True)
         places = [mount.target for mount in config.mounts]
         files = Upper(engine.runtime.upper(config.id), frozenset({*RUNTIME_PATHS, *places}))
-        async with _frozen(engine, config.id) if freeze else nullcontext():
+        async with engine.runtime.frozen(config.id) if freeze else nullcontext():
             committed = await engine.images.add_layer(files, made, image, reference)
         told = {"comment": made.comment, "imageID": committed.id, "imageRef": reference}
         engine.events.container("commit", config, told)
         return answer({"Id": committed.id}, status=201)
 
     add_route(app, "POST", "/commit", commit, ADMIN)
-
-
-@asynccontextmanager
-async def _frozen(engine: Engine, id: str) -> AsyncIterator[None]:
-    """Hold a container still. One that has just ended is still anyway."""
-    with suppress(RuntimeFailed, Conflict):
-        await engine.runtime.pause(id)
-    try:
-        yield
-    finally:
-        with suppress(RuntimeFailed, Conflict):
-            await engine.runtime.resume(id)
