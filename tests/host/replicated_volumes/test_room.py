@@ -212,3 +212,21 @@ async def test_no_container_starts_on_a_size_that_the_node_cannot_keep(node, mon
     with pytest.raises(ShoalError, match="needs a disk image: on this node, btrfs-progs"):
         async with a.volumes.gate.starting([NAME]):
             pass
+
+
+async def test_the_owner_has_each_deleted_snapshot_cleaned_up_before_the_next(node, monkeypatch):
+    a, b = node("a", size="2g"), node("b", size="2g")
+    fill(await a.own(image=True))
+    for _ in range(2):
+        await b.take(a, image=True)
+    steps, btrfs = [], disk.btrfs
+
+    def noting(*arguments):
+        if arguments[1] in ("delete", "snapshot", "sync") and arguments[-1].is_relative_to(a.root):
+            steps.append(" ".join(arguments[:2]))
+        return btrfs(*arguments)
+
+    monkeypatch.setattr(disk, "btrfs", noting)
+    for _ in range(2):
+        await b.take(a, image=True)
+    assert steps == ["subvolume delete", "subvolume snapshot", "filesystem sync"] * 2
