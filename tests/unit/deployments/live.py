@@ -31,6 +31,7 @@ from cluster.objects import (
     TaskStatus,
 )
 from cluster.objects.data_move import MovePhase
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import MILLISECOND, SECOND
 from cluster.states import NodeState, TaskReason, TaskState
 from cluster.volumes.catalog import Leftovers, NodeVolume
@@ -56,6 +57,8 @@ from tests.unit.api.manager import Api, knowing, start
 
 Json = dict[str, Any]
 PATH = "/shoal/stacks/shop/deployments"
+REMOVAL = "/shoal/stacks/shop/removal"
+CI = {CALLER: Caller("ci", UserRole.DEPLOYER, ("shop",)).header()}
 _TICK = 250 * MILLISECOND
 
 
@@ -256,3 +259,13 @@ async def live_cluster() -> AsyncIterator[Live]:
     finally:
         await live.depose()
         await api.client.close()
+
+
+async def remove(live: Live, **wanted: bool) -> Json:
+    removal = await live.api.ok("POST", REMOVAL, wanted, **CI)
+    for _ in range(400):
+        if removal["Ended"]:
+            return dict(removal)
+        await live.run(0)
+        removal = await live.api.ok("GET", REMOVAL, **CI)
+    raise AssertionError(removal)

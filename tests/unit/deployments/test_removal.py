@@ -26,10 +26,8 @@ from manager.api.monitoring.events import EVENT_LOG
 from manager.local_volumes.catalog import catalog
 from manager.removals import nodes
 from manager.store import Transaction
-from tests.unit.deployments.live import PATH, Json, Live, service
+from tests.unit.deployments.live import PATH, REMOVAL, Json, Live, remove, service
 
-REMOVAL = "/shoal/stacks/shop/removal"
-CI = {CALLER: Caller("ci", UserRole.DEPLOYER, ("shop",)).header()}
 DATA = NodeVolume(name="shop_data", stack="shop")
 
 
@@ -50,16 +48,6 @@ async def change(live: Live, id: str, state: NodeState = NodeState.READY, **desc
         tx.update(replace(node, status=status, description=description))
 
     await live.store.update_retrying(write)
-
-
-async def remove(live: Live, **wanted: bool) -> Json:
-    removal = await live.api.ok("POST", REMOVAL, wanted, **CI)
-    for _ in range(400):
-        if removal["Ended"]:
-            return dict(removal)
-        await live.run(0)
-        removal = await live.api.ok("GET", REMOVAL, **CI)
-    raise AssertionError(removal)
 
 
 def fates(removal: Json) -> dict[str, str]:

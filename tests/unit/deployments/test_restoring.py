@@ -13,8 +13,7 @@ from cluster.objects.restore import Restore, RestoreStep, StepKind
 from manager.store import View
 from shoal.backup.restoring.stack import restore_stack
 from tests.unit.api.proxy import Proxy
-from tests.unit.deployments.live import PATH, Live, migration, service
-from tests.unit.deployments.test_removal import remove
+from tests.unit.deployments.live import PATH, Live, migration, remove, service
 
 RECORD = "/shoal/backup/restore/record"
 AFTER_MIGRATION = {"DependsOn": "migrate:service_completed_successfully"}
