@@ -172,6 +172,9 @@ class Folder:
         self.taken[name] = self.data.written()
         return Tree(self, name, self.taken[name])
 
+    def start_cleaner(self) -> None:
+        """A dropped snapshot leaves nothing behind here."""
+
     def check_subvolumes(self) -> None:
         """No program makes any."""
 

@@ -145,6 +145,11 @@ class Contents(Storage):
             if not self.readers[name]:
                 self._remove(self.snapshot_folder / name)
 
+    def start_cleaner(self) -> None:
+        """Have Btrfs begin to free deleted snapshots. By itself it does so for many at once, which in a small
+        file system uses up the room that it may promise to metadata, and writers wait. Raises CopyFailed."""
+        disk.btrfs("filesystem", "sync", self._disk)
+
     # --- what is set aside --------------------------------------------------------------------------------
 
     def stage(self) -> Path:

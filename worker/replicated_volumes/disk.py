@@ -119,12 +119,6 @@ def failed(target: Path) -> bool:
     return bool(os.statvfs(target).f_flag & os.ST_RDONLY)
 
 
-def start_cleaner(target: Path) -> None:
-    """Have Btrfs begin to free deleted snapshots. By itself it does so for many at once, which in a small
-    file system uses up the room that it may promise to metadata, and writers wait. Raises CopyFailed."""
-    btrfs("filesystem", "sync", target)
-
-
 def reclaim(target: Path) -> None:
     """Free the blocks of deleted snapshots now; by itself Btrfs takes minutes."""
     btrfs("filesystem", "sync", target)

@@ -5,7 +5,6 @@ import msgspec
 from cluster.errors import Conflict
 from cluster.seams import Clock
 from cluster.volumes.replicated import IMAGE
-from worker.replicated_volumes import disk
 from worker.replicated_volumes.contents import Contents
 from worker.replicated_volumes.copying import rsync
 from worker.replicated_volumes.copying.link import Link, Offer, Order
@@ -92,7 +91,7 @@ class CopySender:
             parent = ("-p", str(path.with_name(base))) if base else ()
             await pipe((find_program("btrfs"), "send", "--quiet", *parent, str(path)), link)
             await blocking(contents.mark_whole, path.name)
-            await blocking(disk.start_cleaner, path)  # not earlier: it would prolong the freeze
+            await blocking(contents.start_cleaner)  # not earlier: it would prolong the freeze
 
 
 async def _rsync(link: Link, moment: PointInTime, *, whole: bool) -> None:
