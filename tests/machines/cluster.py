@@ -99,10 +99,15 @@ class Cluster(Group):
 
     def tasks(self) -> list[Task]:
         """Wait until the service runs on both machines; its tasks there."""
-        running = f"{WEB} 2>/dev/null || true"  # after a boot the daemon does not answer yet
-        eventually("both tasks run", lambda: all(self.run(running)), self.wait_seconds, 2)
-        template = "{{json .}}"
-        return [Task.read(text) for text in self.run(f"docker inspect --format '{template}' $({WEB})")]
+        # One command, as a task may end between two. After a boot the daemon does not answer yet.
+        inspect = f"docker inspect --format '{{{{json .}}}}' $({WEB} 2>/dev/null) 2>/dev/null || true"
+
+        def running() -> list[Task]:
+            printed = self.run(inspect)
+            one_each = all(text.count('"Running":true') == 1 for text in printed)
+            return [Task.read(text) for text in printed] if one_each else []
+
+        return eventually("both tasks run", running, self.wait_seconds, 2)
 
     def check(self) -> None:
         """Wait until the service answers through each machine, and its tasks over each network."""
