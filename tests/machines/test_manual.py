@@ -225,7 +225,7 @@ def test_ansible_makes_and_changes_a_cluster(empty: Cluster, tmp_path: Path) -> 
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
     for machine in empty.machines:
         machine.run("useradd --create-home admin; echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin")
-        machine.run("mkdir -p /var/lib/apt/lists/partial; touch /var/lib/apt/lists")  # as if read just now
+        machine.run("apt-get update")  # in an image made just now, the empty lists would count as fresh
         allow(machine, "admin", key.with_suffix(".pub").read_text().strip())
     clone = tmp_path / "shoal"
     subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", ROOT, clone], check=True)
