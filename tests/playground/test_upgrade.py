@@ -11,15 +11,29 @@ from unittest import mock
 
 import pytest
 
+from cluster.extensions.registry import OPTIONS
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.values.version import shoal_version_in
 from shoal.cli.main import main
+from shoal.earlier.upgrade.releases import releases
 from shoal.tools.upgrade.machine import Checked
 from tests.support import released_state, ssh
 from tests.support.autolock import locked_on_disk
 from tests.support.cluster import Cluster, Json, eventually
 from tests.support.haproxy import path_with_haproxy
 from tests.support.leader import leader
-from tests.support.releases import FIRST, RELEASES, SECOND, THIRD, VERSIONS, MixedCluster, released_playground
+from tests.support.releases import (
+    FIRST,
+    FORMATS,
+    FOURTH,
+    RELEASES,
+    SECOND,
+    THIRD,
+    VERSIONS,
+    MixedCluster,
+    released_playground,
+    since,
+)
 from tests.support.shoal_command import attempt, shoal
 from tests.support.upgrade_checks import MANAGERS, containers, images, processes, state, tasks, traffic, write
 from tests.support.upgrade_command import Operator
@@ -74,7 +88,7 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     ]
     for line in (*lacking, *later, *usual):
         status, said = typed(old, capfd, *line.split())
-        if (line in lacking and old.release != THIRD) or (line in later and old.release == FIRST):
+        if (line in lacking and old.release not in since(THIRD)) or (line in later and old.release == FIRST):
             assert (status, "is an older Shoal" in said, "shoal upgrade" in said) == (1, True, True), said
         else:
             assert is_well(status, said), f"{line}: {said}"
@@ -83,9 +97,9 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     with mock.patch("shoal.tools.upgrade.machine.check", return_value=Checked()):  # these hosts have no sshd
         status, said = typed(old, capfd, "upgrade", "--dry-run", str(wheel))
     assert status == 0, said
-    assert "shoal cluster finalize" in said.splitlines()[-1]
-    if old.release == THIRD:
-        assert "service examples: label shoal.discovery.early=" in said
+    assert ("shoal cluster finalize" in said.splitlines()[-1]) == (FORMATS[old.release] < NEWEST_FORMAT)
+    if old.release in since(THIRD):
+        assert ("service examples: label shoal.discovery.early=" in said) == (old.release == THIRD)
         assert "service working:" not in said
         return
     assert "service working: label shoal.allow=80=web did nothing" in said
@@ -108,12 +122,18 @@ def check_the_client_deploys(old: MixedCluster, capfd: pytest.CaptureFixture[str
 
 def check_way_back(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder: Path) -> None:
     """Check that `shoal upgrade` names all that the release would pass over, and nothing else."""
-    checked = Checked(2) if old.release == SECOND else Checked(3, version=VERSIONS[old.release])
+    checked = Checked(FORMATS[old.release], version="" if old.release == SECOND else VERSIONS[old.release])
     with mock.patch("shoal.tools.upgrade.machine.check", return_value=checked):
         status, said = typed(old, capfd, "upgrade", "--dry-run", str(folder / "shoal.whl"))
-    assert (status, "--allow-unprotected" in said) == (1, True), said
     named = {each[1] for each in re.finditer(r"^  ([\w ]+): ", said, re.MULTILINE)}
-    if old.release == SECOND:
+    assert (status, "--allow-unprotected" in said) == ((1, True) if named else (0, False)), said
+    if old.release in since(FOURTH):
+        (known,) = (each.labels for each in releases() if each.version == VERSIONS[old.release])
+        if OPTIONS.keys() <= known:
+            assert (named, f"This goes back to Shoal {VERSIONS[old.release]}," in said) == (set(), True), said
+        else:  # these two have a label for each of today's options
+            assert named <= {"service examples", "service nonsense"}, said
+    elif old.release == SECOND:
         services = {f"service {name}" for name in ("examples", "nonsense", "working")}
         assert named - {"replicated volume copied"} == services, said  # it has a lease, or soon will
     else:
@@ -129,7 +149,7 @@ def check_reminders(old: MixedCluster, capfd: pytest.CaptureFixture[str]) -> Non
 
 
 def check_the_release_beside_deployments(old: MixedCluster, folder: Path) -> None:
-    """Check a worker and the client of the last release in a finalized cluster."""
+    """Check a worker and the client of the last release without deployments in a finalized cluster."""
     old.docker("node", "demote", "host3")
     old.wait_ready(2)
     old.upgraded_mark("host3").unlink()
@@ -227,6 +247,8 @@ def test_an_upgrade_from_a_release(
 
     if old.release == THIRD:
         check_the_release_beside_deployments(old, tmp_path)
+    if old.release in since(FOURTH):
+        return  # CI's time is short, and tests/unit/released/test_state.py restores their backups
 
     for host in MANAGERS[1:]:
         old.playground.stop_daemon(host)

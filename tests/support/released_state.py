@@ -5,16 +5,26 @@ import json
 import tarfile
 import tempfile
 from collections.abc import Mapping
+from contextlib import chdir
 from pathlib import Path
 
 from cluster.extensions.registry import OPTIONS
 from shoal.client.engine.requests import Engine
 from tests.support.cluster import Cluster, eventually
 from tests.support.htpasswd import HASHES
-from tests.support.releases import FIRST, THIRD, MixedCluster
+from tests.support.releases import FIRST, FOURTH, THIRD, MixedCluster, since
+from tests.support.shoal_command import shoal
 
 PORT, PAGE, SECRET, PASSPHRASE = 8080, "a page", "a secret", "a long passphrase"
 SITE = "web.example.org"
+WORDS = ("first", "second")
+"""The two releases of the stack `blog` have these values of the variable WORD."""
+_BLOG = """
+services:
+  app: {image: busybox, environment: ["WORD=${WORD}"], deploy: {replicas: 0}}
+  db: {image: busybox, command: sleep infinity, init: true, volumes: ["posts:/data"]}
+volumes: {posts: {}}
+"""
 WORKING = {
     "shoal.allow": "80=web",
     "shoal.container.privileged": "true",
@@ -101,9 +111,11 @@ def fill(old: MixedCluster) -> str:
     else:
         token = old.old_shoal("user", "create", "--role", "viewer", "ann").split()[-1]
         old.create("replicated", "--mount", "type=volume,source=copied,target=/data,volume-driver=shoal")
-    if old.release == THIRD:
+    if old.release in since(THIRD):
         _guards(old)
         _built(old)
+    if old.release in since(FOURTH):
+        _deployed(old)
     for name, count in (("web", 2), ("working", 1), ("nonsense", 1)):
         old.running(name, count, seconds=60)
     for name in _with_data(old):
@@ -131,6 +143,24 @@ def _built(old: MixedCluster) -> None:
         old.old_shoal("deploy", "--yes", "--resolve-image", "never", "-p", "shop", "-f", str(file))
 
 
+def _deployed(old: MixedCluster) -> None:
+    """Store what 0.3.0 brought: a stack with two releases, a value kept for it, and a guarded volume."""
+    with tempfile.TemporaryDirectory() as folder, chdir(folder):  # else it would note this repository
+        Path("compose.yml").write_text(_BLOG)
+        for word in WORDS:
+            old.old_shoal("env", "set", "-p", "blog", f"WORD={word}")
+            old.old_shoal("deploy", "--yes", "--resolve-image", "never", "-p", "blog")
+
+
+def _check_releases(cluster: MixedCluster, folder: Path) -> None:
+    """Check that today's code goes back to the stack's first release, and still has its value."""
+    with chdir(folder):
+        shoal(cluster, "rollback", "--yes", "-p", "blog", "--release", "1")
+        assert WORDS[1] in shoal(cluster, "env", "ls", "--values", "-p", "blog")
+    task = cluster.inspect("service", "blog_app")["Spec"]["TaskTemplate"]
+    assert task["ContainerSpec"]["Env"] == [f"WORD={WORDS[0]}"]
+
+
 def _with_data(old: MixedCluster) -> tuple[str, ...]:
     return ("local",) if old.release == FIRST else ("local", "replicated")
 
@@ -152,7 +182,9 @@ def check_data(cluster: MixedCluster, token: str, folder: Path) -> None:
         )
         found = cluster.enter(cluster.replaced(name, task), "cat /data/file /run/secrets/key /page")
         assert found == f"{name}\n{SECRET}{PAGE}"
-    if cluster.release == THIRD:
+    if cluster.release in since(FOURTH):
+        _check_releases(cluster, folder)
+    if cluster.release in since(THIRD):
         (task,) = cluster.running("shop_built", 1)
         cluster.update("shop_built", "--constraint-add", f"node.id!={task['NodeID']}")
         assert cluster.enter(cluster.replaced("shop_built", task), "head -n 1 /Dockerfile") == "FROM busybox"

@@ -10,11 +10,15 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from cluster.objects.formats import Format
 from shoal.tools.install.collisions import PACKAGES
 from tests.support.cluster import Cluster, playground
 
-FIRST, SECOND, THIRD = RELEASES = ("d44a6e9", "4b1d2732", "d3b3c1fd")
-VERSIONS = {FIRST: "0.1.0", SECOND: "0.1.0", THIRD: "0.2.0"}
+RELEASES = ("d44a6e9", "4b1d2732", "d3b3c1fd", "54f37b9a")
+"""The releases' commits, the oldest first. Each release has its own format, which names its version."""
+FIRST, SECOND, THIRD, FOURTH = RELEASES[:4]
+FORMATS = {release: Format(number) for number, release in enumerate(RELEASES, 1)}
+VERSIONS = {release: format.release.split()[0] for release, format in FORMATS.items()}
 CACHE = Path("/var/cache/shoal/releases")
 
 _ROOT = Path(__file__).parents[2]
@@ -24,6 +28,11 @@ if [ ! -e {folder}/upgraded-$(hostname) ]; then export PYTHONPATH={code}; fi
 exec {python} -P -c 'import sys; sys.argv[0] = "shoald"
 from shoal.daemon.main import main; sys.exit(main())' "$@"
 """
+
+
+def since(release: str) -> tuple[str, ...]:
+    """Return a release and all later ones."""
+    return RELEASES[RELEASES.index(release) :]
 
 
 def code_of(release: str, cache: Path = CACHE) -> Path:

@@ -111,7 +111,7 @@ def test_each_option_needs_the_release_that_introduced_it() -> None:
     assert newest == {*others, *needs, *backups, *(f"shoal.http.{name}" for name in of_http)}
     assert introduced("shoal.http.api.path") is Format.THIRD
     fourth = ("ready.ports", "health.action", "restart.lost", "discovery.early", "job.timeout")
-    assert {each for each in OPTIONS if introduced(each) > Format.THIRD} >= {f"shoal.{n}" for n in fourth}
+    assert {introduced(f"shoal.{name}") for name in fourth} == {Format.FOURTH}
 
 
 @pytest.mark.parametrize("named", [False, True])

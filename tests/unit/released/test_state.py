@@ -8,8 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from cluster.objects import ClusterImage, Config, ReplicatedVolume, Secret, Service
-from cluster.objects.formats import Format
+from cluster.objects import (
+    ClusterImage,
+    Config,
+    DataClaim,
+    Deployment,
+    DeploymentStep,
+    ReplicatedVolume,
+    Secret,
+    Service,
+    Variables,
+)
 from cluster.seams import SECOND, SystemClock
 from manager.backup.file import read_backup
 from manager.backup.restore import ManagerAddresses, restore
@@ -18,8 +27,8 @@ from manager.raft.storage.disk import SystemDisk
 from manager.store import Store, View
 from manager.store.format import cluster_format
 from shoal.deploy.identity import RECORD
-from tests.support.released_state import PAGE, PASSPHRASE, PASSWORDS, SECRET, WORKING
-from tests.support.releases import RELEASES, THIRD
+from tests.support.released_state import PAGE, PASSPHRASE, PASSWORDS, SECRET, WORDS, WORKING
+from tests.support.releases import FORMATS, FOURTH, RELEASES, THIRD, since
 from tests.unit.released.record_state import STATE
 
 PLACE = ManagerAddresses("192.0.2.11:2377", "192.0.2.11")
@@ -48,8 +57,12 @@ async def opened(folder: Path, node_id: str, cluster_id: str, tls: TlsMaterial) 
         await raft.stop()
 
 
-@pytest.mark.parametrize(("release", "format"), list(zip(RELEASES, Format, strict=False)))
-async def test_state_and_backup_of_a_release_open_whole(release: str, format: Format, tmp_path: Path) -> None:
+def test_only_releases_are_recorded() -> None:
+    assert {folder.name for folder in STATE.iterdir()} == set(RELEASES)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+async def test_state_and_backup_of_a_release_open_whole(release: str, tmp_path: Path) -> None:
     with (STATE / release / "backup").open("rb") as file:
         backup = read_backup(file.read, PASSPHRASE)
     made = await asyncio.to_thread(
@@ -59,18 +72,38 @@ async def test_state_and_backup_of_a_release_open_whole(release: str, format: Fo
     shutil.copytree(STATE / release / "raft", tmp_path / "raft")
     specs = {service.spec.name: service.spec for service in backup.view.all(Service)}
     assert specs["working"].labels == WORKING
-    assert ("shoal.failover.after" in specs["nonsense"].labels) == (release != THIRD), "that one refused it"
+    refused = "shoal.failover.after" not in specs["nonsense"].labels
+    assert refused == (release in since(THIRD))
     assert specs["nonsense"].labels.get("shoal.failover.after", "non sense?") == "non sense?"
-    secrets = {SECRET, PASSWORDS} if release == THIRD else {SECRET}
+    secrets = {SECRET, PASSWORDS} if release in since(THIRD) else {SECRET}
     for folder, node_id in (("raft", backup.head.node_id), ("restored", made.node_id)):
         view = await opened(tmp_path / folder, node_id, backup.cluster.id, tls)
         assert {service.spec.name: service.spec for service in view.all(Service)} == specs
         assert {b64decode(secret.spec.data).decode() for secret in view.all(Secret)} == secrets
-        configs = [config for config in view.all(Config) if config.spec.name != f"shop_{RECORD}"]
+        configs = [config for config in view.all(Config) if not config.spec.name.endswith(f"_{RECORD}")]
         assert [b64decode(config.spec.data) for config in configs] == [PAGE.encode()]
-        assert cluster_format(view) == format
-        if release == THIRD:
+        assert cluster_format(view) == FORMATS[release]
+        if release in since(THIRD):
             check_what_the_third_brought(view)
+        if release in since(FOURTH):
+            check_what_the_fourth_brought(view)
+
+
+def check_what_the_fourth_brought(view: View) -> None:
+    releases = {each.id: each for each in view.all(Deployment) if each.stack == "blog"}
+    assert sorted((each.number, each.status, each.safe) for each in releases.values()) == [
+        (1, "deployed", True),
+        (2, "deployed", True),
+    ]
+    assert {
+        releases[step.deployment_id].number: list(step.service.task_template.container_spec.env)
+        for step in view.all(DeploymentStep)
+        if step.service and step.service.name == "blog_app"
+    } == {number: [f"WORD={word}"] for number, word in enumerate(WORDS, 1)}
+    assert [(each.stack, each.values) for each in view.all(Variables)] == [("blog", {"WORD": WORDS[-1]})]
+    assert [(each.service_name, each.source, each.used) for each in view.all(DataClaim)] == [
+        ("blog_db", "blog_posts", True)
+    ]
 
 
 def check_what_the_third_brought(view: View) -> None:

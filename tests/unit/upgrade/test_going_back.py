@@ -13,6 +13,7 @@ from cluster.objects.ingress import Ingress
 from cluster.objects.notifications import Channel
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
+from cluster.values.version import VERSION
 from manager.backup.file import read_backup, write_backup
 from shoal.earlier.upgrade.releases import KNOWN, gone_back_to, releases
 from shoal.earlier.upgrade.unprotected import BOOKKEEPING, EFFECTS, unprotected
@@ -24,7 +25,7 @@ from tests.unit.cli.conftest import Run, engine, run  # noqa: F401
 from tests.unit.released import record_known
 from tests.unit.released.record_state import STATE
 
-OLD, LAST = releases()[0], releases()[-1]
+OLD, THIRD, LAST = releases()[0], releases()[1], releases()[-1]
 CLUSTER = Cluster(id="c")
 
 
@@ -53,15 +54,17 @@ def service(**labels: str) -> Service:
 def test_a_guard_is_named_for_the_releases_that_lack_it(stored, sentence: str) -> None:
     (said,) = unprotected([stored], OLD)
     assert said.startswith(sentence)
-    assert unprotected([stored], LAST) == []
+    assert unprotected([stored], THIRD) == unprotected([stored], LAST) == []
 
 
 @pytest.mark.parametrize(
     "name", ["ready.ports", "health.action", "restart.lost", "discovery.early", "job.timeout"]
 )
-def test_a_label_that_came_after_the_last_release_is_named(name: str) -> None:
-    (sentence,) = unprotected([service(**{name: OPTIONS[f"shoal.{name}"].example})], LAST)
+def test_a_label_of_the_fourth_release_is_named_for_the_third(name: str) -> None:
+    stored = service(**{name: OPTIONS[f"shoal.{name}"].example})
+    (sentence,) = unprotected([stored], THIRD)
     assert sentence.startswith(f"service web: label shoal.{name}=")
+    assert unprotected([stored], LAST) == []
 
 
 def test_what_is_off_or_known_is_not_named() -> None:
@@ -81,7 +84,8 @@ def test_no_secret_is_shown() -> None:
 def test_a_channel_that_gets_no_output_would_get_it(asks: bool) -> None:
     cluster = replace(CLUSTER, channels=(Channel(name="chat", type="slack", url="u", include_output=asks),))
     said = ["channel chat: its messages quote what tasks and dumps printed"]
-    assert unprotected([cluster], releases()[1]) == ([] if asks else said)
+    assert unprotected([cluster], THIRD) == ([] if asks else said)
+    assert unprotected([cluster], LAST) == []
 
 
 def test_a_later_guard_is_named_without_a_line_for_it() -> None:
@@ -112,11 +116,18 @@ def test_structs_and_fields_still_have_the_names_by_which_they_are_listed() -> N
         ("0.1.0", {"0.1.0", "0.2.0"}, True),
         ("0.2.0", {"0.2.0", "7.0.0"}, True),
         ("0.2.0", {"0.1.0", "0.2.0", ""}, False),
+        ("0.2.0", {"0.3.0"}, True),
+        ("0.3.0", {"0.2.0", "0.3.0"}, False),
         ("7.0.0", {"0.2.0"}, False),
     ],
 )
 def test_it_is_going_back_if_a_node_runs_a_later_release(version: str, running: set[str], back: bool) -> None:
     assert (gone_back_to(version, running) is not None) == back
+
+
+def test_todays_version_is_later_than_each_release() -> None:
+    assert gone_back_to(LAST.version, {VERSION}) == LAST, "set the next version"
+    assert gone_back_to(VERSION, {LAST.version}) is None
 
 
 class Upgrade:
@@ -176,6 +187,17 @@ def test_it_goes_back_unasked_to_a_release_that_knows_all_that_is_set(upgrade: U
     upgrade.state = released.SECOND
     status, said = upgrade()
     assert (status, said.splitlines()[-1]) == (0, "back at 0.2.0: b, a")
+
+
+@pytest.mark.parametrize("release", released.since(released.FOURTH))
+def test_it_goes_back_unasked_with_all_that_a_release_has_stored(upgrade: Upgrade, release: str) -> None:
+    """The nodes read no later format, so only their versions tell that this is the way back."""
+    format, version = released.FORMATS[release].value, released.VERSIONS[release]
+    upgrade.checked, upgrade.state = machine.Checked(format, version=version), release
+    nodes = [{"ID": name, "Format": format} for name in "ab"]
+    upgrade.engine.on("GET", "/shoal/cluster/format", {"Format": format, "Nodes": nodes})
+    status, said = upgrade()
+    assert (status, said.splitlines()[-1]) == (0, f"back at {version}: b, a")
 
 
 @pytest.mark.parametrize(("seconds", "warned"), [(5, True), (20, False), (60, False)])
