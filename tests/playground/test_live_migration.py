@@ -92,6 +92,8 @@ def test_it_goes_on_although_a_daemon_is_killed(fragile: Cluster, counter: Json,
     leader = next(
         name for name, each in fragile.nodes().items() if each.get("ManagerStatus", {}).get("Leader")
     )
+    if whose == "leader":  # not to there: a move fails if the node that takes the task restarts
+        fragile.docker("node", "update", "--availability", "pause", leader)
     drain(fragile, old)
     eventually("it stands still", lambda: "paused" in states(fragile))
     fragile.playground.restart_daemon(leader if whose == "leader" else old)
