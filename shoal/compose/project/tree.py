@@ -52,7 +52,7 @@ class Trees:
         merged: Node | None = None
         for file in files:
             for document in self._documents(file, folder, variables):
-                root = self._with_includes(self._with_bases(document), (*within, file))
+                root = self._with_bases(self._with_includes(document, (*within, file)))
                 merged = without_tags(root if merged is None else merge(merged, root))
         if merged is None:
             raise ComposeError(Node(None, shown(files[0], self._start), 1, ""), "the file is empty")
@@ -118,10 +118,13 @@ class Trees:
         parts = dict(root.items)
         if (node := parts.pop("include", None)) is None:
             return root
+        included: dict[str, Node] = {}
         for other in reading.items(node, partial(self._included, within=within)):
             for part in (*PARTS, "models"):
                 if part in other.items:
-                    parts[part] = _joined(part, parts.get(part), other.items[part])
+                    included[part] = _joined(part, included.get(part), other.items[part])
+        for part, base in included.items():
+            parts[part] = _overridden(part, base, parts[part]) if part in parts else base
         return root.of(parts)
 
     def _included(self, item: Node, within: Sequence[Path]) -> Node:
@@ -160,20 +163,36 @@ class _Include(TypedDict, total=False):
     env_file: Annotated[list[Path], _paths]
 
 
+def _overridden(part: str, included: Node, own: Node) -> Node:
+    """Return a file's services, networks … merged over those that it includes, as an override file is."""
+    merged = dict(reading.mapping(included))
+    for name, item in reading.mapping(own).items():
+        base = merged.get(name)
+        if base is None or (type(item) is Node and same_meaning(part, base, item)):
+            merged[name] = item  # a merge of equals would repeat the items of their lists
+        else:
+            merged[name] = merge(base, item, (part, "*"))
+    return own.of(merged)
+
+
 def _joined(part: str, own: Node | None, included: Node) -> Node:
-    """Return the services, networks … of a file with those that it includes. Raises ComposeError."""
+    """Return the services, networks … of two included files. Raises ComposeError if they disagree."""
     if own is None:
         return included
+    joined = {**included.items, **reading.mapping(own)}
     for name, item in reading.mapping(included).items():
         if (there := own.items.get(name)) is not None and not same_meaning(part, there, item):
+            joined[name] = merge(item, there, (part, "*"))
+            if same_meaning(part, joined[name], merge(there, item, (part, "*"))):
+                continue  # the files only add to each other, so their order decides nothing
             alike = reading.plain(there) == reading.plain(item)
             why = " and has the same text, but another folder or other variables" * alike
             raise ComposeError(
                 there,
                 f"this conflicts with {item.file}:{item.line}, which is included{why}: rename one, or "
-                "change an included file by a second file under its `path`, or in the override file",
+                "write the differences in the including file",
             )
-    return own.of({**included.items, **reading.mapping(own)})
+    return own.of(joined)
 
 
 def same_meaning(part: str, one: Node, other: Node) -> bool:

@@ -1,5 +1,6 @@
 """Included definitions of one name are compared by what they mean in their own projects."""
 
+import base64
 from pathlib import Path
 
 import pytest
@@ -58,9 +59,19 @@ def test_another_text_with_the_same_meaning_is_taken(tmp_path: Path, text: str) 
     assert load(tmp_path, text, text.replace(" ./", " ../a/").replace("'./", "'../a/"), WEB).name == "p"
 
 
-def test_the_including_file_is_compared_likewise(tmp_path: Path) -> None:
-    with pytest.raises(ComposeError, match="conflicts with a/"):
-        load(tmp_path, BY_FOLDER[0], WEB, BY_FOLDER[0])
+def test_the_including_file_wins_with_its_own_folder(tmp_path: Path) -> None:
+    (tmp_path / "f").write_text("top")
+    [secret] = load(tmp_path, BY_FOLDER[0], service("secrets: [k]"), BY_FOLDER[0]).stack({}).secrets
+    assert secret.spec is not None
+    assert base64.b64decode(secret.spec.data) == b"top"
+
+
+def test_the_including_file_may_replace_or_drop_a_whole_service(tmp_path: Path) -> None:
+    over = "services: {s: !override {image: y}, web: !reset null}"
+    [only] = load(tmp_path, service("user: me"), WEB, over).stack({}).services
+    container = only.spec.task_template.container_spec
+    assert container is not None
+    assert (container.image, container.user) == ("y:latest", "")
 
 
 def test_a_build_argument_takes_the_variable_of_the_file_that_names_it(tmp_path: Path) -> None:

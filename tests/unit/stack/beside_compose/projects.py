@@ -171,6 +171,52 @@ services:
     "common/base.env": "C=file\n",
     "common/conf/a.txt": "a",
 }
+_INCLUDED = {
+    "sub/db.yml": """
+services:
+  db:
+    image: db
+    command: [serve, slowly]
+    environment: [A=1, B=1, INNER]
+    env_file: vars
+    labels: {a: inner}
+    ports: ["5432:5432"]
+    cap_add: [NET_ADMIN]
+    volumes: ["data:/data", "./conf:/inner:ro", "./conf:/both:ro"]
+    networks: [back]
+    secrets: [key, kept]
+    configs: [conf]
+  app: {build: {context: ., args: {A: "1"}}}
+networks: {back: {labels: [a=1]}}
+volumes: {data: {labels: {a: "1"}}}
+secrets: {key: {file: ./conf}, kept: {file: ./conf}}
+configs: {conf: {file: ./conf}}
+""",
+    "sub/.env": "INNER=inner",
+    "sub/vars": "FILE=inner\nONLY=inner",
+    "sub/conf": "inner",
+    "sub/Dockerfile": "FROM a",
+    "Dockerfile": "FROM b",
+    "vars": "FILE=outer",
+    "conf": "outer",
+}
+_OVER_INCLUDED = {
+    "keys": "services: {db: {environment: {B: 2, Z: 2}, command: [serve], ports: ['81:80'], labels: [b=2]}}",
+    "paths": "services: {db: {env_file: vars, volumes: ['./conf:/outer:ro', './conf:/both:ro']}}",
+    "repeated items": "services: {db: {ports: ['5432:5432'], cap_add: [NET_ADMIN], secrets: [key]}}",
+    "build arguments": "services: {app: {build: {args: {B: '2'}}}}",
+    "a build context": "services: {app: {build: .}}",
+    "networks and volumes": "networks: {back: {internal: true, labels: {b: '2'}}}\n"
+    "volumes: {data: {labels: [b=2]}}",
+    "bare names": "networks: {back: }\nvolumes: {data: }",
+    "secrets and configs": "secrets: {key: {file: ./conf}, kept: {labels: {a: b}}}\n"
+    "configs: {conf: {file: ./conf}}",
+    "tags": "services: {db: {ports: !override ['81:80'], labels: !reset null}}",
+    "an extending service": "services: {db: {user: me}, "
+    "two: {extends: db, ports: !reset [], volumes: !reset []}}",
+    "a base": "services: {base: {image: base, user: me, environment: [A=base]}, db: {extends: base}}",
+}
+
 _INCLUDE = {
     "compose.yaml": """
 include:
@@ -246,6 +292,19 @@ CASES = {
     "merging": Case({"docker-compose.yml": _BASE, "docker-compose.override.yml": _OVER, "conf/a.txt": "a"}),
     "extends": Case(_EXTENDS),
     "include": Case(_INCLUDE),
+    "two included files that add to each other": Case(
+        {
+            **_INCLUDED,
+            "compose.yaml": "include: [sub/db.yml, more.yml]",
+            "more.yml": "services: {db: {user: me, environment: [Z=2]}}\nnetworks: {back: {internal: true}}",
+        }
+    ),
+    **{
+        f"over an included file: {name}": Case(
+            {**_INCLUDED, "compose.yaml": f"include: [sub/db.yml]\n{text}"}
+        )
+        for name, text in _OVER_INCLUDED.items()
+    },
     "short forms": Case({"compose.yaml": _SHORT_FORMS, "labels": "a=b\n"}),
     "no profile": Case({"compose.yml": _PROFILES}),
     "a profile over the variable": Case(
