@@ -38,6 +38,16 @@ def read(path: str | os.PathLike[str], limit: int = MAX_BYTES, *, keep_cr: bool 
     return decode(data, str(path), limit, keep_cr=keep_cr)
 
 
+def read_input(limit: int = MAX_BYTES) -> str:
+    """Read standard input to its end, as `read` reads a file. Raises InvalidArgument."""
+    return decode(sys.stdin.buffer.read(limit + 1), "standard input", limit)
+
+
+def input_line() -> str:
+    """Read one line that is typed, or the first line with text that is piped in, without its outer blanks."""
+    return (sys.stdin.readline() if sys.stdin.isatty() else read_input()).strip().partition("\n")[0].strip()
+
+
 def head(path: str | os.PathLike[str], count: int) -> bytes:
     """Return at most so many bytes of a file, which may be endless. Raises OSError, also for a pipe that
     nothing opens for writing in time."""

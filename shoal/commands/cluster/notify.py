@@ -1,10 +1,10 @@
 """`shoal notify …` adds, lists, tests, resumes and removes notification channels."""
 
-import sys
 from urllib.parse import quote
 
 import click
 
+from cluster.values import text_file
 from shoal.cli.forms import Group, flag, one
 from shoal.cli.output import eprint, print_line, table
 from shoal.cli.removing import remove_each
@@ -35,7 +35,7 @@ def notify() -> None:
 @pass_session
 def add(session: Session, name: str, url: str, kind: str | None, include_output: bool = False) -> None:
     """Add a channel, or replace the one of that name. With - as URL, read it from standard input."""
-    url = sys.stdin.readline().removeprefix("\ufeff") if url == "-" else url
+    url = text_file.input_line() if url == "-" else url
     output = {"IncludeOutput": True} if include_output else {}  # managers of 0.2.0 refuse the key
     session.engine.post(_PATH, {"Name": name, "URL": url, "Type": kind, **output})
     print_line(name)

@@ -124,7 +124,7 @@ def update(
 def unlock(session: Session) -> None:
     """Unlock this node's manager; asks for the key, or reads it from a pipe."""
     terminal = sys.stdin.isatty()
-    key = click.prompt("Unlock key", hide_input=True, err=True) if terminal else sys.stdin.readline()
+    key = click.prompt("Unlock key", hide_input=True, err=True) if terminal else text_file.input_line()
     session.engine.post("/swarm/unlock", {"UnlockKey": key.strip()})
 
 
@@ -174,11 +174,7 @@ def join(
     if (token is None) == (file is None):
         raise InvalidArgument("give the join token with --token or with --token-file")
     if file is not None:
-        token = (
-            text_file.decode(sys.stdin.buffer.read(text_file.MAX_BYTES + 1), "standard input")
-            if file == "-"
-            else text_file.read(file)
-        ).strip()
+        token = (text_file.read_input() if file == "-" else text_file.read(file)).strip()
     remote = address if ":" in address else f"{address}:{CLUSTER_PORT}"
     body = {
         "ListenAddr": listen_addr,

@@ -1,7 +1,6 @@
 """`shoal ingress …` switches the HTTP ingress on and off for the cluster, and shows each node's state."""
 
 import json
-import sys
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -151,11 +150,7 @@ def _content(path: str) -> str:
     """Keys come in files, as every user of a machine sees a command's arguments."""
     if not path:
         return ""
-    text = (
-        text_file.decode(sys.stdin.buffer.read(text_file.MAX_BYTES + 1), "standard input")
-        if path == "-"
-        else text_file.read(path)
-    )
+    text = text_file.read_input() if path == "-" else text_file.read(path)
     if not text.strip():
         raise click.ClickException(f"{'standard input' if path == '-' else path} is empty")
     return text

@@ -36,7 +36,8 @@ def env() -> None:
 def set_values(session: Session, pairs: tuple[str, ...], files: tuple[str, ...]) -> None:
     """Set variables. A NAME alone asks for its value, or reads it from standard input.
 
-    That keeps the value out of the shell's history.
+    That keeps the value out of the shell's history. A single line loses its line end; a value of several
+    lines, such as a key, keeps it.
     """
     stack = here.stack_name(session, patterns=True)
     asked = [each for each in pairs if "=" not in each]
@@ -129,8 +130,9 @@ def _check_owner(session: Session, file: Path) -> None:
 def _ask(name: str) -> str:
     if sys.stdin.isatty():
         return str(click.prompt(name, hide_input=True, err=True))
-    data = sys.stdin.buffer.read(_MAX_INPUT)
-    if not (value := text_file.decode(data, "standard input").removesuffix("\n")):
+    text = text_file.read_input(_MAX_INPUT)
+    first, _, rest = text.partition("\n")
+    if not (value := text if rest.strip() else first):
         raise InvalidArgument(f"standard input has no value for {name}: for an empty one, write {name}=")
     return value
 

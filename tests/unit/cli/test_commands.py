@@ -192,7 +192,7 @@ def test_unlock_reads_the_key_from_a_pipe(
     swarm: FakeEngine, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     swarm.on("POST", "/swarm/unlock", None)
-    monkeypatch.setattr("sys.stdin", io.StringIO("SWMKEY-1-x\n"))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("SWMKEY-1-x\r\n".encode("utf-16"))))
     assert run("swarm", "unlock").status == 0
     assert swarm.asked("POST", "/swarm/unlock")[0].body == {"UnlockKey": "SWMKEY-1-x"}
 

@@ -76,13 +76,26 @@ async def test_staging_gets_nothing_of_production(shoal, live):
         assert json.loads((await ok(shoal, f"{line} --json", **variables)).out)[0]["Stack"] == "shop-staging"
 
 
+async def test_a_piped_key_keeps_its_last_line_end_and_a_password_does_not(shoal, monkeypatch):
+    for given, kept in {
+        b"BEGIN\nkey\nEND\n": "BEGIN\nkey\nEND\n",
+        b"BEGIN\nEND": "BEGIN\nEND",
+        "BEGIN\r\nEND\r\n".encode("utf-16"): "BEGIN\nEND\n",
+        b"word \n  \n": "word ",
+        b"\xef\xbb\xbfword\r\n\r\n": "word",
+    }.items():
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(given)))
+        await ok(shoal, "env set TOKEN")
+        assert json.loads((await ok(shoal, "env ls --values --format json")).out)[0]["Value"] == kept
+
+
 async def test_values_in_the_cluster_need_no_file_and_win(shoal, live, monkeypatch):
     await ok(shoal, "env set --from-file .env")
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"a $b\n'c'\n")))
     await ok(shoal, "env set TOKEN")
     write(**{".env": "DB=stale\nURL=//${ONLY}\n"})
     assert "the cluster's values of DB, ONLY count" in (await ok(shoal, DEPLOY, ONLY="shell")).out
-    kept = {"DB": "live", "ONLY": "live", "SEEN": "live", "TOKEN": "a $b\n'c'"}
+    kept = {"DB": "live", "ONLY": "live", "SEEN": "live", "TOKEN": "a $b\n'c'\n"}
     assert variables_of(live, "shop") == kept | {"URL": "//live"}
     Path(".env").unlink()
     await ok(shoal, DEPLOY)
