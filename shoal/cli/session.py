@@ -2,6 +2,7 @@
 
 import importlib
 import os
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from shoal.client.api import Client
 
 ID_WIDTH = 12
+_Check = Callable[[str, Mapping[str, object], object], None]
 _OF_THE_CLUSTER = frozenset(
     {
         *("audit", "certificate", "config", "cp", "deploy", "exec", "forward", "history", "ingress", "node"),
@@ -50,6 +52,8 @@ class ProjectChoice:
     env_files: tuple[str, ...] = ()
     checked: str = ""
     """This stack has been found to be the project's."""
+    deploying: bool = False
+    """The command is `shoal deploy`, which checks by itself whether it may take the stack over."""
 
 
 @dataclass
@@ -90,7 +94,7 @@ class Session:
             InvalidArgument: the address or the TLS files can't be used.
         """
         show_progress()
-        return connect(
+        engine = connect(
             self.endpoint,
             on_warning=eprint,
             tls=self.tls_verify,
@@ -102,6 +106,17 @@ class Session:
             stale=self.stale,
             prompts=self.prompts,
         )
+        engine.check_write = self._check_write
+        return engine
+
+    def _check_write(self, path: str, query: Mapping[str, object], body: object) -> None:
+        if self.project.environment:
+            self._guard(path, query, body)
+
+    @cached_property
+    def _guard(self) -> _Check:
+        guard: _Check = importlib.import_module("shoal.commands.boundary.guard").Guard(self)
+        return guard
 
     @cached_property
     def client(self) -> "Client":

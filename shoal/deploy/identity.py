@@ -162,6 +162,16 @@ def is_elsewhere(ours: Environment | None, stored: str) -> str:
     return ""
 
 
+def recorded_environments(engine: Engine) -> dict[str, str]:
+    """Return the environment of each stack that has a record; "" for one that was deployed without."""
+    configs: list[ObjectJson] = engine.get("/configs", filters={"label": [_MARKS]}) or []
+    return {
+        name_of(each).removesuffix(f"_{RECORD}"): _labels(each).get(_ENVIRONMENT, "")
+        for each in configs
+        if name_of(each).endswith(f"_{RECORD}")
+    }
+
+
 def check_env_files(engine: Engine, project: Project) -> None:
     """Raise Conflict if `--env-file` names the values of an environment that runs as another stack."""
     for path in () if project.environment else project.env_files:

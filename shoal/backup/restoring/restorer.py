@@ -400,6 +400,8 @@ async def status(swarm: ThisNode) -> Json | None:
         for s in restore.steps
     ]
     shown = {"Subject": restore.subject, "Backup": restore.backup, "StoppedBecause": restore.waits}
+    if target := next((step.target for step in restore.steps if step.target), ""):
+        shown["Target"] = target
     return shown | {"Steps": steps, "WaitingServices": sorted(restore.held), "Resume": restore.resume_command}
 
 

@@ -112,6 +112,8 @@ class Engine:
         self.labels: list[str] = []
         self.on_write: Callable[[str], Mapping[str, str]] | None = None
         """This gets the path of each `request` that is no GET, and returns further headers for it."""
+        self.check_write: Callable[[str, Mapping[str, object], object], None] = lambda path, query, body: None
+        """This gets the path, query and body of every request that is no GET, and raises to refuse it."""
         self._standing = {**(headers or {}), **({CONSISTENCY: STALE} if stale else {})}
         self._timeout = timeout
         self._transport_to = partial(Transport, tls=tls, on_warning=on_warning, prompts=prompts)
@@ -316,8 +318,10 @@ class Engine:
             Unreachable: no engine answers.
             EngineError: it answers with an error.
         """
-        if method != "GET" and (on_write := self.on_write):
-            headers = {**(headers or {}), **on_write(path)}
+        if method != "GET":
+            self.check_write(path, query or {}, body)
+            if on_write := self.on_write:
+                headers = {**(headers or {}), **on_write(path)}
         answer = self._exchange(
             method, self._prefixed(path, query), body, headers or {}, timeout or self._timeout
         )
@@ -350,6 +354,7 @@ class Engine:
             Unreachable: no engine answers.
             EngineError: it answers with an error.
         """
+        self.check_write(path, {}, body)
         target = self._prefixed(path, None)
         data, sent = self._prepared(body, {"Connection": "Upgrade", "Upgrade": "tcp"})
         with WAITS.during(Reason.REQUEST, self.host), ExitStack() as closing:
@@ -376,6 +381,8 @@ class Engine:
             Unreachable: no engine answers.
             EngineError: it answers with an error.
         """
+        if method != "GET":
+            self.check_write(path, query or {}, body)
         with self._streamed(method, self._prefixed(path, query), body, headers or {}, None) as (_, response):
             yield response
 

@@ -113,6 +113,7 @@ def deploy(
     """
     if files or name or profiles or env_files:  # from a program, as the flags go to the session
         session.project = ProjectChoice(session.project.environment, name, files, profiles, env_files)
+    session.project.deploying = True
     choices = Choices(
         allow_empty_volumes=session.allow_empty_volumes, has_timeout=is_given("timeout"), **chosen
     )

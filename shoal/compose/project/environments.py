@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, TypedDict
@@ -105,6 +106,7 @@ class Environments:
     def __init__(self, folder: Path, files: Sequence[str], environ: Mapping[str, str]) -> None:
         self._environ = environ
         self._usual = discover(folder, files, (), environ, Remarks(), readable_variables)
+        self._of_stacks: dict[str, str] = {}
         self.declared: dict[str, Node] = {}
         for path in self._usual.files:
             for node in _declarations(path):
@@ -141,6 +143,28 @@ class Environments:
             f"{project}-{stem}{_ALL}" if key.endswith(_ANY) and key != name else "",
             tuple(each for each in self._names() if each not in (stem, name) and not _alike(each, name)),
         )
+
+    def of_stack(self, stack: str) -> str:
+        """Return the environment to which the project's files give a stack, or ""."""
+        if stack not in self._of_stacks:
+            self._of_stacks[stack] = self._of_stack(stack)
+        return self._of_stacks[stack]
+
+    def _of_stack(self, stack: str) -> str:
+        for key, node in self.declared.items():
+            if "stack" in node.items:
+                with suppress(InvalidArgument):  # another environment's variables need not be set here
+                    if stack == node.items["stack"].value or stack == self.get(key).stack:
+                        return PRODUCTION[0] if key in PRODUCTION else key
+        if stack == (project := name_in(self._usual)):
+            return PRODUCTION[0]
+        name = stack.removeprefix(f"{project}-")
+        if name == stack or name in PRODUCTION or not _NAME.fullmatch(name):
+            return ""
+        if name.endswith(_ALL) and (pattern := name.removesuffix(_ALL) + _ANY) in self.declared:
+            return pattern
+        has_files = (self._usual.folder / f".env.{name}").is_file() or self._override([name])
+        return name if self._key(name) or (not self.declared and (has_files or name in self._names())) else ""
 
     def _key(self, name: str) -> str:
         """Return the key that declares an environment: its name, else the longest pattern; or ""."""
