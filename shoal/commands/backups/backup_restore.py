@@ -16,6 +16,7 @@ from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json, json_lines
 from shoal.commands.address_options import address_options
 from shoal.commands.backups.backup_store import store_options, store_request
+from shoal.commands.replacing import LEAVING, confirm_replacing, yes_option
 
 _PATH = "/shoal/backup/restore"
 _POLL_SECONDS = 1.0
@@ -65,11 +66,17 @@ def restore() -> None:
 @_BACKUP
 @_IN_A_CLUSTER
 @_COMMON
+@yes_option
 @pass_session
-def volume(session: Session, /, name: str, backup: str | None, from_node: str | None, **given: Any) -> None:
+def volume(
+    session: Session, /, name: str, backup: str | None, from_node: str | None, yes: bool = False, **given: Any
+) -> None:
     """Restore a volume from a scheduled backup. Its services stop, and its present data is set aside."""
     own = {"Backup": backup, "FromNode": from_node, "Target": given.pop("as")}
-    _restore(session, f"volumes/{quote(name, safe='')}", _common(**given), own)
+    path, common = f"volumes/{quote(name, safe='')}", _common(**given)
+    if not own["Target"]:
+        confirm_replacing(session, f"{_PATH}/{path}", _consequence(f"volume {name}", backup), yes=yes)
+    _restore(session, path, common, own)
 
 
 @restore.command()
@@ -77,10 +84,13 @@ def volume(session: Session, /, name: str, backup: str | None, from_node: str | 
 @_BACKUP
 @_IN_A_CLUSTER
 @_COMMON
+@yes_option
 @pass_session
-def stack(session: Session, /, name: str, backup: str | None, **given: Any) -> None:
+def stack(session: Session, /, name: str, backup: str | None, yes: bool = False, **given: Any) -> None:
     """Restore a stack with its volumes from a scheduled backup. Their present data is set aside."""
-    _restore(session, f"stacks/{quote(name, safe='')}", _common(**given), {"Backup": backup})
+    path, common = f"stacks/{quote(name, safe='')}", _common(**given)
+    confirm_replacing(session, f"{_PATH}/{path}", _consequence(f"stack {name}", backup), yes=yes)
+    _restore(session, path, common, {"Backup": backup})
 
 
 @restore.command()
@@ -91,8 +101,9 @@ def stack(session: Session, /, name: str, backup: str | None, **given: Any) -> N
 @flag("--state-only", "Restore only the managers' state, for workers that still have their data")
 @flag("-f --force", "Leave the cluster that this node is in")
 @flag("-d --detach", "Don't wait for other nodes to join")
+@yes_option
 @pass_session
-def cluster(session: Session, /, backup: str | None, detach: bool, **given: Any) -> None:
+def cluster(session: Session, /, backup: str | None, detach: bool, yes: bool = False, **given: Any) -> None:
     """Restore a cluster with its volumes from a scheduled backup. This node becomes its first manager."""
     if os.path.isfile(given["repository"]):
         raise click.UsageError(
@@ -100,6 +111,8 @@ def cluster(session: Session, /, backup: str | None, detach: bool, **given: Any)
         )
     names = ("advertise_addr", "listen_addr", "data_path_addr", "state_only")
     own = {name.title().replace("_", ""): given.pop(name) or None for name in names}
+    if given["force"]:
+        confirm_replacing(session, f"{_PATH}/cluster", LEAVING, yes=yes)
     _restore(session, "cluster", _common(**given), own | {"Backup": backup}, detach)
     eprint(
         "scheduled backups are paused, and so are notification channels: when the original cluster is gone "
@@ -144,6 +157,11 @@ def abort(session: Session) -> None:
     print_line("The restore is aborted.")
     if services:
         eprint(f"these services start without all of the backup's data: {', '.join(services)}")
+
+
+def _consequence(subject: str, backup: str | None) -> str:
+    source = f"backup {backup}" if backup else "the newest backup"
+    return f"This returns {subject} to {source}: its services stop, and any present data is set aside."
 
 
 def _common(node: tuple[str, ...], repository: str | None, force: bool, **files: Any) -> Json:

@@ -20,6 +20,7 @@ from shoal.client.engine.requests import EngineError, Json
 from shoal.commands.address_options import address_options
 from shoal.commands.backups.backup_store import passphrase_option, read_passphrase
 from shoal.commands.cluster.notify import PAUSED_BY_RESTORE
+from shoal.commands.replacing import LEAVING, confirm_replacing, yes_option
 
 EXIT = {"healthy": 0, "degraded": 3, "danger": 4}
 """`health` exits with these statuses; 1 means that the request itself failed."""
@@ -201,6 +202,7 @@ def _verify(read: Callable[[int], bytes], secret: str, name: str) -> None:
 @passphrase_option
 @address_options
 @flag("-f --force", "Leave the cluster that this node is in")
+@yes_option
 @pass_session
 def restore(
     session: Session,
@@ -210,6 +212,7 @@ def restore(
     listen_addr: str,
     data_path_addr: str,
     force: bool,
+    yes: bool = False,
 ) -> None:
     """Restore the managers' state, without volumes, from a FILE of `shoal cluster backup`.
 
@@ -219,6 +222,8 @@ def restore(
     """
     if os.path.isdir(file) or (":" in file and not os.path.exists(file)):
         raise InvalidArgument(f"{file} is no file: `shoal restore cluster` reads a repository of backups")
+    if force:
+        confirm_replacing(session, "/shoal/cluster/restore", LEAVING, yes=yes)
     options = {
         "ListenAddr": listen_addr,
         "AdvertiseAddr": advertise_addr,

@@ -18,6 +18,7 @@ from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.errors import OlderEngine
 from shoal.client.engine.requests import Json, segment
+from shoal.commands.replacing import confirm_replacing, yes_option
 from shoal.commands.volumes import local
 from shoal.commands.volumes.abandon import abandon
 
@@ -324,12 +325,15 @@ def repair(session: Session, name: str) -> None:
 @click.argument("name", metavar="VOLUME")
 @click.argument("id")
 @flag("-f --force", "Go on although the volume's node is down; its machine must be off")
+@yes_option
 @pass_session
-def restore(session: Session, name: str, id: str, force: bool) -> None:
+def restore(session: Session, name: str, id: str, force: bool, yes: bool = False) -> None:
     """Bring back a replicated volume's set-aside data, without a backup.
 
     `shoal volume inspect VOLUME` lists each ID. What is present now is set aside.
     """
+    consequence = f"This returns volume {name} to the data {id}, and sets its present data aside."
+    confirm_replacing(session, _path(name, "restore"), consequence, yes=yes)
     _tell_result(name, _post(session, name, "restore", {"ID": id, "Force": force}))
 
 

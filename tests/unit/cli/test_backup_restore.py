@@ -1,5 +1,6 @@
 """`shoal restore` sends nothing that an unset variable or a slip has made, and shows warnings."""
 
+import io
 from pathlib import Path
 
 import pytest
@@ -78,3 +79,33 @@ def test_a_restore_that_lacks_a_part_offers_the_command_that_can_finish(engine: 
         "POST", "/shoal/backup/restore/resume", outcome | {"Resume": "shoal restore resume --without db"}
     )
     assert "`shoal restore resume --without db` goes on without" in run("restore", "resume").err
+
+
+@pytest.mark.parametrize(
+    ("line", "path"),
+    [
+        ("volume db", "/shoal/backup/restore/volumes/db"),
+        ("stack shop", "/shoal/backup/restore/stacks/shop"),
+        (f"cluster /backups --force --passphrase-file {__file__}", "/shoal/backup/restore/cluster"),
+        (f"managers {__file__} --force --passphrase-file {__file__}", "/shoal/cluster/restore"),
+        ("set-aside db 1", "/shoal/volumes/db/restore"),
+    ],
+    ids=["volume", "stack", "cluster", "managers", "set-aside"],
+)
+def test_a_terminal_is_asked_before_live_data_is_replaced(
+    engine: FakeEngine, run: Run, monkeypatch: pytest.MonkeyPatch, line: str, path: str
+) -> None:
+    engine.on("POST", path, (409, "the request arrived"))
+
+    def asked_and_sent(typed: str, *more: str, terminal: bool = True) -> tuple[bool, bool]:
+        monkeypatch.setattr("sys.stdin", io.StringIO(typed))
+        for stream in ("stdin", "stderr"):
+            monkeypatch.setattr(f"sys.{stream}.isatty", lambda: terminal)
+        said = run("restore", *line.split(), *more).err
+        return "Go on?" in said, "the request arrived" in said
+
+    assert asked_and_sent("\n") == (True, False)
+    assert asked_and_sent("y\n") == (True, True)
+    assert asked_and_sent("", "--yes") == asked_and_sent("", terminal=False) == (False, True)
+    if line == "volume db":
+        assert asked_and_sent("", "--as", "trial") == (False, True)
