@@ -6,7 +6,7 @@ from enum import StrEnum
 import msgspec
 
 from cluster.extensions.failover import AFTER
-from cluster.objects import Node, Service, Task
+from cluster.objects import Node, Service, StoreObject, Task
 from cluster.volumes.task_data import DataKind, data_of
 from manager.data.claims import is_used
 from manager.data.location import holds, is_bound, is_replicated
@@ -15,6 +15,7 @@ from manager.data_moves import targets
 from manager.explain.data import guard_advice
 from manager.explain.formatting import place
 from manager.failover.delay import pinned
+from manager.rbac.visible import may_see
 from manager.store import View
 
 _MAX_NAMED = 5
@@ -41,18 +42,38 @@ class Fate(msgspec.Struct, frozen=True, rename="pascal"):
     message: str
 
 
-def forecast(view: View, node: Node) -> list[Fate]:
-    """Return the fate of all data that services have on a node, the worst last."""
+def forecast(view: View, node: Node, stacks: tuple[str, ...] = ()) -> list[Fate]:
+    """Return the fate of services' data on a node, the worst last; with `stacks`, only theirs."""
     running = (
-        task for task in view.tasks_on_node(node.id) if task.running and task.slot and not task.one_off
+        task
+        for task in view.tasks_on_node(node.id)
+        if task.running and task.slot and not task.one_off and _sees(task, stacks)
     )
-    fates = [*_of_claims(view, node), *(fate for task in running for fate in _of_task(view, node, task))]
+    fates = [
+        *_of_claims(view, node, stacks),
+        *(fate for task in running for fate in _of_task(view, node, task)),
+    ]
     return sorted(fates, key=lambda fate: (list(Outcome).index(fate.outcome), fate.source, fate.service))
 
 
-def _of_claims(view: View, node: Node) -> Iterator[Fate]:
+def _sees(obj: StoreObject | None, stacks: tuple[str, ...]) -> bool:
+    return not stacks or (obj is not None and may_see(obj, stacks))
+
+
+def _own_part(view: View, departure: targets.Departure, stacks: tuple[str, ...]) -> targets.Departure:
+    """Leave other stacks out of a departure: a volume that stacks share ties their data together."""
+    claims = tuple(claim for claim in departure.claims if _sees(claim, stacks))
+    slots = tuple(slot for slot in departure.slots if _sees(view.by_name(Service, slot[0]), stacks))
+    if (claims, slots) == (departure.claims, departure.slots):
+        return departure
+    obstacle = departure.obstacle and "it is tied to another stack's data, and they can't move together"
+    return targets.Departure(claims, slots, departure.target, obstacle)
+
+
+def _of_claims(view: View, node: Node, stacks: tuple[str, ...]) -> Iterator[Fate]:
     name = node.display_name
-    for departure in targets.forecast(view, node.id):
+    for whole in targets.forecast(view, node.id):
+        departure = _own_part(view, whole, stacks)
         users = ", ".join(sorted({service for service, _ in departure.slots}))
         tasks = ", ".join(f"{service}.{slot}" for service, slot in departure.slots[:_MAX_NAMED])
         tasks += " and others" * (len(departure.slots) > _MAX_NAMED)

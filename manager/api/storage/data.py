@@ -41,7 +41,7 @@ async def forecast_drain(request: web.Request) -> web.Response:
     Each entry of `Data` has `Source`, `Service`, `Message`, and an `Outcome`: moves, waits, stays or empty.
     """
     view = (await read(request)).view
-    return answer({"Data": forecast(view, find_node(view, request.match_info["id"]))})
+    return answer({"Data": forecast(view, find_node(view, request.match_info["id"]), caller(request).stacks)})
 
 
 @documented(body=_Abandoned, returns=Json)
