@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from cluster.files import replace_synced, sync_directory
 from cluster.pki.identity import Identity
+from cluster.system.state_files import make_folder, write_durably
 from manager.keys.locks import UNLOCKED, Lock, lock_tls_key, unlock_tls_key
 
 _FILES = {"root_ca": "ca.crt", "key": "node.key", "certificate": "node.crt"}
@@ -22,7 +22,6 @@ def load_identity(directory: Path, locks: Sequence[Lock] = ()) -> Identity:
 def save_identity(directory: Path, identity: Identity, locks: Sequence[Lock] = (UNLOCKED,)) -> None:
     """Write the certificate files atomically, readable by root only; `locks` encrypt the key."""
     identity = identity._replace(key=lock_tls_key(identity.key, locks))
-    directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+    make_folder(directory, 0o700)
     for field, name in _FILES.items():
-        replace_synced(directory / name, directory / f"{name}.new", getattr(identity, field), 0o600)
-    sync_directory(directory)
+        write_durably(directory / name, getattr(identity, field), 0o600)

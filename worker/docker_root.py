@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.errors import Conflict
+from cluster.system.state_files import read_or_report, write_durably
 from worker import syscalls
 from worker.runtime.rootfs import private_directory
 
@@ -54,11 +55,11 @@ class DockerRoot:
             _vacate(link)
         if self._link() != link:
             self._unlink()
-            self._record.write_bytes(os.fsencode(link))
+            write_durably(self._record, os.fsencode(link))
         for directory in (self.path, self.containers):
             private_directory(directory)
         if not self._guard.exists():
-            self._guard.write_text(_NOT_FOR_DOCKERD)
+            write_durably(self._guard, _NOT_FOR_DOCKERD.encode())
         self._bind_volumes()
         if not self._is_ours(link):
             link.parent.mkdir(parents=True, exist_ok=True)
@@ -101,10 +102,8 @@ class DockerRoot:
             syscalls.mount("", str(self._volumes), "", syscalls.MS_SLAVE)
 
     def _link(self) -> Path | None:
-        try:
-            return Path(os.fsdecode(self._record.read_bytes()))
-        except FileNotFoundError:
-            return None
+        link = read_or_report(self._record, os.fsdecode, "the link of an earlier docker-root stays")
+        return Path(link) if link else None
 
     def _is_ours(self, link: Path) -> bool:
         return link.is_symlink() and os.path.realpath(link) == os.path.realpath(self.path)

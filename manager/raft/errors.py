@@ -53,9 +53,11 @@ class RaftCorrupt(ShoalError):
 
     def __init__(self, what: str) -> None:
         super().__init__(
-            f"{what}. This manager must not take part with damaged state: remove it from the cluster on "
-            "another manager (docker node demote, then node rm), empty its Raft directory and join again as "
-            "a new node; if it is the only manager, restore the directory from a backup"
+            f"{what}. This manager must not take part with damaged state. First copy the folder "
+            "`swarm` of its data root to a safe place, as it may be the only copy of the cluster's state. If "
+            "other managers have a quorum, remove this one there (docker node demote, then node rm), have it "
+            "leave, and join again as a new node; if it is the only manager, restore the directory from a "
+            "backup, or the cluster with `shoal restore cluster`"
         )
 
 

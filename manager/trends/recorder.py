@@ -11,6 +11,7 @@ from cluster.errors import ShoalError
 from cluster.objects import Node, Service
 from cluster.protocol.usage import NodeUsage
 from cluster.seams import SECOND, Clock
+from cluster.system.state_files import write_durably
 from manager.store import Store
 from manager.trends.day import STEP, Day
 from manager.trends.samples import INTERVAL, Reading, first_restarts, samples
@@ -100,11 +101,7 @@ class Recorder:
             log.warning("the trends begin anew", extra={"file": str(self._file), "reason": str(error)})
 
     def _save(self, day: Day) -> None:
-        new = self._file.with_suffix(".new")
         try:
-            new.write_bytes(day.encoded())
-            new.replace(self._file)
+            write_durably(self._file, day.encoded())
         except OSError as error:
             log.warning("could not save the trends", extra={"file": str(self._file), "reason": str(error)})
-            with suppress(OSError):
-                new.unlink()

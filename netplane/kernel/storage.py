@@ -1,14 +1,25 @@
 """Stores local networks (permanently) and sandboxes (until the next boot) on disk."""
 
+import logging
 from pathlib import Path
 
 import msgspec
 
-from cluster.files import replace_synced, sync_directory
 from cluster.objects import TakenPort
 from cluster.protocol.codec import UNREADABLE
 from cluster.rbac import Teams, patterns_of
+from cluster.system.state_files import (
+    DamagedFile,
+    make_folder,
+    move_aside,
+    read_or_report,
+    read_with_spare,
+    write_durably,
+    write_with_spare,
+)
 from netplane.model import LocalNetwork, SandboxRecord
+
+log = logging.getLogger("shoal.netplane")
 
 _encoder = msgspec.json.Encoder(enc_hook=str)  # the hooks are for paths
 _networks = msgspec.json.Decoder(list[LocalNetwork])
@@ -20,6 +31,11 @@ class _WithPatterns(msgspec.Struct):
     """Teams are saved so if they have patterns. In a plain list, a `*` is part of a name."""
 
     teams: list[str]
+
+
+_teams: msgspec.json.Decoder[frozenset[str] | _WithPatterns] = msgspec.json.Decoder(
+    frozenset[str] | _WithPatterns
+)
 
 
 class Storage:
@@ -34,49 +50,47 @@ class Storage:
 
     def open(self) -> None:
         """Make the directories."""
-        for path in (self._networks.parent, self._sandboxes, self.namespaces):
+        make_folder(self._networks.parent)
+        for path in (self._sandboxes, self.namespaces):
             path.mkdir(parents=True, exist_ok=True)
 
     def load_networks(self) -> list[LocalNetwork]:
-        """Return the local networks as last saved."""
-        try:
-            return _networks.decode(self._networks.read_bytes())
-        except FileNotFoundError:
-            return []
+        """Return the local networks as last saved. Raises DamagedFile."""
+        advice = (
+            f"it lists this node's local networks. Run {move_aside(self._networks)}, start shoald, and "
+            "create those networks again. The cluster's networks are not affected"
+        )
+        return read_with_spare(self._networks, _networks.decode, advice) or []
 
     def save_networks(self, networks: list[LocalNetwork]) -> None:
         """Save the local networks so that a power loss keeps the old list or the new one."""
-        replace_synced(self._networks, self._networks.with_suffix(".partial"), _encoder.encode(networks))
-        sync_directory(self._networks.parent)
+        write_with_spare(self._networks, _encoder.encode(networks))
 
     def load_taken_ports(self) -> tuple[TakenPort, ...]:
         """Return the routing mesh's ports that others used; none if a power loss left no list."""
-        try:
-            return _taken_ports.decode(self._taken_ports.read_bytes())
-        except (FileNotFoundError, *UNREADABLE):
-            return ()
+        return read_or_report(self._taken_ports, _taken_ports.decode, "the ports are detected again") or ()
 
     def save_taken_ports(self, ports: tuple[TakenPort, ...]) -> None:
-        """Save the ports that others use. There is no fsync: a lost list is detected again."""
-        partial = self._taken_ports.with_suffix(".partial")
-        partial.write_bytes(_encoder.encode(ports))
-        partial.replace(self._taken_ports)
+        """Save the ports that others use."""
+        write_durably(self._taken_ports, _encoder.encode(ports), wait=False)
 
     def load_teams(self) -> frozenset[str]:
         """Return the teams' stacks as last saved. The next session tells them again if the file is spoilt."""
         try:
-            saved = msgspec.json.decode(self._teams.read_bytes(), type=frozenset[str] | _WithPatterns)
-        except (FileNotFoundError, *UNREADABLE):
-            return frozenset()
-        return Teams(saved.teams) if isinstance(saved, _WithPatterns) else saved
+            saved = read_with_spare(
+                self._teams, _teams.decode, "the teams are unknown until a manager answers"
+            )
+        except DamagedFile as damage:
+            log.error("%s", damage)
+            saved = None
+        return Teams(saved.teams) if isinstance(saved, _WithPatterns) else saved or frozenset()
 
     def save_teams(self, stacks: frozenset[str]) -> None:
         """Save the teams' stacks, for the tasks that start before a manager answers."""
         before = self.load_teams()
         if (stacks, patterns_of(stacks)) != (before, patterns_of(before)):
             saved = _WithPatterns(sorted(stacks)) if patterns_of(stacks) else sorted(stacks)
-            replace_synced(self._teams, self._teams.with_suffix(".partial"), _encoder.encode(saved))
-            sync_directory(self._teams.parent)
+            write_with_spare(self._teams, _encoder.encode(saved))
 
     def load_sandboxes(self) -> list[SandboxRecord]:
         """Return the saved sandboxes, and delete any record that a crash left half-written."""
@@ -86,7 +100,8 @@ class Storage:
         for path in sorted(self._sandboxes.glob("*.json")):
             try:
                 records.append(_sandbox.decode(path.read_bytes()))
-            except UNREADABLE:
+            except UNREADABLE as error:
+                log.warning("%s is damaged (%s): the sandbox is forgotten", path, error)
                 path.unlink()
         return records
 

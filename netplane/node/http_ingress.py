@@ -8,10 +8,9 @@ from pathlib import Path
 
 import msgspec
 
-from cluster.files import replace_synced, sync_directory
 from cluster.objects.ingress import Edge, NodeIngress
-from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.usage import TrialUsage
+from cluster.system.state_files import json_of, read_or_report, write_durably
 from netplane.errors import NetworkError
 from netplane.model import Requested, Routed
 from netplane.node.http_logging import AccessLog
@@ -65,18 +64,14 @@ class HttpSettings:
 
     def load(self) -> None:
         """Take the cluster's settings as an earlier run saved them."""
-        try:
-            self.cluster = msgspec.json.decode(self._file.read_bytes(), type=NodeIngress)
-        except FileNotFoundError:
-            pass
-        except (OSError, *UNREADABLE) as error:
-            log.warning("%s can't be read, so the HTTP ingress waits for a manager: %s", self._file, error)
+        saved = read_or_report(self._file, json_of(NodeIngress), "the HTTP ingress waits for a manager")
+        if saved is not None:
+            self.cluster = saved
 
     def save(self) -> None:
         """Save the cluster's settings for the next run. It blocks; a failure is logged."""
         try:
-            replace_synced(self._file, self._file.with_suffix(".partial"), msgspec.json.encode(self.cluster))
-            sync_directory(self._file.parent)
+            write_durably(self._file, msgspec.json.encode(self.cluster))
         except OSError as error:
             log.warning("the settings of the HTTP ingress will not outlast a restart: %s", error)
 

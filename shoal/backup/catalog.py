@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 
+from cluster.system.state_files import json_of, read_or_report, write_durably
 from cluster.values.cluster_images import short
 from shoal.backup.manifest import MANIFEST_TAG, Manifest, Missing, read_manifest
 from shoal.backup.restic import Repository, Snapshot, Stored
@@ -64,14 +65,14 @@ async def list_backups(repository: Repository, snapshots: Sequence[Snapshot], ca
 
 
 async def _entry(repository: Repository, snapshot: str, file: Path) -> Entry | None:
-    with contextlib.suppress(OSError, msgspec.DecodeError):
-        return msgspec.json.decode(file.read_bytes(), type=Entry)
+    if (cached := read_or_report(file, json_of(Entry), "the repository is read instead")) is not None:
+        return cached
     if (manifest := await read_manifest(repository, snapshot)) is None:
         return None
     entry = _summary(manifest)
     with contextlib.suppress(OSError):
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        file.write_bytes(msgspec.json.encode(entry))
+        write_durably(file, msgspec.json.encode(entry), wait=False)
     return entry
 
 

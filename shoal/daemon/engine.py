@@ -10,6 +10,7 @@ from pathlib import Path
 from cluster.ids import new_id
 from cluster.pki.tls_files import CERTIFICATES
 from cluster.seams import Clock, Random
+from cluster.system.state_files import make_folder, read_or_report, write_durably
 from cluster.telemetry.tracing import Tracer
 from netplane.plane import NetPlane
 from shoal.daemon.metrics.counts import CountedEvents, Counts
@@ -48,7 +49,7 @@ async def open_engine(
 ) -> Engine:
     """Start the engine's parts. The stack stops them again, in reverse order."""
     data, run = Path(config.data_root).absolute(), Path(config.exec_root).absolute()
-    data.mkdir(parents=True, exist_ok=True, mode=0o711)
+    make_folder(data, 0o711)
     run.mkdir(parents=True, exist_ok=True, mode=0o711)
     docker_root = _docker_root(data, config.docker_root)
     machine = Machine.read()
@@ -137,9 +138,16 @@ def _docker_root(data: Path, link: str) -> DockerRoot | None:
 
 def _engine_id(data: Path, rng: Random) -> str:
     path = data / "engine-id"
-    if not path.exists():
-        path.write_text(new_id(rng))
-    return path.read_text()
+    if (id := read_or_report(path, _decode_id, "the engine gets a new id")) is None:
+        id = new_id(rng)
+        write_durably(path, id.encode())
+    return id
+
+
+def _decode_id(content: bytes) -> str:
+    if not (id := content.decode().strip()).replace("-", "").isalnum():
+        raise ValueError("the content is not an id")
+    return id
 
 
 def _sweep(sweeper: ThreadPoolExecutor, path: Path) -> None:
@@ -157,4 +165,5 @@ def _hold_volumes(runtime: OCIRuntime, store: VolumeStore) -> None:
         for mount in config.mounts:
             if mount.volume_name:
                 store.add_user(mount.volume_name, config.id)
+    store.unknown_users = runtime.damaged
     store.take_up({config.id: state.started_at > 0 for config, state in runtime.list()})

@@ -4,6 +4,8 @@ data-root/swarm/state.json                  what follows
 data-root/swarm/certificates/node.crt …     certificate, key (0600), root CA
 data-root/swarm/worker/                     the agent's memory
 data-root/swarm/raft/                       the manager's journal and snapshots
+
+state.json and each certificate file have a spare copy beside them, from which a start repairs them.
 """
 
 import hashlib
@@ -13,15 +15,27 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
 
-from cluster.errors import Unauthorized, Unavailable
-from cluster.files import replace_synced, sync_directory
+from cluster.errors import ShoalError, Unauthorized, Unavailable
+from cluster.files import sync_directory
 from cluster.pki.identity import Identity, Peer
 from cluster.pki.tls import load_chain
-from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.membership import Membership as Membership
+from cluster.protocol.messages import ManagerAddress
+from cluster.states import Role
+from cluster.system.state_files import (
+    DamagedFile,
+    json_of,
+    make_folder,
+    move_aside,
+    read_with_spare,
+    write_durably,
+    write_with_spare,
+)
 from manager.certificates import load_identity
-from manager.keys.locks import UNLOCKED, Lock, lock_tls_key
+from manager.keys.locks import UNLOCKED, Lock, is_locked, lock_tls_key
 from manager.keys.sealing import WrongKey
 from manager.raft.errors import RaftCorrupt
 from manager.raft.storage.keyring import KEYRING, KeyringFile, parse_keyring
@@ -57,19 +71,56 @@ class MembershipStore:
 
     def load(self) -> Membership | None:
         """Return the membership, or None outside of a cluster. Call it at start-up: it clears interrupted
-        work."""
+        work, and repairs damaged files. Raises DamagedFile if both copies of a file are damaged."""
         self._sweep()
         for left in (self.restored, *self.root.parent.glob("restore.*")):
             shutil.rmtree(left, ignore_errors=True)
+        advice = self._advice()
         try:
-            return msgspec.json.decode(self._state.read_bytes(), type=Membership)
-        except FileNotFoundError:
-            return None
-        except UNREADABLE as error:
-            raise Unavailable(
-                f"can't read this node's membership in {self._state} ({error}): restore the file, or remove "
-                f"{self.root} and join the cluster again"
-            ) from error
+            membership = read_with_spare(self._state, json_of(Membership), advice, 0o600)
+        except DamagedFile as damage:
+            raise DamagedFile(self._state, damage.reason, self._rewriting_advice() or advice) from damage
+        if membership is not None and self.certificates.exists():
+            for name in ("ca.crt", "node.crt", "node.key"):
+                path, check = self.certificates / name, _checked_key if name == "node.key" else _checked_chain
+                if read_with_spare(path, check, advice, 0o600) is None:
+                    raise DamagedFile(path, "the file is missing", advice)
+        return membership
+
+    def _advice(self) -> str:
+        advice = (
+            f"restore the file from a copy. Without one, run {move_aside(self.root)}, start shoald, and join "
+            "the cluster again; volumes stay"
+        )
+        if self.has_raft():
+            advice += (
+                ". If this is the only manager, run `shoal restore cluster REPOSITORY --state-only` instead "
+                "of joining, and keep the moved folder: it has the only current copy of the cluster's state"
+            )
+        return advice
+
+    def _rewriting_advice(self) -> str:
+        """Say how a manager gets its state.json back: its certificate has all but the addresses."""
+        if not self.has_raft():
+            return ""
+        try:
+            peer = self.peer()
+        except (OSError, ValueError, ShoalError):
+            return ""
+        membership = Membership(
+            node_id=peer.node_id,
+            cluster_id=peer.cluster_id,
+            role=Role.MANAGER,
+            listen_address="0.0.0.0:2377",
+            advertise_address="ADDRESS:2377",
+            data_path_address="ADDRESS",
+            managers=(ManagerAddress(peer.node_id, "ADDRESS:2377"),),
+        )
+        return (
+            f"keep {self.raft}, which has the cluster's state, and restore the file from a copy. Or "
+            "write this into the file, with this node's IP address for ADDRESS and with your ports if they "
+            f"differ, and start shoald: {msgspec.json.encode(membership).decode()}"
+        )
 
     def exists(self) -> bool:
         """Return whether there is a membership. It changes nothing, so other programs may call it."""
@@ -77,8 +128,8 @@ class MembershipStore:
 
     def save(self, membership: Membership) -> None:
         """Write the membership durably, because a restart goes by it."""
-        self.root.mkdir(parents=True, exist_ok=True, mode=0o700)
-        write_file(self._state, msgspec.json.format(msgspec.json.encode(membership)))
+        make_folder(self.root, 0o700)
+        write_with_spare(self._state, msgspec.json.format(msgspec.json.encode(membership)), 0o600)
 
     def identity(self) -> Identity:
         """Return the node's certificate, key and root CA. Raises OSError, and WrongKey while they are
@@ -105,13 +156,13 @@ class MembershipStore:
         locks = tuple(locks or self.locks)
         if not locks:
             raise Unavailable(LOCKED)
-        self.root.mkdir(parents=True, exist_ok=True, mode=0o700)
+        make_folder(self.root, 0o700)
         serial = hashlib.sha256(identity.certificate).hexdigest()[:16]
         target = self.root / f"certificates.{serial}"
-        target.mkdir(exist_ok=True, mode=0o700)
-        write_file(target / "ca.crt", identity.root_ca)
-        write_file(target / "node.key", lock_tls_key(identity.key, locks))
-        write_file(target / "node.crt", identity.certificate)
+        make_folder(target, 0o700)
+        write_with_spare(target / "ca.crt", identity.root_ca, 0o600)
+        write_with_spare(target / "node.key", lock_tls_key(identity.key, locks), 0o600)
+        write_with_spare(target / "node.crt", identity.certificate, 0o600)
         if self.certificates.is_dir() and not self.certificates.is_symlink():
             self.certificates.rename(self.root / "certificates.first")
         link = self.root / "certificates.new"
@@ -178,7 +229,7 @@ class MembershipStore:
             return False
         try:
             identity = load_identity(self.certificates, (*before, *locks))
-            write_file(self.certificates / "node.key", lock_tls_key(identity.key, locks))
+            write_with_spare(self.certificates / "node.key", lock_tls_key(identity.key, locks), 0o600)
         except BaseException:
             self.locks = (*before, *locks)
             raise
@@ -195,6 +246,7 @@ class MembershipStore:
         """Remove the membership when the node leaves. A crash leaves all of it, or nothing that counts."""
         if self.root.exists():
             self.root.rename(self._doomed)
+            sync_directory(self.root.parent)
         self._sweep()
         self.locks = (UNLOCKED,)
 
@@ -218,7 +270,19 @@ class MembershipStore:
             shutil.rmtree(self.raft)
 
 
+def _checked_chain(content: bytes) -> bytes:
+    x509.load_pem_x509_certificates(content)
+    return content
+
+
+def _checked_key(content: bytes) -> bytes:
+    if not is_locked(content):
+        serialization.load_pem_private_key(content, None)
+    elif not (content.isascii() and content.rstrip().endswith(b"-----END ENCRYPTED PRIVATE KEY-----")):
+        raise ValueError("the encrypted key is incomplete")
+    return content
+
+
 def write_file(path: Path, data: bytes) -> None:
     """Replace a file atomically; only root can read it."""
-    replace_synced(path, path.with_name(path.name + ".tmp"), data, 0o600)
-    sync_directory(path.parent)
+    write_durably(path, data, 0o600)

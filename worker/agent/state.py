@@ -117,7 +117,10 @@ class AgentState:
         except FileNotFoundError:
             return None
         except UNREADABLE as error:
-            log.warning("dropping unreadable network records", extra={"error": str(error)})
+            log.warning(
+                "dropping unreadable network records",
+                extra={"path": str(self._dataplane), "error": str(error)},
+            )
             return None
 
     def save_dataplane(self, records: DataplaneChanges) -> None:
@@ -175,7 +178,10 @@ class AgentState:
             record = content[offset + _FRAME.size : offset + _FRAME.size + length]
             # Zeros, as a loss of power leaves them at the end, would be a whole record of no bytes.
             if not record or len(record) < length or zlib.crc32(record) != checksum:
-                log.warning("dropping the torn end of the task journal", extra={"offset": offset})
+                log.warning(
+                    "dropping the torn end of the task journal",
+                    extra={"path": str(self._journal), "offset": offset},
+                )
                 return
             self._apply(_entries.decode(record))
             offset += _FRAME.size + length

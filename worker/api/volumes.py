@@ -98,13 +98,14 @@ class _Handlers:
             and wanted.exact("driver", volume.driver)
             and dangling in (None, volume.driver != DRIVER and not self._volumes.users(volume.name))
         ]
+        damage = [volume.damage for volume in self._volumes.all() if volume.damage]
         if not self._has_cluster(request):
-            return await long_answer({"Volumes": listed, "Warnings": None})
+            return await long_answer({"Volumes": listed, "Warnings": damage or None})
         try:
             clusters = await self._cluster.call("GET", f"/volumes?{request.query_string}")
         except ShoalError as error:  # the node's own are told all the same
-            return await long_answer({"Volumes": listed, "Warnings": [str(error)]})
-        return await long_answer({"Volumes": listed + clusters["Volumes"], "Warnings": None})
+            return await long_answer({"Volumes": listed, "Warnings": [*damage, str(error)]})
+        return await long_answer({"Volumes": listed + clusters["Volumes"], "Warnings": damage or None})
 
     def _has_cluster(self, request: web.Request) -> bool:
         """Whether the client knows of the cluster's volumes, and this node's manager has them."""
@@ -126,9 +127,12 @@ class _Handlers:
             return answer(
                 {**volume_json(Volume(name=asked.name, driver=DRIVER)), "Mountpoint": ""}, status=201
             )
+        if asked.driver in ("", "local"):
+            self._volumes.repair(asked.name, asked.labels or {}, asked.driver_opts or {})
         volume = self._volumes.create(
             asked.name, labels=asked.labels, driver=asked.driver, options=asked.driver_opts
         )
+        await self._volumes.synced()
         for warning in self._volumes.warnings(volume.name, asked.driver_opts):
             request.setdefault(WARNINGS, []).append(warning)
             log.warning("a part of a request has no effect", extra={"reason": warning})
@@ -138,7 +142,9 @@ class _Handlers:
         name = request.match_info["name"]
         here = next((volume for volume in self._volumes.all() if volume.name == name), None)
         if here is not None and here.driver != DRIVER:
-            return answer(volume_json(here))
+            return answer(
+                {**volume_json(here), **({"Status": {"Damage": here.damage}} if here.damage else {})}
+            )
         status = await self._following.status(name)
         if here is not None:
             return answer({**volume_json(here), "Status": status})
@@ -203,6 +209,8 @@ class _Handlers:
     async def prune(self, request: web.Request) -> web.Response:
         wanted = parse_filters(request, _PRUNE_FILTERS)
         everything = wanted.boolean("all") or api_version(request) < _ONLY_ANONYMOUS
+        if unknown := self._volumes.unknown_users():
+            raise Conflict(f"no volume is pruned, as a container may need it: {min(unknown.values())}")
         removed, freed = [], 0
         claimed = await self._claimed()
         async for volume in Pace().each(self._volumes.all()):
@@ -210,7 +218,7 @@ class _Handlers:
                 continue
             if not (everything or volume.anonymous) or not wanted.labels(volume.labels):
                 continue
-            if self._volumes.users(volume.name) or volume.name in claimed.services:
+            if volume.damage or self._volumes.users(volume.name) or volume.name in claimed.services:
                 continue
             if _REPLACED.fullmatch(volume.name) or volume.name in claimed.given_up:
                 continue

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from cluster.errors import NotFound
-from cluster.protocol.codec import UNREADABLE
 from cluster.seams import Clock
+from cluster.system.state_files import json_of, read_or_report, write_durably
 from worker.images.errors import NoSuchImage
 from worker.images.model import Image, Users
 from worker.images.oci.config import ImageConfig
@@ -68,13 +68,7 @@ class Cache:
 
     async def open(self) -> None:
         """Load the cache file, and remove step images that no entry refers to."""
-        try:
-            entries = msgspec.json.decode(self._path.read_bytes(), type=list[Entry])
-        except FileNotFoundError:
-            entries = []
-        except (OSError, *UNREADABLE) as error:
-            log.warning("the build cache can't be read, and starts empty", extra={"reason": str(error)})
-            entries = []
+        entries = read_or_report(self._path, json_of(list[Entry]), "the build cache starts empty") or []
         self._entries = {entry.key: entry for entry in entries if self._image(entry) is not None}
         await self._drop(lambda entry: False)
 
@@ -139,9 +133,7 @@ class Cache:
 
     def save(self) -> None:
         """Write the cache file, which is small."""
-        new = self._path.with_suffix(".new")
-        new.write_bytes(msgspec.json.encode(list(self._entries.values())))
-        new.replace(self._path)
+        write_durably(self._path, msgspec.json.encode(list(self._entries.values())), wait=False)
 
     def entries(self) -> Sequence[tuple[Entry, int]]:
         """Return every entry with the size of its own layer in bytes."""

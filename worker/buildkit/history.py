@@ -5,6 +5,7 @@ length in four bytes. The files are not synced: who loses power may lose the las
 """
 
 import hashlib
+import io
 import logging
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
@@ -13,6 +14,7 @@ from typing import Any
 import zstandard
 
 from cluster.files import exactly
+from cluster.system.state_files import write_durably
 from cluster.values.redaction import redacted
 from worker.buildkit.messages import wire
 from worker.runtime.rootfs import private_directory
@@ -32,13 +34,12 @@ class History:
     def keep(self, record: Any, said: Iterable[Any]) -> None:
         """Add a build. Raises OSError."""
         private_directory(self._root)
-        place = self._place(record.ref)
-        new = place.with_suffix(".new")
-        with new.open("wb") as file, zstandard.ZstdCompressor().stream_writer(file) as compressed:
+        file = io.BytesIO()
+        with zstandard.ZstdCompressor().stream_writer(file, closefd=False) as compressed:
             for message in (record, *said):
                 data = message.SerializeToString()
                 compressed.write(len(data).to_bytes(4) + data)
-        new.replace(place)
+        write_durably(self._place(record.ref), file.getvalue(), wait=False)
         size = 0
         for number, each in enumerate(self._files()):
             size += each.stat().st_size

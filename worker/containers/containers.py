@@ -123,6 +123,7 @@ class Containers(Checkpoints):
                 self._engine.images.get,
                 ids,
             )
+            await volumes.synced()
             config = settings.container_config(
                 identifier,
                 name,

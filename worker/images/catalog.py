@@ -5,12 +5,11 @@ from pathlib import Path
 
 import msgspec
 
-from cluster.errors import InvalidArgument, ShoalError
-from cluster.protocol.codec import UNREADABLE
+from cluster.errors import InvalidArgument
+from cluster.system.state_files import json_of, move_aside, read_with_spare, write_with_spare
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.reference import Reference, is_digest
 from worker.images.errors import NoSuchImage
-from worker.images.layers import write_durably
 from worker.images.oci.digest import hex_of
 from worker.images.origin import Origin
 from worker.images.private import PrivateTo, joined
@@ -55,14 +54,11 @@ class Catalog:
 
     def load(self) -> None:
         """Read the file; blocks. Raises ShoalError when it is damaged."""
-        try:
-            records = msgspec.json.decode(self._path.read_bytes(), type=list[ImageRecord])
-        except FileNotFoundError:
-            return
-        except UNREADABLE as error:
-            raise ShoalError(
-                f"the image catalogue {self._path} is damaged ({error}); move it away and load or pull anew"
-            ) from error
+        advice = (
+            f"it lists this node's images. Run {move_aside(self._path.parent)}, which keeps their layers, "
+            "start shoald, and pull, load or build the images again"
+        )
+        records = read_with_spare(self._path, json_of(list[ImageRecord]), advice) or []
         self._records = {record.id: record for record in records}
         for record in records:
             for tag in record.tags:
@@ -84,7 +80,7 @@ class Catalog:
 
     def save(self, snapshot: bytes) -> None:
         """Make a snapshot durable; blocks."""
-        write_durably(self._path, snapshot)
+        write_with_spare(self._path, snapshot)
 
     def get(self, image_id: str) -> ImageRecord | None:
         """Return the record of an image id, or None."""

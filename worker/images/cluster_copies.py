@@ -12,8 +12,8 @@ from typing import NoReturn
 import msgspec
 
 from cluster.errors import Unavailable
-from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.images import Contents
+from cluster.system.state_files import json_of, read_or_report, write_durably
 from cluster.values.cluster_images import is_cluster_image, reference_of
 from cluster.values.reference import Reference
 from worker.images.background import SharedWork
@@ -21,7 +21,6 @@ from worker.images.errors import DigestMismatch, InvalidImage
 from worker.images.holders import Holder, Holders
 from worker.images.index import ImageIndex
 from worker.images.layer_stream import receive, send
-from worker.images.layers import write_durably
 from worker.images.model import Image, ResolvedDescriptor
 from worker.images.oci.config import decode_config
 from worker.images.oci.digest import digest_of
@@ -64,13 +63,8 @@ class ClusterCopies:
 
     def _present(self) -> _Ledger:
         if self._ledger is None:
-            try:
-                self._ledger = msgspec.json.decode(self._path.read_bytes(), type=_Ledger)
-            except FileNotFoundError:
-                self._ledger = _Ledger()
-            except (OSError, *UNREADABLE) as error:  # the managers' next orders restore it
-                _log.warning("can't read %s", self._path, extra={"error": str(error)})
-                self._ledger = _Ledger()
+            saved = read_or_report(self._path, json_of(_Ledger), "the managers' next orders restore it")
+            self._ledger = saved or _Ledger()
         return self._ledger if self._ledger.cluster_id == self.cluster_id() else _Ledger()
 
     @property

@@ -25,13 +25,14 @@ from pathlib import Path
 
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.seams import Clock
+from cluster.system.state_files import make_folder, write_durably
 from cluster.system.turns import Pace
 from cluster.values.reference import Reference, familiar
 from worker.images.background import Threads
 from worker.images.catalog import Catalog, ImageRecord, check_name
 from worker.images.distribution.registry import verify
 from worker.images.errors import InvalidImage, NoSuchImage
-from worker.images.layers import LayerStore, sweep_documents, write_durably
+from worker.images.layers import LayerStore, sweep_documents
 from worker.images.model import Image
 from worker.images.oci.config import ConfigDocument, decode_config, image_config
 from worker.images.oci.digest import digest_of, hex_of
@@ -78,7 +79,7 @@ class ImageIndex:
 
         def read() -> None:
             private_directory(self.root)
-            self._configs.mkdir(exist_ok=True)
+            make_folder(self._configs)
             self.layers.open()
             self.catalog.load()
             for record in self.catalog.all():
@@ -217,7 +218,10 @@ class ImageIndex:
             if missing:
                 raise InvalidImage(f"layers are missing: {', '.join(missing)}")
         except (OSError, ShoalError) as error:
-            _log.error("forgetting a damaged image", extra={"image": record.id, "error": str(error)})
+            _log.error(
+                "forgetting a damaged image",
+                extra={"image": record.id, "path": str(self.config_path(record.id)), "error": str(error)},
+            )
             self.documents.pop(record.id, None)
             self.catalog.drop(record.id)
 

@@ -25,8 +25,9 @@ from pathlib import Path
 
 import msgspec
 
-from cluster.files import closing_fd, remove_path, replace_synced, sync_directory
+from cluster.files import closing_fd, remove_path, sync_directory
 from cluster.protocol.codec import UNREADABLE
+from cluster.system.state_files import json_of, make_folder, read_or_report, write_durably
 from worker.images.background import stop_if_cancelled
 from worker.images.errors import InvalidImage
 from worker.images.oci.digest import hex_of
@@ -72,7 +73,7 @@ class LayerStore:
     def open(self) -> None:
         """Remove unfinished work and load the stored layers."""
         for directory in (self._layers_dir, self._tmp):
-            directory.mkdir(parents=True, exist_ok=True, mode=0o711)
+            make_folder(directory, 0o711)
         for leftover in list(self._tmp.iterdir()):
             remove_path(leftover)
         for directory in list(self._layers_dir.iterdir()):
@@ -109,17 +110,15 @@ class LayerStore:
 
     def pushed(self, diff_id: str) -> tuple[str, int] | None:
         """Return the digest and size that `note_pushed` was given for a layer, or None."""
-        try:
-            return msgspec.json.decode(
-                self.blob(diff_id).with_name("pushed").read_bytes(), type=tuple[str, int]
-            )
-        except (OSError, *UNREADABLE):
-            return None
+        note = self.blob(diff_id).with_name("pushed")
+        return read_or_report(note, json_of(tuple[str, int]), "the layer is compressed again")
 
     def note_pushed(self, diff_id: str, digest: str, size: int) -> None:
         """Remember a layer's compressed digest and size. A lost note only costs the next push time."""
         with suppress(OSError):
-            self.blob(diff_id).with_name("pushed").write_bytes(msgspec.json.encode((digest, size)))
+            write_durably(
+                self.blob(diff_id).with_name("pushed"), msgspec.json.encode((digest, size)), wait=False
+            )
 
     def tar(self, diff_id: str) -> Iterator[bytes]:
         """Yield the layer's tar, bit for bit."""
@@ -210,17 +209,6 @@ def sync_file_system(path: Path) -> None:
         if _libc.syncfs(fd) != 0:
             code = ctypes.get_errno()
             raise OSError(code, os.strerror(code), str(path))
-
-
-def write_durably(path: Path, content: bytes) -> None:
-    """Replace a file in one step that survives power loss."""
-    temporary = path.with_name(f".{path.name}.new")
-    try:
-        replace_synced(path, temporary, content)
-    except BaseException:
-        temporary.unlink(missing_ok=True)  # on a full disk every byte counts
-        raise
-    sync_directory(path.parent)
 
 
 def sweep_documents(folder: Path, needed: Container[Path]) -> None:

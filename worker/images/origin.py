@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from cluster.errors import ShoalError
-from worker.images.layers import sweep_documents, write_durably
+from cluster.system.state_files import make_folder, write_durably
+from worker.images.layers import sweep_documents
 from worker.images.oci.config import MAX_CONFIG_BYTES
 from worker.images.oci.digest import hex_of
 from worker.images.oci.manifest import Descriptor, Document, Index, Manifest, decode_document
@@ -92,7 +93,7 @@ class Statements:
     def keep(self, texts: dict[str, bytes]) -> None:
         """Write manifests and statements durably, by digest."""
         if texts:
-            self._root.mkdir(exist_ok=True)
+            make_folder(self._root)
         for digest, text in texts.items():
             write_durably(self._path(digest), text)
 

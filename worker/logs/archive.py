@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from cluster.seams import SECOND, Clock
 from cluster.spec import ContainerSpec
+from cluster.system.state_files import json_of, read_or_report, write_durably
 from worker.logs.files import lines_backwards, log_files
 
 log = logging.getLogger("shoal.logs")
@@ -89,8 +90,9 @@ class LogArchive:
         )
         kept = replace(kept, first=kept.failed and not in_loop, size=max(len(data), 4096) + 4096)
         self._root.mkdir(mode=0o700, exist_ok=True)
-        self.path(kept.task_id).write_bytes(data)
-        self.path(kept.task_id).with_suffix(".json").write_bytes(msgspec.json.encode(kept))
+        path = self.path(kept.task_id)
+        write_durably(path, data, wait=False)
+        write_durably(path.with_suffix(".json"), msgspec.json.encode(kept), wait=False)
         self._index()[kept.task_id] = kept
         self.trim()
 
@@ -127,10 +129,10 @@ class LogArchive:
         if self._logs is None:
             self._logs = {}
             for file in self._root.glob("*.log"):
-                try:
-                    record = file.with_suffix(".json").read_bytes()
-                    self._logs[file.stem] = msgspec.json.decode(record, type=KeptLog)
-                except (FileNotFoundError, msgspec.MsgspecError):  # a crash interrupted its copy
+                record = file.with_suffix(".json")
+                if kept := read_or_report(record, json_of(KeptLog), "the ended task's log is dropped"):
+                    self._logs[file.stem] = kept
+                else:  # a crash interrupted its copy
                     self._remove(file.stem)
         return self._logs
 

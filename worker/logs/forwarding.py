@@ -210,8 +210,12 @@ class _Place:
     def __init__(self, file: Path) -> None:
         self._file = file
         self.time, self._count = 0, 0
-        with suppress(OSError, ValueError):
+        try:
             self.time, self._count = map(int, file.read_text().split())
+        except FileNotFoundError:
+            pass
+        except (OSError, ValueError) as error:
+            log.warning("%s is damaged (%s): the log is sent again from its start", file, error)
         self._left = self._count
 
     def passed(self, entry: LogEntry) -> bool:

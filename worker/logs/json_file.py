@@ -20,6 +20,7 @@ import msgspec
 
 from cluster.cancellation import whole
 from cluster.seams import SECOND, Clock
+from cluster.system.state_files import json_of, read_or_report
 from cluster.values.timestamps import rfc3339
 from worker.logs.attributes import attributes
 from worker.logs.cursor import Cursor, Position, Source, Watch, store
@@ -84,9 +85,7 @@ class _Copy:
         if not path.parent.exists():  # the setting was off for a while, which has removed the copy
             note.unlink(missing_ok=True)
         path.parent.mkdir(mode=0o710, parents=True, exist_ok=True)
-        try:
-            mark = msgspec.json.decode(note.read_bytes(), type=_Mark)
-        except (FileNotFoundError, msgspec.DecodeError):
+        if (mark := read_or_report(note, json_of(_Mark), "the log is copied again")) is None:
             mark = _Mark()
             for file in log_files(path):  # nothing tells what they have: all is copied anew
                 file.unlink()

@@ -23,6 +23,7 @@ from cluster.log_drivers.loki import delivery, endpoint, external_labels
 from cluster.pki import tls_files
 from cluster.protocol.urls import as_typed
 from cluster.seams import SECOND, Clock
+from cluster.system.state_files import json_of, read_or_report
 from worker.logs.attributes import attributes, expanded
 from worker.logs.cursor import Cursor, Position, Source, Watch, store, wait_for
 from worker.logs.format import STDERR, LogEntry
@@ -110,9 +111,7 @@ class LokiSender:
     async def run(self) -> None:
         """Push the log until the container has ended. Raises InvalidArgument or TemplateError."""
         self._labels = stream_labels(self._config, socket.gethostname(), self._source.path)
-        position = Position()
-        with suppress(FileNotFoundError, msgspec.DecodeError):
-            position = msgspec.json.decode(self._note.read_bytes(), type=Position)
+        position = read_or_report(self._note, json_of(Position), "the log is sent again") or Position()
         connector = aiohttp.TCPConnector(ssl=tls_context(self._config.log.options) or True)
         timeout = aiohttp.ClientTimeout(total=self._delivery.timeout / SECOND)
         async with aiohttp.ClientSession(connector=connector, timeout=timeout) as self._session:

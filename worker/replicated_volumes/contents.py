@@ -9,7 +9,6 @@ import os
 import re
 from collections import Counter
 from collections.abc import Collection
-from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -18,8 +17,8 @@ from msgspec.structs import replace
 
 from cluster.errors import Conflict, NotFound
 from cluster.objects import SetAside
-from cluster.protocol.codec import UNREADABLE
 from cluster.seams import SECOND
+from cluster.system.state_files import read_or_report, write_durably
 from cluster.volumes.replicated import FOLDER, IMAGE, size_option
 from worker.replicated_volumes import disk
 from worker.replicated_volumes.copying import stamps
@@ -29,7 +28,7 @@ from worker.replicated_volumes.state import State
 from worker.replicated_volumes.storage import ASIDE, DATA, EARLIER, INCOMING, Storage
 from worker.runtime.rootfs import remove_tree
 from worker.syscalls import sync_file_system
-from worker.volumes.store import check_unmounted, size_of, write_durably
+from worker.volumes.store import check_unmounted, size_of
 
 __all__ = ["Contents", "new_set_aside", "touch_changed"]
 
@@ -65,9 +64,8 @@ class Contents(Storage):
             like = [each for each in (earlier, self.data) if each.is_dir()]
         elif not incoming.exists():
             disk.btrfs("subvolume", "snapshot", self._root / DATA, incoming)
-        before: Stamps = {}
-        with suppress(FileNotFoundError, *UNREADABLE):
-            before = msgspec.msgpack.decode(self._stamps.read_bytes(), type=Stamps)
+        decode = msgspec.msgpack.Decoder(Stamps).decode
+        before: Stamps = read_or_report(self._stamps, decode, "all files are compared") or {}
         self._stamps.unlink(missing_ok=True)
         for folder in (like or [incoming]) if now is not None else ():
             stamps.outdate(folder, before, now or {})

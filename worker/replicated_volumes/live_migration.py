@@ -23,9 +23,9 @@ from cluster.cancellation import cancel_and_wait
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.extensions.live_migration import Pair, Standing, moves_live
 from cluster.objects import Task
-from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.messages import TaskWanted
 from cluster.seams import SECOND, Clock
+from cluster.system.state_files import json_of, read_or_report
 from cluster.volumes import calls
 from worker import syscalls
 from worker.model.container import ContainerConfig, ContainerStatus, MountKind
@@ -285,12 +285,7 @@ class LiveMigrations:
         return self._runtime.upper(id).with_name("moving.json")
 
     def _waiting(self, id: str) -> Pair | None:
-        try:
-            return msgspec.json.decode(self._mark(id).read_bytes(), type=Pair)
-        except FileNotFoundError:
-            return None
-        except UNREADABLE:  # a power loss: nothing stands still any more
-            return None
+        return read_or_report(self._mark(id), json_of(Pair), "the task's live migration is given up")
 
     def _emptied(self, id: str) -> Path:
         """A place in memory, for half of what is free at most."""

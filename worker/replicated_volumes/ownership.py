@@ -9,8 +9,8 @@ from pathlib import Path
 import msgspec
 
 from cluster.errors import Conflict, ShoalError, Unavailable
-from cluster.protocol.codec import UNREADABLE
 from cluster.spec import Mount
+from cluster.system.state_files import json_of, read_or_report, write_durably
 from cluster.volumes import calls
 from cluster.volumes.replicated import (
     DRIVER,
@@ -46,8 +46,9 @@ class Ownership:
         """`names` is the file that stores the names of the cluster's replicated volumes."""
         self._local, self._managers, self._leases, self._file = local, managers, leases, names
         self.names: frozenset[str] = frozenset()
-        with suppress(FileNotFoundError, *UNREADABLE):
-            self.names = msgspec.json.decode(names.read_bytes(), type=frozenset[str]) if names else self.names
+        if names is not None:
+            saved = read_or_report(names, json_of(frozenset[str]), "the managers send the names again")
+            self.names = saved or frozenset()
 
     def learn(self, names: Collection[str]) -> None:
         """Remember the names of the cluster's replicated volumes, for when the managers don't answer."""
@@ -55,7 +56,7 @@ class Ownership:
             self.names = frozenset(names)
             try:
                 if self._file is not None:
-                    self._file.write_bytes(msgspec.json.encode(sorted(names)))
+                    write_durably(self._file, msgspec.json.encode(sorted(names)), wait=False)
             except OSError as error:
                 log.warning("the names of replicated volumes can't be stored: %s", error)
 

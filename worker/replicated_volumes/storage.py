@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.objects import SetAside
-from cluster.protocol.codec import UNREADABLE
+from cluster.system.state_files import json_of, read_or_report, write_durably
 from cluster.volumes.replicated import FOLDER, IMAGE
 from worker import syscalls
 from worker.replicated_volumes import disk
@@ -23,7 +23,7 @@ from worker.replicated_volumes.state import State, believed
 from worker.runtime.rootfs import remove_tree
 from worker.runtime.spawn import ENVIRONMENT
 from worker.syscalls import exchange, sync_file_system
-from worker.volumes.store import DISK_IMAGE, size_of, write_durably
+from worker.volumes.store import DISK_IMAGE, size_of
 
 DATA, INCOMING, EARLIER, ASIDE = "_data", "incoming", "earlier", "aside"
 _DEFAULT_ACL = "system.posix_acl_default"
@@ -46,10 +46,8 @@ class Storage:
         record, self.state = self._load()
         self._misrecorded = record not in (None, self.state)
         self._controller: RoomController | None = None
-        self.capacity = 0
+        self.capacity = read_or_report(self._home / "capacity", int, "the next lease sets the size") or 0
         """The volume's files may take this many bytes; 0: as many as the node has."""
-        with suppress(FileNotFoundError, ValueError):
-            self.capacity = int((self._home / "capacity").read_text())
 
     # --- the state ----------------------------------------------------------------------------------------
 
@@ -78,16 +76,15 @@ class Storage:
 
     def _load(self) -> tuple[State | None, State]:
         """Return what the record says, and what is believed."""
-        record, recorded_at, owned, owned_at, empty = None, 0, 0, 0, True
-        with suppress(FileNotFoundError, *UNREADABLE):
-            recorded_at = (file := self._home / "state.json").stat().st_mtime_ns
-            record = msgspec.json.decode(file.read_bytes(), type=State)
-        with suppress(FileNotFoundError, ValueError):
-            file = self._home / "generation"
-            owned, owned_at = int(file.read_text()), file.stat().st_mtime_ns
+        state, generation, empty = self._home / "state.json", self._home / "generation", True
+        consequence = "the volume's data is kept, and the managers decide whether it is current"
+        record = read_or_report(state, json_of(State), consequence)
+        owned = read_or_report(generation, int, consequence)
+        recorded_at = 0 if record is None else state.stat().st_mtime_ns
+        owned_at = 0 if owned is None else generation.stat().st_mtime_ns
         with suppress(OSError):  # a folder that can't be read is looked at again before it is emptied
             empty = self.is_empty()
-        return record, believed(record, owned, owned_later=owned_at > recorded_at, empty=empty)
+        return record, believed(record, owned or 0, owned_later=owned_at > recorded_at, empty=empty)
 
     # --- the disk -----------------------------------------------------------------------------------------
 
@@ -247,10 +244,10 @@ class Storage:
         """Return what was set aside, the oldest first."""
         entries = []
         for data in self._root.glob(f"{ASIDE}/*/{DATA}"):
-            try:
-                entries.append(msgspec.json.decode(data.with_name("record.json").read_bytes(), type=SetAside))
-            except (FileNotFoundError, *UNREADABLE):  # data without a record is still somebody's data
-                entries.append(SetAside(id=data.parent.name, reason="found"))
+            record = read_or_report(
+                data.with_name("record.json"), json_of(SetAside), "the data beside it is kept"
+            )
+            entries.append(record or SetAside(id=data.parent.name, reason="found"))
         return tuple(sorted(entries, key=lambda each: (each.at, each.id)))
 
     def size(self) -> int:

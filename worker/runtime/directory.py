@@ -10,10 +10,10 @@
                                                  RUN/users/         user namespaces
                                                  RUN/null           /dev/null, read-only
 
-Configs and states are replaced by rename, so that a crash of the
-daemon never shows half of one. Neither is synced: after a power loss no container runs anyway, and one whose
-config was lost with the page cache is removed. As little as can be is on the disk, where making a file takes
-far longer than under RUN.
+Records are replaced by rename, so that a crash of the daemon never shows half of one, and are synced. A
+container whose config is damaged keeps its files. The exception is a disposable container, a task's or a
+volatile one: it never runs again after a boot, so nothing waits for its records, and it is removed if they
+are lost. As little as can be is on the disk, where making a file takes far longer than under RUN.
 """
 
 import errno
@@ -26,8 +26,9 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from pathlib import Path
 
-from cluster.files import closing_fd
+from cluster.files import closing_fd, sync_directory
 from cluster.protocol.codec import UNREADABLE
+from cluster.system.state_files import move_aside, write_durably
 from worker import syscalls
 from worker.model.container import (
     ContainerConfig,
@@ -47,6 +48,8 @@ log = logging.getLogger("shoal.runtime")
 CONFIG, STATE = "container.json", "state.json"
 REMOVED = ".removed"
 """A container's directory gets this suffix before its files are deleted."""
+_DISPOSABLE = "disposable"
+"""This empty file marks the directory of a disposable container."""
 _ID = re.compile("[0-9a-f]{64}")
 
 _TMPFS_MAGIC, _RAMFS_MAGIC = 0x01021994, 0x858458F6
@@ -182,6 +185,18 @@ class Layout:
         """Return the user namespace for an id map, or None without one. Blocks. Raises Unavailable."""
         return None if ids is None else user_namespaces.kept(self.user_namespaces, ids)
 
+    def damage(self, id: str) -> str:
+        """Return what to do about a container that `load` gave no config; "" if it is only debris."""
+        home = self.of(id).home
+        recorded = (home / CONFIG).exists() or (home / STATE).exists()
+        if home.suffix == REMOVED or not recorded or _is_disposable(home):
+            return ""
+        return (
+            f"{home / CONFIG} is damaged: the container is stopped and not listed. Its volumes are kept, and "
+            f"so are its own files, in {home / 'upper'}. Create the container again, then run "
+            f"{move_aside(home, self.root.with_name(f'container-{id[:12]}'))}"
+        )
+
     def load(self) -> Iterator[tuple[str, ContainerConfig | None, ContainerState | None]]:
         """Yield each container on disk; its config is None for debris, its state None if it was lost."""
         for entry in sorted(os.scandir(self.root), key=lambda item: item.name):
@@ -197,7 +212,8 @@ class Layout:
                 config = decode_config(_read(paths, CONFIG))
             except (OSError, *UNREADABLE) as error:
                 log.warning(
-                    "container without a readable record", extra={"path": str(home), "why": str(error)}
+                    "container without a readable record",
+                    extra={"path": str(home / CONFIG), "why": str(error)},
                 )
             if config is not None and config.id != entry.name:
                 log.warning("ignoring a copy of a container's directory", extra={"path": str(home)})
@@ -209,7 +225,7 @@ class Layout:
             except (OSError, *UNREADABLE) as error:
                 state = None
                 log.warning(
-                    "container without a readable state", extra={"path": str(home), "why": str(error)}
+                    "container without a readable state", extra={"path": str(home / STATE), "why": str(error)}
                 )
             yield entry.name, config, state
 
@@ -243,7 +259,12 @@ def create(paths: ContainerPaths, config: ContainerConfig) -> None:
     if config.secret_variables:
         paths.files.mkdir(mode=0o700, exist_ok=True)
         _write(paths.secret_variables, encode_record(config.secret_variables), 0o600)
-    _write(paths.home / CONFIG, encode_config(config), 0o600)
+    if config.volatile or not config.record:
+        _write(paths.home / _DISPOSABLE, b"", 0o600)
+        _write(paths.home / CONFIG, encode_config(config), 0o600)
+    else:
+        write_durably(paths.home / CONFIG, encode_config(config), 0o600)
+        sync_directory(paths.home.parent)
 
 
 def copy_private_files(paths: ContainerPaths, config: ContainerConfig, uid: int, gid: int) -> None:
@@ -261,7 +282,7 @@ def save_config(
     paths: ContainerPaths, config: ContainerConfig, before: Callable[[], None] | None = None
 ) -> None:
     """Store a changed config in place of the present one, once there is room for it and `before` was done."""
-    _replace(paths.home / CONFIG, encode_config(config), before)
+    _store(paths.home / CONFIG, encode_config(config), before)
     (paths.unsaved / CONFIG).unlink(missing_ok=True)
 
 
@@ -342,7 +363,7 @@ def _keep(paths: ContainerPaths, name: str, data: bytes) -> None:
 def _note(paths: ContainerPaths, name: str, data: bytes) -> None:
     """Replace a record. While the disk is full it is kept in memory, where the next daemon finds it, too."""
     try:
-        _replace(paths.home / name, data)
+        _store(paths.home / name, data)
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
@@ -360,9 +381,21 @@ def _read(paths: ContainerPaths, name: str) -> bytes:
     except FileNotFoundError:
         return (paths.home / name).read_bytes()
     with suppress(OSError):
-        _replace(paths.home / name, data)
+        _store(paths.home / name, data)
         unsaved.unlink()
     return data
+
+
+def _is_disposable(home: Path) -> bool:
+    return os.path.exists(f"{home}/{_DISPOSABLE}")
+
+
+def _store(path: Path, data: bytes, before: Callable[[], None] | None = None) -> None:
+    """Replace a record on the disk. Threads store configs; the event loop stores states, without waiting."""
+    if _is_disposable(path.parent):
+        _replace(path, data, before)
+    else:
+        write_durably(path, data, 0o600, wait=path.name == CONFIG, before=before)
 
 
 def _replace(path: Path, data: bytes, before: Callable[[], None] | None = None) -> None:

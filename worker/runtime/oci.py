@@ -108,6 +108,7 @@ class OCIRuntime(Execs):
             lambda config: self.before_exit(config) if self.before_exit else None,
         )
         self._inotify: Inotify | None = None
+        self._damaged: list[str] = []
         self._logs = RuntimeLogs(layout, self._table, clock, json_logs)
 
     # --- life of the daemon ----------------------------------------------------------------------------
@@ -122,6 +123,10 @@ class OCIRuntime(Execs):
         self._logs.start(self._inotify)
         ids: set[str] = set()
         for id, config, state in self._layout.load():
+            if config is None and (damage := self._layout.damage(id)):
+                log.error("%s", damage)
+                self._damaged.append(id)
+                continue
             if config is None:
                 log.warning("removing what is left of a container", extra={"container": id})
                 await self._threaded(self._launcher.remove, id)
@@ -132,6 +137,10 @@ class OCIRuntime(Execs):
         for id in strays:
             self._launcher.cgroups.kill(self._launcher.cgroup(id))
             await self._threaded(self._launcher.clear, id)
+
+    def damaged(self) -> dict[str, str]:
+        """Return a message, by id, for each container whose files are kept although its record is damaged."""
+        return {id: damage for id in self._damaged if (damage := self._layout.damage(id))}
 
     def _prepare_cgroup(self) -> Controllers:
         try:

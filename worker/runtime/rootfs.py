@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from cluster.errors import InvalidArgument
 from cluster.files import closing_fd
+from cluster.system.state_files import make_folder
 from cluster.values.linux import CAPABILITIES
 from worker import syscalls
 from worker.model.id_map import IdMap
@@ -276,7 +277,7 @@ def private_directory(path: Path) -> None:
 
     Below it containers keep their files, setuid programs among them, which no user of this machine may run.
     """
-    path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    make_folder(path, 0o700)
     path.chmod(0o700)
 
 

@@ -27,8 +27,14 @@ log = logging.getLogger("shoal.volumes")
 
 def stored(home: Path) -> Obeyed:
     """Return what the node has obeyed for the volume in a folder. Raises OSError."""
-    with suppress(FileNotFoundError, *UNREADABLE):
-        return msgspec.json.decode(slots.read(home / MIRROR), type=Obeyed)
+    path = home / MIRROR
+    try:
+        return msgspec.json.decode(slots.read(path), type=Obeyed)
+    except FileNotFoundError:
+        pass
+    except UNREADABLE as error:
+        if path.stat().st_size:  # it is empty until the first order
+            log.warning("%s is damaged (%s): the volume waits for the managers' order", path, error)
     return Obeyed()
 
 

@@ -17,9 +17,8 @@ import msgspec
 from cluster.files import sync_directory
 from cluster.libc import check, libc
 from cluster.objects.replicated_volume import SetAside
-from cluster.protocol.codec import UNREADABLE
+from cluster.system.state_files import json_of, read_or_report, write_durably
 from worker.replicated_volumes import disk
-from worker.volumes.store import write_durably
 
 DATA, METADATA, ASIDE = "data.img", "metadata.img", "aside"
 _SUPERBLOCK = struct.Struct(">56xII")  # the flags and the magic of the kernel's meta_data_on_disk
@@ -134,10 +133,8 @@ class Files:
         """Return what was set aside, the oldest first."""
         entries = []
         for data in self.folder.glob(f"{ASIDE}/*/{DATA}"):
-            try:
-                entries.append(msgspec.json.decode(data.with_name(_RECORD).read_bytes(), type=SetAside))
-            except (FileNotFoundError, *UNREADABLE):  # data without a record is still somebody's data
-                entries.append(SetAside(id=data.parent.name, reason="found"))
+            record = read_or_report(data.with_name(_RECORD), json_of(SetAside), "the data beside it is kept")
+            entries.append(record or SetAside(id=data.parent.name, reason="found"))
         return tuple(sorted(entries, key=lambda each: (each.at, each.id)))
 
     def remove(self) -> None:

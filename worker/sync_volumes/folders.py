@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from cluster.files import sync_directory
 from cluster.objects import SetAside
+from cluster.system.state_files import write_durably
 from cluster.volumes.replicated import IMAGE
 from cluster.volumes.sync import FORMER_COPY
 from worker import syscalls
@@ -22,7 +23,7 @@ from worker.replicated_volumes.local import blocking
 from worker.replicated_volumes.state import State
 from worker.replicated_volumes.storage import ASIDE, DATA
 from worker.runtime.rootfs import remove_tree
-from worker.volumes.store import STAGED, size_of, write_durably
+from worker.volumes.store import STAGED, size_of
 
 _FILLING = "refilled-from"
 """This is not `worker.runtime.mounts.copy_up`'s mark, for which a starting shoald empties the volume."""

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from cluster.errors import Conflict, ShoalError
 from cluster.seams import SECOND, Clock
+from cluster.system.state_files import write_durably
 from cluster.volumes.replicated import (
     DRIVER,
     FOLDER,
@@ -62,11 +63,11 @@ class Home:
             data.parent.mkdir(mode=0o700)
             data.mkdir()
             store.convert(name, options)
-        elif size > volume_size(store.get(name).options[SIZE]):
+        elif store.get(name).damage or size > volume_size(store.get(name).options[SIZE]):
             with suppress(OSError):  # the option only informs, and a full disk must not keep an order back
                 store.convert(name, options)
         if not (mark := store.get(name).path.with_name(MIRROR)).exists():
-            mark.touch()
+            write_durably(mark, b"", wait=False)
             self.copy.obeyed = steps.Obeyed()
 
     def filling(self) -> str:

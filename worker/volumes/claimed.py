@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cluster.errors import NotFound
+from cluster.system.state_files import sync_soon, write_durably
 from worker.volumes.store import VolumeStore
 
 _MOUNT_POINTS = ".mount-points"
@@ -18,6 +19,8 @@ def why_missing(volumes: VolumeStore, source: str) -> str:
     if path is None or not os.path.exists(path):
         return "is missing"
     if not source.startswith("/") and volumes.get(source).options:  # it is mounted at the start
+        return ""
+    if not source.startswith("/") and volumes.get(source).unusable:  # the mount repairs or refuses it
         return ""
     if not source.startswith("/") and not volumes.was_used(source):
         return "was removed and made anew"
@@ -38,8 +41,10 @@ def note_mount_point(volumes: VolumeStore, source: str) -> None:
     path, mark = _path(volumes, source), _mark(volumes, source)
     with suppress(OSError):  # a full disk must not stop the task
         if path is not None and _is_mount_point(path):
-            mark.parent.mkdir(exist_ok=True)
-            mark.touch()
+            if not mark.exists():
+                mark.parent.mkdir(exist_ok=True)
+                write_durably(mark, b"", wait=False)
+                sync_soon(volumes.root)
         else:
             mark.unlink()
 

@@ -29,6 +29,8 @@ def held(volumes: Sequence[Volume], containers: Sequence[ContainerConfig]) -> He
         left_out = ""
         if volume.mount_options:
             left_out = "it mounts a device, a folder of the host or a file server"
+        elif volume.unusable:
+            left_out = volume.damage
         elif volume.name in wanted and not (any(wanted[volume.name]) or volume.used_at):
             left_out = f"its containers have {EXCLUDE.label}"
         stack = volume.labels.get(STACK, "")

@@ -53,9 +53,12 @@ def host_volumes(volumes: Iterable[Volume]) -> tuple[str, ...]:
     return tuple(
         volume.name
         for volume in volumes
-        if volume.mount_options
-        and not is_file_server(volume.mount_options)
-        and not yes_or_no(volume.labels.get(SHARED, ""))
+        if volume.unusable
+        or (
+            volume.mount_options
+            and not is_file_server(volume.mount_options)
+            and not yes_or_no(volume.labels.get(SHARED, ""))
+        )
     )
 
 

@@ -1,5 +1,6 @@
 """Each local volume is a directory, `<root>/<name>/_data`, with its record beside it."""
 
+import asyncio
 import logging
 import os
 import re
@@ -11,9 +12,17 @@ from pathlib import Path
 import msgspec
 
 from cluster.errors import Conflict, InvalidArgument, NotFound
-from cluster.files import replace_synced, sync_directory
-from cluster.protocol.codec import UNREADABLE
+from cluster.files import sync_directory
 from cluster.seams import Clock, Random
+from cluster.system.state_files import (
+    DamagedFile,
+    json_of,
+    read_or_report,
+    read_state,
+    sync_paths,
+    sync_soon,
+    write_durably,
+)
 from cluster.values.stack_label import AS_MOUNTED, STACK
 from cluster.volumes import replicated
 from cluster.volumes.local_options import check_local_options
@@ -34,7 +43,16 @@ _RECORD, _TIE = "volume.json", "tied"
 _USED = "used"
 _TEMPORARY = (".new-", ".staged-", ".removed-")
 """The store's temporary folders begin so. Other hidden ones, such as `.snapshots`, are not Shoal's."""
-_BOOKKEEPING = {_RECORD, f"{_RECORD}.new", _TIE, _USED, seeding.RECORD, f"{seeding.RECORD}.new"}
+_BOOKKEEPING = {
+    _RECORD,
+    f"{_RECORD}.new",
+    _TIE,
+    f"{_TIE}.new",
+    _USED,
+    f"{_USED}.new",
+    seeding.RECORD,
+    f"{seeding.RECORD}.new",
+}
 ARRIVING = ".arriving-"
 DISK_IMAGE = "disk.img"
 """A replicated volume with this file has its data in it."""
@@ -55,6 +73,10 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     path: Path = Path()
     used_at: int = 0
     """The last task that could write to it was created then, by the managers' clock; 0: none is known."""
+    damage: str = ""
+    """If the record is damaged, this names the file and the repair. Labels and options are unknown."""
+    unusable: bool = False
+    """The record is damaged and the folder has no files of its own, so the data may be on a device."""
 
     @property
     def anonymous(self) -> bool:
@@ -99,6 +121,9 @@ class VolumeStore:
         self._users: dict[str, set[str]] = {}
         self.notice: Notice = lambda *_: None
         """This callback receives the events "create" and "destroy"."""
+        self.unknown_users: Callable[[], Mapping[str, str]] = dict
+        """This returns a message for each container whose record is damaged; it may use any volume."""
+        self._unsynced: set[Path] = set()
         private_directory(root)
         for home in sorted(root.iterdir()):
             if home.name.startswith("."):
@@ -136,29 +161,34 @@ class VolumeStore:
     def take_up(self, containers: Mapping[str, bool]) -> None:
         """Finish what a killed daemon was about to do: `containers` are those that are here, and whether each
         has ever run."""
+        unknown = self.unknown_users()
         for volume in self.all():
             if volume.driver == replicated.DRIVER:
                 with suppress(OSError):  # one bad disk must not keep shoald from starting
                     remove_tree(volume.path.with_name(STAGED))
-            if volume.owner and volume.owner not in containers and self._tie(volume.name).exists():
+            if volume.owner in unknown:
+                self._tie(volume.name).unlink(missing_ok=True)
+            elif volume.owner and volume.owner not in containers and self._tie(volume.name).exists():
                 self._remove_with_owner(volume.name)
             elif not any(containers.get(user) for user in self.users(volume.name)):
                 undo_filling(volume.path)
 
     def _load(self, home: Path) -> Volume:
+        advice = (
+            "the volume's options and labels are unknown, and its files are kept. On this node, run "
+            f"`docker volume create {home.name}` with the --opt and --label flags that the volume had"
+        )
         try:
-            record = msgspec.json.decode((home / _RECORD).read_bytes(), type=_Record)
-        except (FileNotFoundError, *UNREADABLE):
-            record = _Record(home.stat().st_mtime_ns)  # data without a record is still somebody's data
+            record = read_state(home / _RECORD, json_of(_Record), advice)
+        except DamagedFile as damage:
+            log.error("%s", damage)
+            return _damaged(home, str(damage))
+        record = record or _Record(home.stat().st_mtime_ns)  # data without a record is still somebody's data
         if record.owner and not re.fullmatch("[0-9a-f]{64}", home.name):  # somebody has given it a name
             labels = {key: text for key, text in record.labels.items() if key != ANONYMOUS_LABEL}
             record = msgspec.structs.replace(record, owner="", labels=labels)
-        try:
-            used_at = int((home / _USED).read_text())
-        except (OSError, ValueError):
-            used_at = 0
         return Volume(
-            used_at=used_at,
+            used_at=_used_at(home),
             name=home.name,
             created_at=record.created_at,
             labels=record.labels,
@@ -179,7 +209,8 @@ class VolumeStore:
     ) -> Volume:
         """Make a volume, or return the one of that name.
 
-        Without a name it is anonymous, and goes with the container `owner` if there is one.
+        Without a name it is anonymous, and goes with the container `owner` if there is one. A new local
+        volume is surely on disk after `synced`.
         """
         known = self._volumes.get(name)
         if driver not in ("", "local", replicated.DRIVER):
@@ -202,7 +233,11 @@ class VolumeStore:
             kept[ANONYMOUS_LABEL] = ""
         check_name(name)
         if known is not None:
-            return known
+            if known.unusable and not options:
+                raise Conflict(known.damage)
+            if known.damage and options:
+                self.repair(name, kept, options)
+            return self._volumes[name]
         home = self._root / name
         if driver == "local" or (home / _RECORD).exists():
             _check_vacant(home)
@@ -220,6 +255,24 @@ class VolumeStore:
         self.notice("create", volume)
         return volume
 
+    def repair(self, name: str, labels: Mapping[str, str], options: Mapping[str, str]) -> None:
+        """Replace a volume's record if it is damaged. Raises Conflict if a device would hide files."""
+        known = self._volumes.get(name)
+        if known is None or not known.damage or known.options:  # the managers' order repairs a sync volume
+            return
+        check_local_options(options) if known.driver == "local" else replicated.options(options)
+        if options.get("device") and _has_own_files(known.path):
+            raise Conflict(
+                f"{known.damage}. First move the files out of {known.path}: the device would hide them"
+            )
+        self._rewrite(msgspec.structs.replace(known, labels=dict(labels), options=dict(options)))
+
+    async def synced(self) -> None:
+        """Wait until the volumes that were created so far would survive a power loss. Raises OSError."""
+        if homes := set(self._unsynced):
+            await asyncio.to_thread(sync_paths, [*(home / _RECORD for home in homes), *homes, self._root])
+            self._unsynced -= homes
+
     def follow(self, name: str, labels: Mapping[str, str], options: Mapping[str, str]) -> None:
         """Give a stack's local volume the labels and the device of its new mount, if either has `AS_MOUNTED`.
 
@@ -227,6 +280,8 @@ class VolumeStore:
         """
         known = self._volumes.get(name)
         if known is None or known.driver != "local" or AS_MOUNTED not in {**known.labels, **labels}:
+            return
+        if known.damage:  # `create` repairs or refuses it
             return
         moves = bool(options) and options != known.options
         foreign = STACK not in labels or known.labels.get(STACK) != labels[STACK]
@@ -263,14 +318,10 @@ class VolumeStore:
         made = home if home.exists() else Path(tempfile.mkdtemp(prefix=".new-", dir=self._root))
         try:
             record = _Record(volume.created_at, volume.labels, volume.options, volume.owner, volume.driver)
-            if volume.driver == replicated.DRIVER:  # without its record it would count as a local one
-                write_durably(made / _RECORD, msgspec.json.encode(record))
-            else:
-                temporary = made / f"{_RECORD}.new"
-                temporary.write_bytes(msgspec.json.encode(record))
-                temporary.rename(made / _RECORD)
+            wait = volume.driver == replicated.DRIVER  # without its record it would count as a local one
+            write_durably(made / _RECORD, msgspec.json.encode(record), wait=wait)
             if volume.owner:
-                (made / _TIE).touch()
+                write_durably(made / _TIE, b"", wait=False)
             (made / _USED).unlink(missing_ok=True)  # of data that somebody has deleted
             (made / volume.path.name).mkdir(mode=0o755, exist_ok=True)
             if made != home:
@@ -279,6 +330,8 @@ class VolumeStore:
             if made != home:
                 remove_tree(made)
             raise
+        self._unsynced.add(home)
+        sync_soon(home / _RECORD, home, self._root)
 
     def staging(self) -> Path:
         """Return a new folder on the volumes' file system. The next start removes it, if it is left."""
@@ -290,9 +343,9 @@ class VolumeStore:
 
     def describe(self, home: Path, volume: Volume) -> None:
         """Write a local volume's labels and times into a folder that `adopt` will take. Raises OSError."""
-        (home / _RECORD).write_bytes(msgspec.json.encode(_Record(volume.created_at, volume.labels)))
+        write_durably(home / _RECORD, msgspec.json.encode(_Record(volume.created_at, volume.labels)))
         if volume.used_at:
-            (home / _USED).write_text(str(volume.used_at))
+            write_durably(home / _USED, str(volume.used_at).encode())
 
     def adopt(self, home: Path) -> None:
         """Make a folder with `_data` the volume of its name, at one moment. Raises OSError."""
@@ -329,7 +382,7 @@ class VolumeStore:
     def _rewrite(self, volume: Volume) -> None:
         record = _Record(volume.created_at, volume.labels, volume.options, volume.owner, volume.driver)
         write_durably(self._root / volume.name / _RECORD, msgspec.json.encode(record))
-        self._volumes[volume.name] = volume
+        self._volumes[volume.name] = msgspec.structs.replace(volume, damage="", unusable=False)
 
     def get(self, name: str) -> Volume:
         """Return a volume by name. Raises NotFound."""
@@ -364,10 +417,8 @@ class VolumeStore:
         if volume is None or volume.anonymous or volume.driver != "local" or at <= volume.used_at:
             return
         self._volumes[name] = msgspec.structs.replace(volume, used_at=at)
-        temporary = self._root / name / f"{_USED}.new"
         try:
-            temporary.write_text(str(at))
-            temporary.rename(temporary.with_name(_USED))
+            write_durably(self._root / name / _USED, str(at).encode(), wait=False)
         except OSError as error:  # a full disk must not stop the task
             log.warning("can't record the use of a volume", extra={"volume": name, "error": str(error)})
 
@@ -469,6 +520,32 @@ class VolumeStore:
             log.warning("can't unmount a volume", extra={"volume": name, "error": str(error)})
 
 
+def _used_at(home: Path) -> int:
+    return read_or_report(home / _USED, int, "the time of the volume's last use is unknown") or 0
+
+
+def _damaged(home: Path, damage: str) -> Volume:
+    """Return what a volume's folder proves without its record."""
+    data, mirrored = home / "_data", (home / MIRROR).exists()
+    copied = mirrored or any((home / name).exists() for name in (DISK_IMAGE, "state.json", "generation"))
+    return Volume(
+        name=home.name,
+        created_at=home.stat().st_mtime_ns,
+        driver=replicated.DRIVER if copied else "local",
+        options={replicated.REPLICATION: replicated.SYNC} if mirrored else {},
+        path=data,
+        used_at=_used_at(home),
+        damage=damage,
+        unusable=not (copied or _has_own_files(data)),
+    )
+
+
+def _has_own_files(data: Path) -> bool:
+    """Tell whether a folder has files that are not those of a mounted device."""
+    mounted = data.parent.resolve() / data.name in mounted_within(data.parent.resolve())
+    return not mounted and data.is_dir() and any(data.iterdir())
+
+
 def _is_link(data: Path) -> bool:
     return data.is_symlink() or data.parent.is_symlink()
 
@@ -524,12 +601,6 @@ def check_name(name: str) -> None:
             '"[a-zA-Z0-9][a-zA-Z0-9_.-]" are allowed. If you intended to pass a host directory, use '
             "absolute path"
         )
-
-
-def write_durably(path: Path, content: bytes) -> None:
-    """Replace a small file atomically and durably."""
-    replace_synced(path, path.with_name(f"{path.name}.new"), content)
-    sync_directory(path.parent)
 
 
 def size_of(path: Path) -> int:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from cluster.system.state_files import write_durably
 from worker.runtime.runtime import Runtime
 
 log = logging.getLogger("shoal.daemon.agent")
@@ -28,7 +29,7 @@ class LogLimit:
             if not bounded:
                 self._file.unlink(missing_ok=True)
             elif not self._file.exists():
-                self._file.touch()
+                write_durably(self._file, b"", wait=False)
         except OSError as error:  # the next session says it again
             log.warning("can't store the cluster's log limit", extra={"error": str(error)})
 

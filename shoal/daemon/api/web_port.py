@@ -15,8 +15,8 @@ from cluster.errors import Conflict, ShoalError
 from cluster.files import sync_directory
 from cluster.pki import tls_files
 from cluster.pki.self_signed import host_name, self_signed
-from cluster.protocol.codec import UNREADABLE
 from cluster.seams import SECOND, Clock
+from cluster.system.state_files import json_of, read_state
 from cluster.values import text_file
 from shoal.daemon.api.listeners import BACKLOG, HANDSHAKE_TIMEOUT_SECONDS
 from shoal.daemon.api.web_certificate import IssuedCertificate, tls_context
@@ -92,13 +92,11 @@ class WebPort:
         """Open the port if it was on. A failure does not keep shoald from starting."""
         self._api = api
         try:
-            self._settings = settings = msgspec.json.decode(self._file.read_bytes(), type=Settings)
-            if settings.port not in self._configured:
+            self._settings = settings = read_state(self._file, json_of(Settings), "the port is unknown")
+            if settings is not None and settings.port not in self._configured:
                 await self._reserve(settings.port)
                 self._server = await self._listen(settings)
-        except FileNotFoundError:
-            return
-        except (ShoalError, OSError, *UNREADABLE) as error:
+        except (ShoalError, OSError) as error:
             log.error("the web port stays closed: run `shoal web` again", extra={"reason": str(error)})
 
     async def refresh(self) -> None:

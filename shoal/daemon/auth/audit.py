@@ -17,6 +17,7 @@ from aiohttp import web
 from cluster.errors import ShoalError, Unavailable
 from cluster.rbac import Caller, UserRole
 from cluster.seams import SECOND, Clock
+from cluster.system.state_files import read_or_report, write_durably
 from cluster.values.timestamps import rfc3339
 from shoal.daemon.manager.proxy import ManagerProxy
 from shoal.daemon.routes import route_of, rule_of
@@ -71,7 +72,7 @@ class AuditLog:
             for record in records:
                 self._write({name.lower(): value for name, value in record.items()})
             if records:
-                self._state.write_text(str(records[-1]["Index"]))
+                write_durably(self._state, str(records[-1]["Index"]).encode(), wait=False)
             await self._clock.sleep(_EVERY)
 
     def close(self) -> None:
@@ -80,10 +81,7 @@ class AuditLog:
             self._handler.close()
 
     def _written(self) -> int:
-        try:
-            return int(self._state.read_text())
-        except (FileNotFoundError, ValueError):
-            return 0
+        return read_or_report(self._state, int, "the audit log may repeat records") or 0
 
     def _write(self, line: dict[str, Any]) -> None:
         assert self._handler is not None

@@ -13,9 +13,9 @@ from msgspec.structs import replace
 
 from cluster.errors import Forbidden, Unauthorized
 from cluster.objects.user import Credential
-from cluster.protocol.codec import UNREADABLE
 from cluster.rbac import Caller, UserRole, digest, new_token
 from cluster.seams import SECOND, Random
+from cluster.system.state_files import json_of, read_or_report
 from shoal.daemon.auth.users import KnownUsers
 from shoal.daemon.membership import write_file
 
@@ -121,10 +121,6 @@ class Logins:
             await asyncio.to_thread(write_file, self._file, msgspec.json.encode(self._by_digest))
 
     def _read(self) -> dict[str, _Login]:
-        try:
-            return msgspec.json.decode(self._file.read_bytes(), type=dict[str, _Login])
-        except FileNotFoundError:
-            return {}
-        except (OSError, *UNREADABLE) as error:
-            log.warning("can't read the web page's logins, so they have ended", extra={"reason": str(error)})
-            return {}
+        return (
+            read_or_report(self._file, json_of(dict[str, _Login]), "the web page's logins have ended") or {}
+        )

@@ -15,6 +15,7 @@ from cluster.protocol.codec import UNREADABLE
 from cluster.protocol.messages import UsersChanged
 from cluster.rbac import Caller
 from cluster.seams import SECOND, Clock
+from cluster.system.state_files import json_of, read_or_report, read_state
 from manager.rpc.join import posting
 from shoal.daemon.manager.proxy import ManagerProxy
 from shoal.daemon.membership import Membership, MembershipStore, write_file
@@ -55,13 +56,10 @@ class LastUses:
         return times
 
     def _read(self) -> dict[str, int]:
-        try:
-            return msgspec.json.decode(self._file.read_bytes(), type=dict[str, int])
-        except FileNotFoundError:
-            return {}
-        except (OSError, *UNREADABLE) as error:
-            log.warning("can't read the times of users' last requests", extra={"reason": str(error)})
-            return {}
+        return (
+            read_or_report(self._file, json_of(dict[str, int]), "the times of users' last requests are lost")
+            or {}
+        )
 
 
 class _Kept(msgspec.Struct, frozen=True):
@@ -213,9 +211,5 @@ class KnownUsers:
         raise Unavailable(why)
 
     def _read(self) -> _Kept:
-        try:
-            return msgspec.json.decode(self._file.read_bytes(), type=_Kept)
-        except FileNotFoundError:
-            return _Kept()
-        except UNREADABLE as error:
-            raise Unavailable(f"can't read the users in {self._file} ({error}): remove the file") from error
+        advice = "this node can't read the users until it connects to a manager, which sends them again"
+        return read_state(self._file, json_of(_Kept), advice) or _Kept()

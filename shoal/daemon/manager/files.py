@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.files import closing_fd
+from cluster.system.state_files import make_folder
 from manager.keys.locks import Lock
 from shoal.daemon.membership import MembershipStore
 from shoal.daemon.settings.manager_account import Account
@@ -35,9 +36,9 @@ class ManagersFiles:
         """
         self.socket.parent.mkdir(parents=True, exist_ok=True)
         _give(self.socket.parent, self.account, 0o700)
-        self._store.root.mkdir(parents=True, exist_ok=True)
+        make_folder(self._store.root)
         _give(self._store.root, Account(0, self.account.gid), 0o750)
-        self._store.raft.mkdir(exist_ok=True)
+        make_folder(self._store.raft)
         _give_tree(self._store.raft, self.account)
         if not self._store.certificates.exists():
             self._store.certificates.mkdir()
@@ -84,7 +85,9 @@ def _give(path: Path, account: Account, mode: int) -> None:
     with closing_fd(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)) as descriptor:
         status = os.fstat(descriptor)
         if not stat.S_ISDIR(status.st_mode) and not (stat.S_ISREG(status.st_mode) and status.st_nlink == 1):
-            raise PermissionError(f"{path} is neither a directory nor a plain file: remove it")
+            raise PermissionError(
+                f"{path} is neither a directory nor a plain file: move it out of {path.parent}"
+            )
         if (status.st_uid, status.st_gid) != account:
             os.fchown(descriptor, *account)
         if stat.S_IMODE(status.st_mode) != mode:

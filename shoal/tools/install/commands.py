@@ -276,7 +276,9 @@ def _uninstall(config: settings.DaemonConfig, *, force: bool, purge: bool) -> No
         accounts.remove()
         eprint("Shoal is gone, with all its data")
     else:
-        eprint(f"Shoal is gone. Its data and settings are still there; to remove them: rm -r {data} {folder}")
+        eprint(
+            f"Shoal is gone. Its settings are still in {folder}, and its data, with all volumes, in {data}"
+        )
 
 
 def _how_to_leave(swarm: Json) -> str:

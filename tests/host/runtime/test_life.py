@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 import stat
 from pathlib import Path
 from random import Random
@@ -85,7 +86,9 @@ async def test_after_a_power_loss(node: Node, config: MakeConfig) -> None:
     after = second.get(made.id)[1]
     assert (after.status, after.exit_code) == (ContainerStatus.EXITED, 255)
     assert after.error
-    assert not torn.exists()
+    assert str(torn / "container.json") in second.damaged()[torn.name]
+    shutil.rmtree(torn)
+    assert not second.damaged()
     await second.remove(made.id)  # with the process that was believed dead
     assert not Path(f"/proc/{state.pid}").exists()
 

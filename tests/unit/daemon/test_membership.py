@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from cluster.errors import Unavailable
 from cluster.states import Role
 from shoal.daemon.membership import Membership, MembershipStore
 
@@ -38,14 +37,6 @@ def test_a_leave_cut_short_is_finished(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.undo()
     assert MembershipStore(tmp_path / "swarm").load() is None
     assert list(tmp_path.iterdir()) == []
-
-
-def test_an_unreadable_record_says_what_to_do(tmp_path: Path) -> None:
-    store = MembershipStore(tmp_path / "swarm")
-    store.save(MEMBERSHIP)
-    (tmp_path / "swarm/state.json").write_text("{")
-    with pytest.raises(Unavailable, match="restore the file, or remove"):
-        store.load()
 
 
 def test_the_state_of_the_cluster_is_noticed(tmp_path: Path) -> None:

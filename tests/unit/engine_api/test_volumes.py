@@ -173,3 +173,21 @@ async def test_claimed_volumes_are_in_use_and_replaced_data_is_not_pruned(
     _, pruned = await api("POST", "/volumes/prune", filters='{"all": ["true"]}')
     assert pruned["VolumesDeleted"] == [moved, "free"]
     assert told[-1] == Removed((moved, "free"))
+
+
+async def test_a_damaged_volume_is_named_kept_and_repaired_as_advised(api: Api) -> None:
+    await create(api, "db")
+    (api.engine.volumes.root / "db/volume.json").write_bytes(b"")
+    api.engine.volumes.refresh("db")
+    assert "`docker volume create db`" in (await api("GET", "/volumes"))[1]["Warnings"][0]
+    assert (await api("POST", "/volumes/prune", filters='{"all":["true"]}'))[1]["VolumesDeleted"] == []
+    await create(api, "db", tier="gold")
+    assert await names(api, label=["tier=gold"]) == ["db"]
+    assert not (await api("GET", "/volumes"))[1]["Warnings"]
+
+
+async def test_nothing_is_pruned_while_a_containers_mounts_are_unknown(api: Api) -> None:
+    await create(api, "db")
+    api.engine.volumes.unknown_users = lambda: {"c1": "container.json is damaged"}
+    assert (await api("POST", "/volumes/prune", filters='{"all":["true"]}'))[0] == 409
+    assert await names(api) == ["db"]

@@ -82,7 +82,7 @@ class World:
             await scenario(self)
 
         with ExitStack() as stack:
-            unsynced = volume_store, "write_durably", lambda path, content: path.write_bytes(content)
+            unsynced = volume_store, "write_durably", lambda path, content, **_: path.write_bytes(content)
             for owner, name, value in (*stand_ins(lambda: PROCESS.get().kernel), unsynced):
                 stack.enter_context(patch.object(owner, name, value))
             try:

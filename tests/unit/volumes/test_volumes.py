@@ -132,7 +132,7 @@ def test_a_creation_cut_short_is_undone(tmp_path: Path) -> None:
     assert [path.name for path in (tmp_path / "volumes").iterdir()] == ["others"]
 
 
-@pytest.mark.parametrize("step", ["write_bytes", "rename", "touch", "mkdir"])
+@pytest.mark.parametrize("step", ["replace", "rename", "unlink", "mkdir"])
 def test_a_daemon_killed_while_it_makes_a_volume_leaves_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
 ) -> None:

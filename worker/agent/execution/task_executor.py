@@ -170,6 +170,7 @@ class TaskExecutor:
         volumes = await self.cluster_volumes(task) if task.volumes else {}
         access = with_devices(access, task, volumes)
         mounts = await self._resolve_mounts(task, spec, image, template, volumes)
+        await self.volumes.synced()
         trace = of_task(task.trace, task.id)
         with self.tracer.span("set up network", trace):
             network = await self._sandbox(task, spec, template)

@@ -19,6 +19,7 @@ from cluster.cancellation import cancel_and_wait, race
 from cluster.errors import ShoalError, Unavailable
 from cluster.objects.data_move import MovePhase
 from cluster.seams import SECOND, Clock
+from cluster.system.state_files import write_durably
 from cluster.volumes import calls
 from cluster.volumes.moves import MoveOrder, MoveReport
 from worker.replicated_volumes import disk
@@ -33,7 +34,7 @@ from worker.replicated_volumes.moving.sender import Unmovable, VolumeOffer
 from worker.runtime.mounts import seeding
 from worker.runtime.rootfs import remove_tree
 from worker.syscalls import sync_file_system
-from worker.volumes.store import ARRIVING, Volume, check_name, write_durably
+from worker.volumes.store import ARRIVING, Volume, check_name
 
 log = logging.getLogger("shoal.volumes")
 
@@ -202,8 +203,9 @@ class LocalMoves:
         await link.ended()
         copy.stamps, copy.received = {} if last else now, offer.size
         if offer.seeded:
-            (home / seeding.RECORD).write_bytes(offer.seeded)
-        self._store.describe(
+            await blocking(write_durably, home / seeding.RECORD, offer.seeded)
+        await blocking(
+            self._store.describe,
             home,
             Volume(name=home.name, labels=offer.labels, created_at=offer.created_at, used_at=offer.used_at),
         )

@@ -20,7 +20,8 @@ from pathlib import Path, PurePosixPath
 import msgspec
 
 from cluster.errors import InvalidArgument
-from cluster.files import closing_fd, replace_synced, sync_directory
+from cluster.files import closing_fd
+from cluster.system.state_files import json_of, read_or_report, write_durably
 from cluster.volumes.bound_folder import ASIDE
 from worker.model.container import ContainerConfig, InMemoryFile, MountKind, MountPoint
 
@@ -89,10 +90,8 @@ class _Volume:
     def seed(self, service: str, files: Mapping[str, InMemoryFile]) -> None:
         with closing_fd(os.open(self._data.parent, os.O_RDONLY | os.O_DIRECTORY)) as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # tasks that share the volume start at once
-            try:
-                before = msgspec.json.decode(self._record.read_bytes(), type=dict[str, _Copy])
-            except (FileNotFoundError, msgspec.DecodeError):  # then whatever differs is set aside
-                before = {}
+            consequence = "files that differ from their configs are set aside"
+            before = read_or_report(self._record, json_of(dict[str, _Copy]), consequence) or {}
             copies = dict(before)
             try:
                 for name, last in before.items():
@@ -108,9 +107,7 @@ class _Volume:
                     self._save({name: copy for name, copy in copies.items() if copy != _NO_COPY})
 
     def _save(self, copies: Mapping[str, _Copy]) -> None:
-        new = self._record.with_name(f"{RECORD}.new")
-        replace_synced(self._record, new, msgspec.json.encode(copies), 0o600)
-        sync_directory(self._data.parent)
+        write_durably(self._record, msgspec.json.encode(copies), 0o600)
 
     def _remove(self, path: PurePosixPath, last: _Copy) -> dict[str, str]:
         """Remove a copy, and return the path's `edits`."""
