@@ -45,7 +45,8 @@ def read_input(limit: int = MAX_BYTES) -> str:
 
 def input_line() -> str:
     """Read one line that is typed, or the first line with text that is piped in, without its outer blanks."""
-    return (sys.stdin.readline() if sys.stdin.isatty() else read_input()).strip().partition("\n")[0].strip()
+    is_text = sys.stdin.isatty() or not hasattr(sys.stdin, "buffer")  # a calling program may set a StringIO
+    return (sys.stdin.readline() if is_text else read_input()).strip().partition("\n")[0].strip()
 
 
 def head(path: str | os.PathLike[str], count: int) -> bytes:

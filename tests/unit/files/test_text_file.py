@@ -1,12 +1,13 @@
 """A user's text files, as editors on all systems save them."""
 
 import codecs
+import io
 from pathlib import Path
 
 import pytest
 
 from cluster.errors import InvalidArgument
-from cluster.values.text_file import decode, read
+from cluster.values.text_file import decode, input_line, read
 
 TEXT = "city: Zürich\nsign: 漢字 🐋\n"
 
@@ -64,3 +65,9 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
         read(tmp_path / "missing")
     with pytest.raises(InvalidArgument, match="can't be read: Is a directory"):
         read(tmp_path)
+
+
+def test_a_line_of_input_may_come_as_bytes_or_as_text(monkeypatch: pytest.MonkeyPatch) -> None:
+    for stream in (io.StringIO("key\n"), io.TextIOWrapper(io.BytesIO(b"\xef\xbb\xbf\r\nkey \r\nmore"))):
+        monkeypatch.setattr("sys.stdin", stream)
+        assert input_line() == "key"
