@@ -55,6 +55,7 @@ class TaskReason(StrEnum):
     UNHEALTHY = "unhealthy"  # its health check has used up its retries; `quote` has the last output
     LOST = "lost"  # its program did not end by itself, but with its machine
     STANDBY = "standby"  # it is healthy, and not the primary that its readiness check looks for
+    SECOND_SERVER = "second-server"  # it is not started, as another replica has its database's files
 
 
 class NodeState(StrEnum):

@@ -49,6 +49,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     deadline: int = 0  # by its node's clock, when a job's task is stopped as failed; 0: never
     loopback: tuple[int, ...] = ()  # those of the others that listen only on a loopback address
     missing_data: tuple[str, ...] = ()  # those of its `claimed_data` that it waits for
+    databases: dict[str, str] = {}  # by a mount's source, the server whose data the node has seen there
 
     @property
     def known_reason(self) -> str:
@@ -164,6 +165,11 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
     def lacks_data(self) -> bool:
         """Return whether the task waits on its node, without a container, for data that is missing there."""
         return bool(self.status.missing_data) and self.status.state is TaskState.PREPARING
+
+    @property
+    def is_second_server(self) -> bool:
+        """Return whether the node holds the task back, as another replica has its database's files."""
+        return self.status.reason == TaskReason.SECOND_SERVER
 
     def gave_up_on(self, node: Node) -> bool:
         """Return whether the task has stopped waiting for a node that is down, in its present outage."""

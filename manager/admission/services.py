@@ -33,7 +33,7 @@ from manager.admission.mutators import mutated
 from manager.admission.references import check_secret_variables, resolve
 from manager.admission.revisions import picked_up, respecified, rolled_back, scaled, unchanged
 from manager.admission.trials import check_trial, share_warnings, trial_warnings
-from manager.admission.writers import check_writers
+from manager.admission.writers import check_one_server, check_writers
 from manager.allocator import check_conflicts, check_routes
 from manager.allocator.network_policy import check_enforced, wall_warnings
 from manager.data.inner_volumes import inner_volumes
@@ -82,6 +82,7 @@ _VALIDATORS: tuple[tuple[Origin, Validator], ...] = (
     (~Origin.USER, lambda _, old, new: _check_spec(old, new.spec)),
     (Origin.ROLLBACK | Origin.ROTATION, lambda tx, _, new: resolve(unscoped(tx), new.spec)),
     (~Origin.AUTOSCALER, lambda tx, _, new: check_secret_variables(unscoped(tx), new.spec)),
+    (~Origin.ROTATION, check_one_server),
     # These read ports, labels and networks, which only users change.
     (_MANUAL, lambda tx, _, new: check_conflicts(tx, new.spec.endpoint_spec, new.id)),
     (_MANUAL, lambda tx, _, new: check_routes(tx, new.spec, new.id)),

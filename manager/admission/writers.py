@@ -11,8 +11,9 @@ from cluster.extensions.storage.data import GUARD, SHARED, is_guarded
 from cluster.objects import Node, Service
 from cluster.objects.formats import DATA_GUARD
 from cluster.spec import ServiceSpec
-from cluster.volumes.task_data import Data, DataKind, data_of_spec, is_declared, mount_key
+from cluster.volumes.task_data import Data, DataKind, data_of_spec, mount_key
 from manager.constraint.enforcer import available, unfit
+from manager.data.databases import second_server, sharing_warnings
 from manager.data.writers import MAX_PARTNERS, Use, exclusive_data, is_twin, may_share, stack_in, writes
 from manager.orchestrator.jobs.job import is_job
 from manager.rbac.scoped import unscoped
@@ -45,19 +46,21 @@ def check_writers(tx: Transaction, old: Service | None, new: Service, *, with_st
             raise Conflict(text)
         if not (same_stack and stack_in(labels)) or is_twin(new.spec, other.spec):
             warnings.append(text)
-    if guarded and old is not None and replicas(new.spec) > 1:
-        own = {each.source for each in exclusive_data(new.id, new.spec)}
-        common = {each.source for each in data_of_spec(new.id, new.spec, 2) if not is_declared(labels, each)}
-        warnings += [
-            f"the replicas of {new.spec.name} will all write {each}, which can corrupt a database"
-            for each in exclusive_data(old.id, old.spec)
-            if each.source in common - own
-        ]
+    if guarded and old is not None:
+        told = sharing_warnings(view, old.id, old.spec)
+        warnings += [each for each in sharing_warnings(view, new.id, new.spec) if each not in told]
     if was_guarded and GUARD.label not in (labels or {}) and data_of_spec(new.id, new.spec):
         warnings.append(
             f"service {new.spec.name} loses its data guard, as it has no label {GUARD.label} any more"
         )
     return warnings[:_MAX_TOLD]
+
+
+def check_one_server(tx: Transaction, old: Service | None, new: Service) -> None:
+    """Raise Conflict if a write adds replicas on a database's files. Scaling down is always accepted."""
+    grows = old is not None and new.spec.task_template.mounts and replicas(new.spec) > replicas(old.spec)
+    if grows and (refusal := second_server(unscoped(tx), new.id, new.spec)):
+        raise Conflict(refusal)
 
 
 def _overlap(service: Service) -> str:

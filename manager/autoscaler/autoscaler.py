@@ -19,6 +19,7 @@ from manager.autoscaler.loads import Meter, of_requests, of_visits
 from manager.controller import board
 from manager.controller.loop import Commits, PeriodicController
 from manager.controller.retries import Write
+from manager.data.databases import second_server
 from manager.dispatcher.activation import ServiceActivity
 from manager.dispatcher.queries.usages import Used
 from manager.failover.awaited import on_down_node
@@ -125,7 +126,13 @@ class Autoscaler(PeriodicController):
         if not settings.least:
             loads.append(of_visits(replicas(service.spec), visited=self._visits.lately(service.id)))
         past, now = self._past.get(service.id, ()), self.clock.monotonic()
-        return decide(settings, replicas(service.spec), loads, past, now, _hold(scaled))
+        count = replicas(service.spec)
+        decision = decide(settings, count, loads, past, now, _hold(scaled))
+        if decision.tasks > count and (
+            refusal := second_server(scaled.view, service.id, with_replicas(service.spec, decision.tasks))
+        ):
+            return decision._replace(tasks=count, reason=refusal)
+        return decision
 
 
 class Activator(PeriodicController):

@@ -25,7 +25,7 @@ from manager.deployments.plan_text import by_hand_warning, restart_warning
 from manager.deployments.releases import released_steps, services_of
 from manager.deployments.safe_defaults import answering
 from manager.deployments.steps import kind_of
-from manager.deployments.writers import second_writers, with_shares, written_sources
+from manager.deployments.writers import kept_sharing, second_writers, with_shares, written_sources
 from manager.orchestrator.readiness import CRASH, readiness
 from manager.orchestrator.start_first import NoRoom
 from manager.rbac import check_changes
@@ -179,6 +179,7 @@ class Planner:
             if step.state is StepState.PENDING:
                 self.warnings += kind_of(step).apply(seen, self._context, step)
                 check_changes(tx, self._caller)
+            self.warnings += [each for each in kept_sharing(self.view, step) if each not in self.warnings]
         except ShoalError as error:
             cause = error.cause if isinstance(error, NoRoom) else ""
             self.refusals.append(

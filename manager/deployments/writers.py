@@ -5,12 +5,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from cluster.api.deployments import WantedService
-from cluster.extensions.autoscaling import replicas
+from cluster.extensions.autoscaling import replicas, scaling
 from cluster.extensions.storage.data import is_guarded
-from cluster.objects import Service
+from cluster.objects import DeploymentStep, Service
 from cluster.spec import ServiceSpec
 from cluster.values.stack_label import SHARES
 from cluster.volumes.task_data import data_of_spec
+from manager.data.databases import second_server, sharing_warnings
 from manager.data.writers import ANY_PARTNER, MAX_PARTNERS
 from manager.deployments.members import runs_once
 from manager.replicated_volumes.users import MAX_SLOTS
@@ -71,6 +72,24 @@ def second_writers(
                 "Deploy the whole stack with --prune, which stops that first, or keep both in the files"
             )
             yield new.spec.name, text, is_guarded(new.spec.labels) or is_guarded(old.spec.labels)
+
+
+def declares_sharing(step: DeploymentStep | None) -> bool:
+    """Return whether the file of a service's step asks for several replicas, which share their data."""
+    if step is None or step.service is None:
+        return False
+    return scaling(step.service) is not None or (not step.keeps_scale and replicas(step.service) > 1)
+
+
+def kept_sharing(view: View, step: DeploymentStep) -> list[str]:
+    """Return warnings if a step keeps several replicas on a database, or on data that no file shares."""
+    spec, subject = step.service, f"service {step.name}"
+    if spec is None or not spec.task_template.mounts:
+        return []
+    if refusal := second_server(view, step.object_id, spec):
+        return [refusal]
+    warnings = () if declares_sharing(step) else sharing_warnings(view, step.object_id, spec)
+    return [f"{subject}: {each}" for each in warnings]
 
 
 def written_sources(view: View, spec: ServiceSpec, service_id: str = "") -> set[str]:

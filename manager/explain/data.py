@@ -10,12 +10,14 @@ from cluster.extensions.failover import AFTER
 from cluster.extensions.storage.data import GUARD, SHARED, is_guarded
 from cluster.objects import Node, Service, Task
 from cluster.states import Availability, NodeState
-from cluster.volumes.task_data import DataKind, data_of, mount_key
+from cluster.volumes.databases import database_in, undeclared_data
+from cluster.volumes.task_data import Data, DataKind, data_of, mount_key
 from manager.constraint.enforcer import available, unfit
+from manager.data.databases import one_replica_advice, sharing_advice
 from manager.data.location import Location, is_bound, locations
 from manager.data.moving import move_of
 from manager.data.placement import ABANDON, data_rule
-from manager.data.writers import is_twin, other_writers, stack_in
+from manager.data.writers import is_twin, other_writers, stack_in, writes
 from manager.explain.formatting import host, place
 from manager.orchestrator.snapshot import age
 from manager.store import View
@@ -91,6 +93,44 @@ def writer_advice(view: View, task: Task) -> str:
     if all(each.task.desired_state.stops for each in writers):
         return "It starts when that has ended." if rule.barred else ""
     return f"Remove one of the services. If both are to write it, list the mount in the label {SHARED.label}."
+
+
+def second_server_advice(view: View, task: Task) -> str:
+    """Say what a user can do for a task that its node holds back as a database's second server."""
+    if (service := view.get(Service, task.service_id)) is None:
+        return ""
+    advice = f"Run {one_replica_advice(service.spec)}, which keeps the server that runs."
+    statuses = (each.status for each in view.tasks_of_service(service.id))
+    if database := database_in(undeclared_data(service.id, service.spec), statuses):
+        sharing = sharing_advice(service.spec, database.data)
+        advice += f" If the replicas are not servers of that data, {sharing}."
+    return advice
+
+
+def replicas_together(view: View, service: Service) -> Iterator[tuple[Data, list[Task]]]:
+    """Yield the data that is not listed as shared, with the replicas that write it together on one node."""
+    if not service.spec.task_template.mounts or replicas(service.spec) < 2:
+        return
+    data = {each.source: each for each in undeclared_data(service.id, service.spec)}
+    writers: dict[tuple[str, str], list[Task]] = {}
+    for task in view.tasks_of_service(service.id) if data else ():
+        if writes(task) and task.status.container is not None and not task.is_second_server:
+            for source in data.keys() & {each.source for each in data_of(task) if each.written}:
+                writers.setdefault((source, task.node_id), []).append(task)
+    yield from ((data[source], tasks) for (source, _), tasks in sorted(writers.items()) if len(tasks) > 1)
+
+
+def two_servers(view: View, service: Service) -> Iterator[LeftData]:
+    """Yield each database on which several replicas run: without the guard, or since an earlier release."""
+    for data, tasks in replicas_together(view, service):
+        if database := database_in([data], (task.status for task in tasks)):
+            yield LeftData(
+                f"{len(tasks)} replicas write {database} on node {host(view, tasks[0].node_id)}, which "
+                "corrupts it",
+                f"Dump what each server has, run {one_replica_advice(service.spec)}, and check the data. If "
+                f"the replicas are not servers of that data, {sharing_advice(service.spec, data)}.",
+                DataFault.WRITERS,
+            )
 
 
 def unguarded_faults(view: View, service: Service) -> Iterator[LeftData]:

@@ -13,7 +13,7 @@ from manager.constraint.enforcer import available, unfit
 from manager.data.inner_volumes import inner_volumes
 from manager.data.placement import ABANDON
 from manager.data.writers import labels_of
-from manager.explain.data import DataFault, LeftData, advice_for, unguarded_faults
+from manager.explain.data import DataFault, LeftData, advice_for, two_servers, unguarded_faults
 from manager.explain.formatting import host, place, span
 from manager.failover.awaited import Waiting
 from manager.failover.data_node import LocalData, keeps_to_data
@@ -91,6 +91,7 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
 def left_data(view: View, service: Service) -> Iterator[LeftData]:
     """Yield a description for each running task of the service whose earlier data lies on another node,
     or whose data has a second writer, or misses its mount."""
+    yield from two_servers(view, service)
     yield from unguarded_faults(view, service)
     yield from (LeftData(why, advice, DataFault.INNER) for why, advice in inner_volumes(view, service))
     if not keeps_to_data(service.spec):

@@ -12,7 +12,7 @@ from cluster.objects import Node, ReplicatedVolume, Service, Task, TaskStatus
 from cluster.spec import effective
 from cluster.states import NodeState, RestartCondition, TaskReason, TaskState
 from cluster.volumes.replicated import volumes_of
-from manager.explain.data import advice_for, missing_data_advice, writer_advice
+from manager.explain.data import advice_for, missing_data_advice, second_server_advice, writer_advice
 from manager.explain.failover import left_data_of, wait_for
 from manager.explain.formatting import host, many, place, span
 from manager.explain.runs import ended_before, failure_advice, how_it_ended, siblings
@@ -107,6 +107,10 @@ def _wanted(
             if snapshot is not None and is_global_job(snapshot.service)
             else "it is replaced elsewhere when the node counts as down, or goes on when it is back"
         )
+    elif task.is_second_server:
+        _lead_with(report, status.error)
+        report.next.append("it starts only when the other replica has ended")
+        report.advice.append(second_server_advice(view, task))
     elif task.lacks_data:
         report.why.append(status.error)
         report.next.append("it starts when that data is back, or was given up")

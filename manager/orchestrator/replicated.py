@@ -6,6 +6,7 @@ from cluster.extensions import autoscaling
 from cluster.objects import Service
 from cluster.states import TaskState
 from manager.controller.plan import Plan
+from manager.data.databases import is_let_go
 from manager.data.writers import stops_first
 from manager.orchestrator.backlog import admit
 from manager.orchestrator.plan import Create, Desire
@@ -35,7 +36,7 @@ def reconcile(snapshot: ServiceSnapshot) -> Plan:
 
     kept = set(slots)
     if len(slots) > wanted:
-        by_worth = _by_worth(snapshot, list(slots.values()))
+        by_worth = _servers_first(_by_worth(snapshot, list(slots.values())))
         kept = {slot.number for slot in Split(snapshot, by_worth, wanted).kept_first(by_worth)[:wanted]}
         for number in sorted(set(slots) - kept):
             reason = f"the service was scaled down to {wanted}"
@@ -59,12 +60,31 @@ def reconcile(snapshot: ServiceSnapshot) -> Plan:
 
     busy, staying = set(), kept_until_replaced(snapshot, remaining, wanted)
     for slot in remaining:
+        if snapshot.service.spec.task_template.mounts and (
+            freed := [task for task in slot.runnable if is_let_go(snapshot.service, task)]
+        ):  # a task keeps the labels that it was made with
+            plan.do(*(Desire(task, TaskState.REMOVE, "its data may be shared now") for task in freed))
+            busy.add(slot.name)
+            continue
         supervised = supervise(split.of(slot), slot, staying)
         if supervised.steps:
             busy.add(slot.name)
         plan.merge(supervised)
     plan.merge(progress(snapshot, remaining, busy, split))
     return plan
+
+
+def _servers_first(slots: list[Slot]) -> list[Slot]:
+    """Let the slot of a database's server change places with an earlier one that waits for its files."""
+    ordered = list(slots)
+    waiting: dict[str, int] = {}
+    for at, slot in enumerate(slots):
+        for task in slot.runnable[:1]:
+            if task.status.state < TaskState.STARTING or task.is_second_server:
+                waiting.setdefault(task.node_id, at)
+            elif task.status.databases and (first := waiting.pop(task.node_id, None)) is not None:
+                ordered[first], ordered[at] = slot, ordered[first]
+    return ordered
 
 
 def _by_worth(snapshot: ServiceSnapshot, slots: list[Slot]) -> list[Slot]:

@@ -1,4 +1,4 @@
-"""These are the problems of services without the data guard whose local data is left or at risk. Pure."""
+"""These are the problems of services whose local data is left or at risk. Pure."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -6,14 +6,20 @@ from functools import partial
 from cluster.extensions.failover import AFTER
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, Service
+from cluster.objects.deployment import StepKind
 from cluster.objects.notifications import Told
 from cluster.values.problem import Area, Level, Problem
-from manager.explain.data import DataFault, LeftData
+from cluster.volumes.databases import database_in
+from manager.data.databases import one_replica_advice, sharing_advice
+from manager.deployments.releases import released_steps
+from manager.deployments.writers import declares_sharing
+from manager.explain.data import DataFault, LeftData, replicas_together
 from manager.explain.formatting import host, many, place, sentence
 from manager.explain.runs import siblings
 from manager.problems.services import SETBACK_SHOWN, of_service, service_kind
 from manager.problems.snapshot import Detector, Snapshot
 from manager.problems.standing import Standing
+from manager.store.tables import stack_of
 
 _kind = partial(service_kind, area=Area.DATA, level=Level.CRITICAL)
 
@@ -32,6 +38,14 @@ STARTED_EMPTY = _kind(
     "`VOLUME`. This shows for 5 minutes.",
     cure=f"Mount a named volume there. If the data may go, add the label `{AFTER.label}=0`.",
     ended="Service {subject} goes on without what its earlier task had in anonymous volumes.",
+)
+SHARED_BY_REPLICAS = _kind(
+    "data-shared",
+    level=Level.INFO,
+    meaning="A guarded service's replicas write one volume or folder, and no Compose file or label says so. "
+    "The node has recognised no database there.",
+    cure="Set `deploy.replicas` in the file, list the mount in `shoal.data.shared`, or keep one replica.",
+    ended="The replicas of service {subject} no longer share data without a declaration.",
 )
 _KINDS = {
     DataFault.LEFT: DATA_LEFT,
@@ -55,6 +69,7 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
     for standing in snapshot.standings:
         service = standing.service
         yield from _started_empty(snapshot, standing)
+        yield from _shared(snapshot, service)
         faults = standing.data_faults or list(_gone_with_node(snapshot, standing))
         for fault, kind in _KINDS.items() if faults else ():
             if notes := [each for each in faults if each.fault is fault]:
@@ -62,6 +77,21 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
                 text = f"Service {service.spec.name}: {sentence(notes[0].why)}{more}"
                 problem = of_service(service, kind, fault, text, sentence(notes[0].advice))
                 yield problem._replace(causes=tuple(sorted({each.node_id for each in notes} - {""})))
+
+
+def _shared(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
+    view, spec = snapshot.view, service.spec
+    for data, tasks in replicas_together(view, service) if is_guarded(spec.labels) else ():
+        if database_in([data], (task.status for task in tasks)):
+            continue
+        if not declares_sharing(released_steps(view, stack_of(service)).get((StepKind.SERVICE, spec.name))):
+            text = f"Service {spec.name}: {len(tasks)} replicas write {data}, and no file or label says so."
+            advice = (
+                f"If the program allows several writers, {sharing_advice(spec, data)}. Otherwise run "
+                f"{one_replica_advice(spec)}."
+            )
+            yield of_service(service, SHARED_BY_REPLICAS, "shared", text, advice).planned()
+        return
 
 
 def _started_empty(snapshot: Snapshot, standing: Standing) -> Iterator[Problem]:
@@ -117,4 +147,4 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
     return ""
 
 
-DETECTOR = Detector((*_KINDS.values(), STARTED_EMPTY), _detect, _outcome)
+DETECTOR = Detector((*_KINDS.values(), STARTED_EMPTY, SHARED_BY_REPLICAS), _detect, _outcome)

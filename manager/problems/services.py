@@ -45,6 +45,12 @@ BY_CAUSE = {
         meaning="The data guard holds a task back, as its volume or folder is gone from its node.",
         cure="Put the data back, or give it up with `shoal volume abandon`.",
     ),
+    Cause.SECOND_SERVER: _of_tasks(
+        "data-second-server",
+        area=Area.DATA,
+        meaning="The data guard holds a replica back, as another runs on the same database's files.",
+        cure="Run `shoal service scale NAME=1`, which keeps the server that runs.",
+    ),
     Cause.OUT_OF_MEMORY: _of_failures(
         "service-out-of-memory",
         meaning="The kernel kills a service's tasks for lack of memory.",

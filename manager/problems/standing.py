@@ -39,6 +39,7 @@ class Cause(IntEnum):
     NOT_READY = 9
     NODE_DOWN = 10
     STARTS = 11
+    SECOND_SERVER = 12
 
 
 _BY_REASON: dict[str, Cause] = {
@@ -113,6 +114,8 @@ def _fault(view: View, task: Task, now: int) -> Fault:
     status = task.status
     if _is_down(view, node_id := task.node_id or task.data_node) and not status.state.terminal:
         return Fault(Cause.NODE_DOWN, task, node_id)
+    if task.is_second_server:
+        return Fault(Cause.SECOND_SERVER, task)
     if task.lacks_data:
         return Fault(Cause.DATA_MISSING, task)
     if status.state < TaskState.ASSIGNED and status.error and not task.held:

@@ -28,6 +28,8 @@ class FakeExecutor:
         """Call a task's to say what keeps it out of traffic."""
         self.opened: asyncio.Queue[Listening] = asyncio.Queue()
         self.found: dict[str, ContainerPresence] = {}
+        self.servers: dict[str, str] = {}
+        """These volumes hold the data of these database servers."""
         self.prepare_gate: asyncio.Event | None = None
         self.take_over_gate: asyncio.Event | None = None
         self.stop_gate: asyncio.Event | None = None
@@ -71,6 +73,12 @@ class FakeExecutor:
 
     async def listening(self, task: Task, *, wait: bool = False) -> Listening:
         return await self.opened.get() if wait else Listening(task.status.listening)
+
+    async def databases(self, task: Task, *, wait: bool = False) -> dict[str, str] | None:
+        if wait and self.servers == task.status.databases:
+            await asyncio.Event().wait()
+        runs = f"start {task.id}" in self.calls or self.found.get(task.id) is ContainerPresence.RUNNING
+        return dict(self.servers) if runs else None
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         await self.turns.setdefault((task.id, ready), asyncio.Event()).wait()

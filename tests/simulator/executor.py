@@ -153,6 +153,9 @@ class SimExecutor:
         answers = task.service_labels.get(DEFAULTS) and not behaviour_of(image_of(task)).deaf
         return Listening((80,) if answers else ())
 
+    async def databases(self, task: Task, *, wait: bool = False) -> dict[str, str] | None:
+        return await asyncio.Future[None]() if wait else {}
+
     async def turned(self, task: Task, *, ready: bool) -> None:
         container = self.machine.containers.get(task.id)
         if container is None or not behaviour_of(image_of(task)).busy:

@@ -18,9 +18,10 @@ from cluster.seams import SECOND, Clock
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskReason, TaskState
 from cluster.values.task_output import quote_of
+from cluster.volumes.databases import common_data, database_in, protected_data
 from cluster.volumes.local_data import local_names
 from cluster.volumes.replicated import volumes_of
-from cluster.volumes.task_data import data_of, is_declared
+from cluster.volumes.task_data import Data, data_of, is_declared
 from netplane.errors import PortUnavailable, PortUnusable
 from worker.agent.executor import (
     ContainerPresence,
@@ -39,7 +40,12 @@ log = logging.getLogger("shoal.agent")
 # An unhealthy task stays up this long after it was reported, so that every node's balancer drops it first.
 UNHEALTHY_GRACE = SECOND
 DATA_POLL = 2 * SECOND
+HEAD_START = 5 * SECOND
+"""The first replica on shared data runs alone for so long, so that a database can show itself."""
+MAX_HEAD_START = 30 * SECOND
+"""The head start lasts up to this long while the first replica's checks have yet to pass."""
 
+_AWAITS_REPLICA = "waiting for another replica that has its data, which may be a database"
 NOT_READY = "not ready: it gets no new connections"
 HALTED = "stopped, because its machine was shut down"
 
@@ -71,6 +77,8 @@ class TaskDriver:
         self._others = others
         self._over = asyncio.Event()
         self._takes_over = False
+        self._has_data = status.state >= TaskState.PREPARING  # until `_adopt` has looked
+        self._first_since: int | None = None  # when it started, if no other replica had its data then
         self._halting = False
         self._halted = asyncio.Event()
         if status.state.terminal:
@@ -187,6 +195,7 @@ class TaskDriver:
             self._set(TaskState.FAILED, "stopped", TaskReason.LOST, error=HALTED, container=ended.container)
             return
         presence = await self._executor.find(self.task)
+        self._has_data = presence is ContainerPresence.RUNNING
         if presence is ContainerPresence.ENDED and self.status.state >= TaskState.STARTING:
             self._ended(await self._executor.wait(self.task))
         elif presence is ContainerPresence.NOTHING and self.status.state >= TaskState.STARTING:
@@ -221,6 +230,8 @@ class TaskDriver:
             self.status = replace(self.status, deadline=self._clock.now() + timeout)
         self._set(TaskState.STARTING, "starting")
         started = await self._executor.start(self.task)
+        if self._first_since is not None:  # the start itself may have taken long
+            self._first_since = self._clock.monotonic()
         self._set(TaskState.STARTING, "starting", container=started.container)
         verdict = await self._unless_stopped(self._executor.healthy(self.task, self._blocked))
         if verdict is _STOPPED:
@@ -290,6 +301,68 @@ class TaskDriver:
             await one_off._over.wait()
         self._takes_over = self.task.one_off is None
         await self._executor.take_over(self.task)
+        if self.task.spec.mounts:
+            await self._await_only_server()
+
+    async def _await_only_server(self) -> None:
+        """Wait while another replica here has this task's data, and that is a database or may become one.
+
+        Nothing is awaited between finding no such replica and taking the data, so only one task is first.
+        """
+        data = protected_data(self.task, self.task.service_labels)
+        while replicas := self._replicas_on(data):
+            proven = next((each for each in replicas if each._had_head_start), None)
+            found = None
+            if proven is not None and not database_in(data, (each.status for each in replicas)):
+                found = await self._executor.databases(proven.task)
+                proven._note_databases(found)
+            database = database_in(data, (each.status for each in replicas))
+            if found is not None and database is None:
+                break
+            if database is not None and not all(each._leaves for each in replicas):
+                error = (
+                    f"it is not started, as a second server would corrupt {database}: scale back to one "
+                    f"replica, or see `shoal service explain {self.task.service_name}`"
+                )
+                if self.status.error != error:
+                    self._set(self.status.state, "waiting", TaskReason.SECOND_SERVER, error=error)
+            elif self.status.message != _AWAITS_REPLICA:
+                self._set(self.status.state, _AWAITS_REPLICA)
+            await self._clock.sleep(DATA_POLL if self.status.error else DATA_POLL // 8)
+        else:
+            self._first_since = self._clock.monotonic()
+        self._has_data = True
+
+    def _replicas_on(self, data: Collection[Data]) -> "list[TaskDriver]":
+        """Return the service's other tasks that write some of this data, or have been let start."""
+        sources = {each.source for each in data}
+        return [
+            other
+            for other in (self._others if sources else ())
+            if other._has_data
+            and other is not self
+            and other.task.service_id == self.task.service_id
+            and not other.status.state.terminal
+            and any(each.source in sources for each in common_data(other.task))
+        ]
+
+    @property
+    def _had_head_start(self) -> bool:
+        """A job gets none, as its short tasks would then run one by one."""
+        if self._first_since is None or self.task.job_iteration is not None:
+            return True
+        needed = HEAD_START if self.status.state is TaskState.RUNNING else MAX_HEAD_START
+        return self._clock.monotonic() - self._first_since >= needed
+
+    def _note_databases(self, found: dict[str, str] | None) -> None:
+        """A task stays a database's server for life, also while its program restarts."""
+        if found and found.keys() - self.status.databases.keys():
+            self.status = replace(self.status, databases=found | self.status.databases)
+            self._report(self.task, self.status)
+
+    async def _watch_databases(self) -> None:
+        while True:
+            self._note_databases(await self._executor.databases(self._present, wait=True))
 
     @property
     def _runs(self) -> bool:
@@ -359,7 +432,9 @@ class TaskDriver:
         turned = asyncio.ensure_future(self._executor.turned(self.task, ready=self.status.ready))
         opened = asyncio.ensure_future(self._executor.listening(self._present, wait=True))
         changed = asyncio.ensure_future(self._change_or_deadline())
-        watches = (waiting, sick, turned, opened, changed)
+        watches: list[asyncio.Future[Any]] = [waiting, sick, turned, opened, changed]
+        if common_data(self.task):
+            watches.append(asyncio.ensure_future(self._watch_databases()))
         try:
             await asyncio.wait(watches, return_when=asyncio.FIRST_COMPLETED)
             if waiting.done():
@@ -380,6 +455,8 @@ class TaskDriver:
                 listening, loopback = opened.result()
                 self.status = replace(self.status, listening=listening, loopback=loopback)
                 self._report(self.task, self.status)
+            elif not changed.done():
+                watches[-1].result()  # only an error ends the watch for databases
         finally:
             await _cancel(*watches)
 

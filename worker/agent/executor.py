@@ -113,6 +113,10 @@ class Executor(Protocol):
     async def listening(self, task: Task, *, wait: bool = False) -> Listening:
         """Return which ports listen now; with `wait`, once that differs from the task's status."""
 
+    async def databases(self, task: Task, *, wait: bool = False) -> dict[str, str] | None:
+        """Return `TaskStatus.databases` as it is now, or None if the container does not run. With `wait`,
+        return once there is a database that the task's status lacks."""
+
     async def turned(self, task: Task, *, ready: bool) -> None:
         """Return when the container's readiness differs from `ready`; never, if it has no readiness check."""
 

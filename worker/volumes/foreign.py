@@ -4,16 +4,19 @@ import asyncio
 import os
 import stat
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
+from typing import TypeVar
 
 from cluster.errors import NotFound
 from cluster.objects import Task
 from cluster.volumes.task_data import DataKind, data_of
 from worker.runtime.mounts.mountinfo import mount_of
 from worker.volumes.store import VolumeStore
+
+T = TypeVar("T")
 
 _FILE_SERVERS = ("nfs", "cifs", "smb", "ceph", "glusterfs")
 """The types of their file systems begin so, after any `fuse.`."""
@@ -35,10 +38,7 @@ async def foreign_mounts(task: Task, volumes: VolumeStore) -> tuple[str, ...]:
             elif {"bind", "rbind"} & set(options.get("o", "").split(",")):
                 paths[data.source] = options.get("device", "")
     if paths:
-        answer: Future[list[str]] = Future()
-        answer.set_running_or_notify_cancel()
-        threading.Thread(target=_probe, args=(paths, answer), name="probe of mounts", daemon=True).start()
-        foreign += await asyncio.wrap_future(answer)
+        foreign += await probed(lambda: [source for source, path in paths.items() if is_foreign(path)])
     return tuple(foreign)
 
 
@@ -48,8 +48,19 @@ def _options(volumes: VolumeStore, name: str) -> Mapping[str, str]:
     return {}
 
 
-def _probe(paths: Mapping[str, str], answer: Future[list[str]]) -> None:
-    answer.set_result([source for source, path in paths.items() if is_foreign(path)])
+async def probed(probe: Callable[[], T]) -> T:
+    """Run a function on paths that may never answer, in a thread that nothing else has to wait for."""
+    answer: Future[T] = Future()
+    answer.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            answer.set_result(probe())
+        except Exception as error:  # noqa: BLE001 - it is raised in the caller
+            answer.set_exception(error)
+
+    threading.Thread(target=run, name="probe of mounts", daemon=True).start()
+    return await asyncio.wrap_future(answer)
 
 
 def is_foreign(path: str, mountinfo: str | None = None) -> bool:

@@ -17,6 +17,7 @@ from cluster.validation.handover import claims, port_claim, without_claims
 from manager.admission.references import resolve
 from manager.admission.revisions import login_warnings, picked_up, with_credential
 from manager.admission.services import Origin, admit
+from manager.data.databases import second_server
 from manager.deployments.context import DONE, Context, Standing
 from manager.deployments.safe_defaults import confined_task
 from manager.orchestrator.jobs.job import is_job
@@ -159,6 +160,9 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
         task = (None if update_paused(service) else state.task) or _last_failure(view, step)
         progress = Progress.SKIPPED if step.optional else Progress.FAILED
         return Standing(progress, f"service {step.name}: {_failure(view, step, service, state)}", task)
+    is_held = state.task is not None and state.task.is_second_server
+    if is_held and (refusal := second_server(view, service.id, service.spec)):
+        return Standing(Progress.FAILED, refusal)
     if step.action is StepAction.CREATE and step.was_ready and state.crashes:
         text = f"service {step.name} has crashed, and its host names and ports worked before"
         return Standing(Progress.FAILED, text, _last_failure(view, step))

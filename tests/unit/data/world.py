@@ -41,7 +41,7 @@ class World:
         live._status, live._act, live.each_tick = self._status, self._act, self._tick
 
     async def post(
-        self, stack: str, services: Json, volumes: Json | None = None, **wanted: Any
+        self, stack: str, services: Json, volumes: Json | None = None, query: str = "", **wanted: Any
     ) -> tuple[int, Json]:
         """Begin to deploy a Compose file with these services, as `shoal deploy` does."""
         defaults = {"image": "v:1", "restart": "always"}
@@ -59,7 +59,9 @@ class World:
         for one, other in combinations((each.spec for each in read.services), 2):
             for source in _sources(one.task_template) & _sources(other.task_template):
                 self._together.add((source, frozenset((one.name, other.name))))
-        response = await self.api.client.post(f"/shoal/stacks/{stack}/deployments", json=spec_json(request))
+        response = await self.api.client.post(
+            f"/shoal/stacks/{stack}/deployments{query}", json=spec_json(request)
+        )
         return response.status, await response.json()
 
     async def deploy(self, stack: str, services: Json, volumes: Json | None = None, **wanted: Any) -> str:

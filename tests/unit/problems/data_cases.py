@@ -10,8 +10,8 @@ from cluster.objects.replicated_volume import Failover, Mirror, SetAside, Verifi
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.objects.task import ContainerStatus
 from cluster.seams import SECOND
-from cluster.spec import DriverConfig, Mount, VolumeOptions
-from cluster.states import TaskState
+from cluster.spec import DriverConfig, Mount, ReplicatedMode, ServiceMode, VolumeOptions
+from cluster.states import TaskReason, TaskState
 from cluster.volumes.replicated import DRIVER
 from manager.backup.schedule import after_restore, ended
 from tests.unit.cluster_images.scene import OLD, PORT
@@ -154,6 +154,24 @@ async def _(scene):
     yield
     await scene.remove(Task, "t0")
     await scene.remove(Service, "first")
+
+
+@case("data-second-server", "web runs again")
+async def _(scene):
+    await scene.respecify({}, LOCAL)
+    await scene.status(TaskState.READY, error="it is not started", reason=TaskReason.SECOND_SERVER)
+    yield
+    await scene.status()
+
+
+@case("data-shared", "")
+async def _(scene):
+    guard, two = {"shoal.data.guard": "true"}, ServiceMode(replicated=ReplicatedMode(replicas=2))
+    await scene.respecify(guard, LOCAL, mode=two)
+    await scene.status(container=ContainerStatus())
+    await scene.api.put(replace(scene.get(Task, "t1"), id="t2", slot=2))
+    yield
+    await scene.respecify(guard | {"shoal.data.shared": "/files"}, LOCAL, mode=two)
 
 
 @case("data-misses-volume", "writes into its mounts")

@@ -40,6 +40,7 @@ from worker.agent.execution.container import (
     with_owner,
 )
 from worker.agent.execution.container_health import ContainerHealth
+from worker.agent.execution.databases import new_databases, present_databases
 from worker.agent.execution.files import TaskFiles
 from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.execution.node_access import Access, granted, wants_devices
@@ -271,6 +272,12 @@ class TaskExecutor:
         state = self._state(container_id(task.id))
         ports = await self._task_ports.more_listening(task, state.started_at if state else 0)
         return ports or await asyncio.Future[Listening]()
+
+    async def databases(self, task: Task, *, wait: bool = False) -> dict[str, str] | None:
+        """Return the databases in the mounts that replicas share; with `wait`, once there is a new one."""
+        if wait:
+            return await new_databases(self.runtime, self.clock, task)
+        return await present_databases(self.runtime, task)
 
     async def turned(self, task: Task, *, ready: bool) -> None:
         """Return when the readiness check's result differs from `ready`."""

@@ -1,0 +1,79 @@
+"""The managers know of a database once a node has reported it, and refuse to scale it from then on. Pure.
+
+Until then the node holds the second task back (`worker.agent.driver`).
+"""
+
+import shlex
+
+from cluster.extensions.autoscaling import MAX, MIN, replicas, scaling
+from cluster.extensions.storage.data import SHARED, is_guarded
+from cluster.objects import Node, Service, Task
+from cluster.spec import ServiceSpec
+from cluster.volumes.databases import database_in, protected_data, undeclared_data
+from cluster.volumes.task_data import Data, DataKind
+from manager.constraint.enforcer import available, unfit
+from manager.store import View
+
+
+def shared_by_replicas(view: View, service_id: str, spec: ServiceSpec) -> list[Data]:
+    """Return the data that several replicas of a guarded service must write, unless it is listed as shared.
+
+    A volume draws all replicas to its node, whereas each node has its own bound folder.
+    """
+    template = spec.task_template
+    if not template.mounts or replicas(spec) < 2 or not is_guarded(spec.labels):
+        return []
+    if template.placement is not None and template.placement.max_replicas == 1:
+        return []
+    return [
+        each
+        for each in undeclared_data(service_id, spec)
+        if each.kind is not DataKind.FOLDER
+        or replicas(spec) > sum(available(node) and not unfit(template, node) for node in view.all(Node))
+    ]
+
+
+def second_server(view: View, service_id: str, spec: ServiceSpec) -> str:
+    """Return why a service can't have the replicas of this spec, or ""."""
+    if not (data := shared_by_replicas(view, service_id, spec)):
+        return ""
+    statuses = (task.status for task in view.tasks_of_service(service_id) if not task.desired_state.stops)
+    if (database := database_in(data, statuses)) is None:
+        return ""
+    return (
+        f"service {spec.name} can't have {replicas(spec)} replicas: a second server would corrupt "
+        f"{database}. Keep one replica, or give each its own data with {{{{.Task.Slot}}}} in the mount's "
+        f"source. If the replicas are not servers of that data, {sharing_advice(spec, database.data)}"
+    )
+
+
+def sharing_warnings(view: View, service_id: str, spec: ServiceSpec) -> list[str]:
+    """Return a warning for each volume or folder that a guarded service's replicas all write."""
+    if refusal := second_server(view, service_id, spec):
+        return [refusal]
+    return [
+        f"the replicas of {spec.name} will all write {each}, which can corrupt a database. If the program "
+        f"allows several writers, {sharing_advice(spec, each)}"
+        for each in shared_by_replicas(view, service_id, spec)
+    ]
+
+
+def sharing_advice(spec: ServiceSpec, data: Data) -> str:
+    """Say how to list a mount as shared, along with those that are listed already."""
+    mounts = {*(SHARED.get(spec.labels) or ()), data.mount.target if data.mount else data.source}
+    label = shlex.quote(f"{SHARED.label}={','.join(sorted(mounts))}")
+    return f"run `shoal service update --label-add {label} {spec.name}`, or put that label in `deploy.labels`"
+
+
+def one_replica_advice(spec: ServiceSpec) -> str:
+    """Say how to get back to one replica."""
+    if scaling(spec) is None:
+        return f"`shoal service scale {spec.name}=1`"
+    return f"`shoal service update --label-add {MIN}=1 --label-add {MAX}=1 {spec.name}`"
+
+
+def is_let_go(service: Service, task: Task) -> bool:
+    """Return whether a task is held back as a second server under labels that its service has changed."""
+    return task.is_second_server and (
+        protected_data(task, task.service_labels) != protected_data(task, service.spec.labels)
+    )

@@ -1,0 +1,51 @@
+"""Looks for databases in the mounts that a running task would share with other replicas."""
+
+from cluster.errors import NotFound
+from cluster.objects import Task
+from cluster.seams import SECOND, Clock
+from cluster.volumes.databases import common_data
+from worker.model.container import ContainerStatus
+from worker.model.task_ids import container_id
+from worker.runtime.runtime import Runtime
+from worker.volumes.databases import databases_of
+from worker.volumes.foreign import probed
+
+MAX_INTERVAL = 60 * SECOND
+_SERVICE = "com.docker.swarm.service.id"
+
+
+async def present_databases(runtime: Runtime, task: Task) -> dict[str, str] | None:
+    """Return the servers by the sources of their mounts, or None if the task's container does not run."""
+    identifier, sources = container_id(task.id), {each.source for each in common_data(task)}
+    if not _runs(runtime, identifier):
+        return None
+    config, (cgroups, path) = runtime.get(identifier)[0], runtime.cgroup(identifier)
+    neighbours = [
+        other
+        for other, state in runtime.list()
+        if other.labels.get(_SERVICE, task.service_id) != task.service_id
+        and (state.running or state.status is ContainerStatus.CREATED)
+    ]
+    try:
+        found = await probed(lambda: databases_of(config, sources, cgroups.processes(path), neighbours))
+    except OSError:  # the container's cgroup was removed meanwhile
+        return None
+    return found if _runs(runtime, identifier) else None
+
+
+async def new_databases(runtime: Runtime, clock: Clock, task: Task) -> dict[str, str]:
+    """Look at growing intervals, until there is a database that the task's status lacks."""
+    interval = SECOND
+    while True:
+        found = await present_databases(runtime, task)
+        if found and found.keys() - task.status.databases.keys():
+            return found
+        await clock.sleep(interval)
+        interval = min(2 * interval, MAX_INTERVAL)
+
+
+def _runs(runtime: Runtime, identifier: str) -> bool:
+    try:
+        return runtime.get(identifier)[1].running
+    except NotFound:
+        return False
