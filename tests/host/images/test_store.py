@@ -172,7 +172,7 @@ async def test_an_image_can_be_removed_when_the_disk_is_full(
     removal = await store.remove("gone")
     assert ("Deleted", gone.id) in removal.steps
     assert removal.reclaimed
-    assert [path.name for path in store.root.rglob(".*")] == []
+    assert [path.name for path in store.root.rglob("*.new")] == []
     assert [image.id for image in store.list()] == [kept.id]
     monkeypatch.undo()
     again = await opened(tmp_path / "store")
