@@ -79,6 +79,12 @@ def with_removed(users: tuple[User, ...], removed: Iterable[str]) -> tuple[User,
 _NO_TEAMS = Teams()
 
 
+def is_kept_apart(users: Iterable[User], stack: str, other: str) -> bool:
+    """Tell whether some user, also a viewer, sees `stack` but must not learn the names in `other`."""
+    scopes = (user.caller("").stacks for user in users if user.stacks)
+    return any(stack in scope and other not in scope for scope in scopes)
+
+
 def team_stacks(users: Iterable[User]) -> frozenset[str]:
     """Return the stacks that are a team's: some deployer is limited to them. Without users there are none."""
     if not users:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.networks.encryption import data_path_ports
 from cluster.objects import Node, ReplicatedVolume, Service
-from cluster.objects.user import team_stacks
+from cluster.objects.user import is_kept_apart
 from cluster.rbac import STACK
 from cluster.spec import EndpointSpec, PortConfig
 from cluster.volumes import tunnels
@@ -182,9 +182,9 @@ def allocated(
 
 def _hidden_from(view: View, service: Service, other: Service) -> bool:
     """Tell whether a service is a team's, which is not to learn of the other one."""
-    ours, theirs = ((each.spec.labels or {}).get(STACK) for each in (service, other))
+    ours, theirs = ((each.spec.labels or {}).get(STACK, "") for each in (service, other))
     cluster = view.cluster()
-    return cluster is not None and ours != theirs and ours in team_stacks(cluster.users)
+    return cluster is not None and is_kept_apart(cluster.users, ours, theirs)
 
 
 def _kept(port: PortConfig, before: list[PortConfig], given: set[Port]) -> int:

@@ -23,7 +23,7 @@ from cluster.objects import (
     TaskStatus,
     Volume,
 )
-from cluster.objects.user import team_stacks
+from cluster.objects.user import is_kept_apart
 from cluster.rbac import STACK
 from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.states import TaskState
@@ -319,7 +319,7 @@ class Scheduler(ControlLoop):
 def _makes_room(view: View, task: Task, successor: Task) -> str:
     """Say why a task is preempted. A team is not told the names of others' services."""
     cluster, stack = view.cluster(), task.service_labels.get(STACK, "")
-    if cluster and stack in team_stacks(cluster.users) and successor.service_labels.get(STACK) != stack:
+    if cluster and is_kept_apart(cluster.users, stack, successor.service_labels.get(STACK, "")):
         return "it makes room for another stack's service, which has a higher priority"
     return f"it makes room for service {successor.service_name}, which has a higher priority"
 

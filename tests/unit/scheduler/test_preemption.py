@@ -6,7 +6,9 @@ from msgspec.structs import replace
 from cluster.errors import InvalidArgument
 from cluster.extensions.min_running import LABEL as MIN_RUNNING
 from cluster.extensions.priority import LABEL, PRIORITY, priority
-from cluster.objects import Service, Task, TaskStatus
+from cluster.objects import Cluster, Service, Task, TaskStatus
+from cluster.objects.user import User
+from cluster.rbac import STACK
 from cluster.seams import MILLISECOND, SECOND
 from cluster.spec import ReplicatedMode, ServiceMode, ServiceSpec
 from cluster.states import TaskState
@@ -111,6 +113,15 @@ def test_ports_and_constraints_count() -> None:
     )
     new = ranked(1, "new", host_port=80, constraints=["node.labels.disk==hdd"])
     assert stopped(table, new) == {"web"}
+
+
+async def test_a_stacks_viewer_is_not_told_who_took_the_room(world: World) -> None:
+    viewer = User(name="eve", stacks=("pr-*",), patterns=("pr-*",))
+    web = ranked(0, "web", cpus=1)
+    web = replace(web, service_labels={**web.service_labels, STACK: "pr-1"})
+    await world.create(Cluster(id="c", users=(viewer,)), node("a", cpus=1), web)
+    await world.create(ranked(7, "db", cpus=1))
+    assert "room for another stack's service" in world.task("web").stopped_because
 
 
 async def test_a_task_gets_the_room_that_others_make_for_it(world: World) -> None:
