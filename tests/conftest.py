@@ -32,6 +32,7 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.collect()
         gc.freeze()
+        gc.set_threshold(20_000)  # with the default of 700, collections take a tenth of the pure tests' time
         gc.enable()
 
 

@@ -50,6 +50,15 @@ class ManualClock:
 
 
 async def settle(rounds: int = 50) -> None:
-    """Let every ready task run to its next wait."""
+    """Let every ready task run to its next wait, for at most `rounds` turns of the loop.
+
+    It returns after three idle turns in a row, which have also polled the sockets. A loop that has used
+    threads gets all turns, since a thread may be about to answer.
+    """
+    state = vars(asyncio.get_running_loop())  # asyncio has no public way to ask whether a loop is idle
+    idle_turns = 0
     for _ in range(rounds):
         await asyncio.sleep(0)
+        idle_turns = 0 if state["_ready"] or state.get("_default_executor") else idle_turns + 1
+        if idle_turns == 3:
+            return

@@ -13,11 +13,12 @@ from tests.fakes.clock import ManualClock
 @pytest.fixture
 def watched(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(gc_tuning, "LONG_SECONDS", 0.0)
-    before = list(gc.callbacks)
+    before, thresholds = list(gc.callbacks), gc.get_threshold()
     gc_tuning.keep_collections_short()
     yield
     gc.callbacks[:] = before
-    gc.unfreeze()
+    # What is frozen stays frozen, or the collections of later tests would scan all of pytest's objects.
+    gc.set_threshold(*thresholds)
 
 
 @pytest.mark.usefixtures("watched")
