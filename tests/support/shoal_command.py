@@ -14,7 +14,7 @@ def attempt(cluster: Cluster, *words: str, config: Path | None = None) -> "subpr
     command = [
         sys.executable,
         "-m",
-        "shoal.cli.main",
+        "shoal",
         "-H",
         cluster.playground.host("host1").docker_host,
         *words,
