@@ -5,8 +5,9 @@
 # make docker-cli  Docker's client, unpacked into .venv/bin where there is none; no daemon
 # make unit       the pure unit tests; needs neither root nor system packages
 # make unit-pythons  the same on the oldest and the newest Python; or PYTHONS=3.13
+# make unit-pythons-quick  of those, only the tests that depend most on the version of Python
 # sudo make test   installs what the tests need too; unit and kernel tests, the simulator, a story of each stable feature
-#                  or some of all that CI runs, as by pytest's -k: SHOAL_TESTS=secrets
+#                  or some of all that CI runs, as by pytest's -k: SHOAL_TESTS=secrets; or with test-rest in one pass: TIERS="1 2"
 # sudo make test-rest  the other tests that CI runs (tests/tiers.toml)
 # sudo make test-all   all three tiers; then live migration, other Pythons, minimal systems and machines, if their tools work here
 # sudo make test-criu  live migration and checkpoints, with this machine's CRIU or that of Debian's testing
@@ -32,11 +33,16 @@ RUNNING := required playground
 RECOMMENDED := rsync btrfs haproxy
 # These packages of shoal also run on macOS and Windows.
 CLIENT := cli client commands compose deploy earlier stack tools.migrate tools.provision tools.upgrade
-UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground and not realtime" tests/unit
+UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground and not realtime" $(UNIT_TESTS)
+UNIT_TESTS = tests/unit
+# These depend most on the version of Python: asyncio, TLS, processes, imports, archives and the command line.
+VERSION_SENSITIVE := ca children client daemon files images manager tunnels released/test_names.py released/test_state.py \
+  cli/test_client.py cli/test_commands.py cli/test_start.py
+TIERS = 1
 # The oldest and the newest Python, but for that of .venv, on which `make unit` and `make test` run.
 PYTHONS ?= $(filter-out $(shell $(BIN)/python -c 'import sys; print("%d.%d" % sys.version_info[:2])'),3.11 3.14)
 
-.PHONY: install deb docker-cli setup tools demo tutorial unit pythons unit-pythons test test-rest test-all test-criu test-apps test-long test-roots test-machines check audit docs screenshots fuzz chaos chaos-engine simulate bench clean
+.PHONY: install deb docker-cli setup tools demo tutorial unit pythons unit-pythons unit-pythons-quick test test-rest test-all test-criu test-apps test-long test-roots test-machines check lint types client-types audit docs screenshots fuzz chaos chaos-engine simulate bench clean
 
 demo:
 	@echo "Shoal's demo: a cluster of three hosts on this machine"
@@ -79,8 +85,11 @@ unit-pythons: JOBS ?= auto
 unit-pythons: pythons
 	@for version in $(PYTHONS); do .venv/tools/python$$version/bin/python $(UNIT) || exit; done
 
+unit-pythons-quick: UNIT_TESTS = $(VERSION_SENSITIVE:%=tests/unit/%)
+unit-pythons-quick: unit-pythons
+
 test: setup
-	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run $(if $(SHOAL_TESTS),-k "$(SHOAL_TESTS)",--tier 1)
+	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run $(if $(SHOAL_TESTS),-k "$(SHOAL_TESTS)",$(TIERS:%=--tier %)) --beside "$(BESIDE)"
 
 test-rest: setup
 	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run --tier 2 --beside "$(BESIDE)"
@@ -113,13 +122,16 @@ test-machines: tools
 	@$(OWNED) ./setup/tests || exit; failed=0; for each in $(DEBIAN); do \
 	  SHOAL_MACHINES_DEBIAN=$$each $(BIN)/python -m pytest -v -m machines tests/machines || failed=1; done; exit $$failed
 
-check: tools
-	@$(BIN)/ruff format --check .
-	@$(BIN)/ruff check .
+check: lint audit types client-types
+
+lint: tools
+	@failed=0; for each in "ruff format --check ." "ruff check ." lint-imports; do $(BIN)/$$each || failed=1; done; exit $$failed
+
+types: tools
 	@$(BIN)/mypy
+
+client-types: tools
 	@for system in darwin win32; do $(BIN)/mypy --platform $$system --cache-dir .mypy_cache/$$system $(CLIENT:%=-p shoal.%) || exit; done
-	@$(BIN)/lint-imports
-	@$(BIN)/python -m tests.audit
 
 audit: tools
 	@$(BIN)/python -m tests.audit

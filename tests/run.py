@@ -2,7 +2,8 @@
 
 A failure that tests/flaky.txt does not list fails the run, and so does a skip that tests/skips.txt does not
 allow. It ends with an audit: whatever the suite has left on the machine fails it, too, and so do
-steps that have held a daemon's event loop (tests/suite/stalls.py).
+steps that have held a daemon's event loop (tests/suite/stalls.py). Every stage runs, whatever failed
+before it, and the last lines list the failures with the commands that repeat them.
 """
 
 import argparse
@@ -38,14 +39,13 @@ SLOWEST = 10
 
 
 class Stage(NamedTuple):
-    """One run of pytest, for some groups of one tier."""
+    """One run of pytest, for some groups."""
 
     title: str
     groups: tuple[Group, ...]
     options: tuple[str, ...] = ()
     niceness: int = 0
-    """BESIDE: it starts with the stage before it. IDLE: it starts with the run, which only tests in virtual
-    time can bear."""
+    """With BESIDE or IDLE it starts with the stage before it. Only tests in virtual time can bear IDLE."""
     command: tuple[str, ...] = ()
     """To run in place of pytest."""
 
@@ -54,9 +54,22 @@ class Stage(NamedTuple):
         """Tell whether it runs on the machine's own clock, kernel and processes."""
         return not self.niceness
 
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """Return the arguments with which pytest runs its tests."""
+        return ("-p", "tests.suite.selection", f"--groups={','.join(map(str, self.groups))}", *self.options)
 
-def groups(tier: int, *kinds: Kind) -> tuple[Group, ...]:
-    return tuple(Group(tier, kind) for kind in kinds)
+
+class Result(NamedTuple):
+    """How a stage has ended."""
+
+    status: int
+    repeat: tuple[str, ...] = ()
+    """For each failure, the command that repeats it."""
+
+
+def groups(kind: Kind, *numbers: int) -> tuple[Group, ...]:
+    return tuple(Group(tier, kind) for tier in numbers)
 
 
 def modules_at_once(count: int) -> tuple[str, ...]:
@@ -69,42 +82,44 @@ def modules_at_once(count: int) -> tuple[str, ...]:
 
 BOTH_PROCESSORS = ("-n", "2", "--dist", "worksteal")
 STAGES = (
-    Stage("tier 1: tests that run alone", groups(1, Kind.ALONE)),
-    Stage("tier 1: tests on this kernel", groups(1, Kind.KERNEL), modules_at_once(3)),
+    Stage("quick tests on this kernel", groups(Kind.KERNEL, 1), modules_at_once(3)),
     Stage(
-        "tier 1: pure tests",
-        groups(1, Kind.PURE),
+        "pure tests",
+        groups(Kind.PURE, 1),
         # Else a later stage waits while pytest deletes thousands of temporary folders.
         (*BOTH_PROCESSORS, "-o", "tmp_path_retention_policy=failed"),
         BESIDE,
     ),
-    Stage("tier 1: stories on playground hosts", groups(1, Kind.PLAYGROUND), modules_at_once(4)),
+    Stage("tests that run alone", groups(Kind.ALONE, 1, 2)),
     Stage(
-        "tier 1: the simulator",
-        groups(1, Kind.SIMULATOR),
-        (*BOTH_PROCESSORS, "--timeout=3600"),  # a test may wait for all other stages
+        "the simulator",
+        groups(Kind.SIMULATOR, 1, 2, 3),
+        (*BOTH_PROCESSORS, "--timeout=3600"),  # a test may wait for the whole stage before it
         IDLE,
     ),
-    Stage("tier 2: tests that run alone", groups(2, Kind.ALONE)),
+    Stage("tests on hosts", (*groups(Kind.PLAYGROUND, 1, 2), Group(2, Kind.KERNEL)), modules_at_once(4)),
     Stage(
-        "tier 2: tests on this kernel and on hosts",
-        groups(2, Kind.KERNEL, Kind.PLAYGROUND),
-        modules_at_once(4),
+        "tests outside of CI", tuple(Group(3, kind) for kind in (Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE))
     ),
-    Stage("tier 2: the simulator", groups(2, Kind.SIMULATOR), (*BOTH_PROCESSORS, "--timeout=3600"), IDLE),
-    Stage("tier 3: tests outside of CI", groups(3, Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE)),
 )
+"""Tiers share their stages, so that a module with tests in two tiers starts its cluster once."""
 
 
 def plan(wanted: Sequence[int], possible: set[Group], beside: str = "") -> list[Stage]:
     """Return the stages of some tiers that may have tests; `beside` is a command to run beside tier 2's."""
     stages = []
     for stage in STAGES:
-        if stage.groups[0].tier in wanted and possible.intersection(stage.groups):
-            stages.append(stage)
-            if beside and Group(2, Kind.PLAYGROUND) in stage.groups:
+        if chosen := tuple(group for group in stage.groups if group.tier in wanted and group in possible):
+            stages.append(stage._replace(groups=chosen))
+            if beside and Group(2, Kind.PLAYGROUND) in chosen:
                 stages.append(Stage(beside, (), niceness=BESIDE, command=tuple(shlex.split(beside))))
     return stages
+
+
+def pytest_command(*arguments: str) -> str:
+    """Return a shell line that runs pytest as a stage does: with setup/tests' tools, and `long` tests too."""
+    folder = shlex.quote(str(Path(sys.executable).parent))
+    return f'PATH={folder}:"$PATH" python -m pytest -m "" {shlex.join(arguments)}'
 
 
 @contextmanager
@@ -116,8 +131,7 @@ def started(stage: Stage, more: Sequence[str] = ()) -> Iterator[Callable[[], tup
             *("env", f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}"),  # setup/tests' tools
             *(sys.executable, "-m", "pytest", "-q", "-m", ""),
             *("-p", "tests.suite.outcomes", f"--outcomes={path}"),
-            *("-p", "tests.suite.selection", f"--groups={','.join(map(str, stage.groups))}"),
-            *stage.options,
+            *stage.arguments,
             *more,
         )
         if not stage.real:  # a pure test may call a daemon's main() itself
@@ -129,29 +143,36 @@ def started(stage: Stage, more: Sequence[str] = ()) -> Iterator[Callable[[], tup
 
 def judge(
     stage: Stage, status: int, outcomes: Outcomes, flaky: Sequence[Entry], skips: Sequence[Entry]
-) -> int:
-    """Return a stage's exit status from pytest's.
+) -> Result:
+    """Return a stage's result from pytest's.
 
     If only tests that are listed as flaky have failed, they are run once more, alone.
     """
-    skipped = outcomes.skipped
+    failed, skipped = outcomes.failed, outcomes.skipped
     if status == FAILED and stage.real and outcomes.failed and not lists.unlisted(outcomes.failed, flaky):
         print(
             "== listed in tests/flaky.txt, and run again:", *sorted(outcomes.failed), sep="\n   ", flush=True
         )
         with started(Stage(stage.title, (), tuple(sorted(outcomes.failed)))) as finish:
             status, again = finish()
-        skipped = skipped | again.skipped
+        failed, skipped = again.failed, skipped | again.skipped
     unexpected = lists.unexpected_skips(skipped, skips)
     for test, reason in unexpected.items():
         print(f"skipped, which tests/skips.txt does not allow: {test}: {reason}", flush=True)
-    return FAILED if unexpected else status
+    repeat = tuple(pytest_command(test) for test in sorted({*failed, *unexpected}))
+    if status and not repeat:
+        repeat = (shlex.join(stage.command) or pytest_command(*stage.arguments),)
+    return Result(FAILED if unexpected else status, repeat)
 
 
 def report(stage: Stage, outcomes: Outcomes) -> None:
     """Print the slowest modules, and write all to build/durations."""
     if stage.groups and outcomes.durations:
-        measured = {(stage.groups[0].tier, module): each for module, each in outcomes.durations.items()}
+        measured = {
+            (tier, module): each
+            for tier, modules in outcomes.durations.items()
+            for module, each in modules.items()
+        }
         path = durations.MEASURED / f"{'+'.join(map(str, stage.groups))}.txt"
         durations.write(measured, path)
         wall, used = map(sum, zip(*measured.values(), strict=True))
@@ -161,25 +182,25 @@ def report(stage: Stage, outcomes: Outcomes) -> None:
 
 def run(
     stages: Sequence[Stage], more: Sequence[str], flaky: Sequence[Entry], skips: Sequence[Entry]
-) -> list[int]:
-    """Run the stages, and return their exit statuses."""
-    statuses = []
+) -> list[Result]:
+    """Run the stages, and return their results."""
+    results = []
     with ExitStack() as stack:
-        ends = {each: stack.enter_context(started(each, more)) for each in stages if each.niceness == IDLE}
+        ends = {}
         for number, stage in enumerate(stages):
             begun, idle = time.monotonic(), idle_seconds()
             print(f"== {stage.title}", flush=True)
-            for each in (stage, *takewhile(lambda each: each.niceness == BESIDE, stages[number + 1 :])):
+            for each in (stage, *takewhile(lambda each: not each.real, stages[number + 1 :])):
                 if each not in ends:
                     ends[each] = stack.enter_context(started(each, more))
             status, outcomes = ends[stage]()
-            status = judge(stage, status, outcomes, flaky, skips)
+            result = judge(stage, status, outcomes, flaky, skips)
             report(stage, outcomes)
             took = f"{time.monotonic() - begun:.0f} s{'' if stage.real else ' more'}"
             unused = f"{idle_seconds() - idle:.0f} s of processor time unused"
-            print(f"== {stage.title}: {took}, {unused}, exit status {status}", flush=True)
-            statuses.append(status)
-    return statuses
+            print(f"== {stage.title}: {took}, {unused}, exit status {result.status}", flush=True)
+            results.append(result)
+    return results
 
 
 def main() -> int:
@@ -198,7 +219,7 @@ def main() -> int:
     possible = set().union(*tiers.modules(Path.cwd(), Tiers.read().listed()).values())
     before, begun = Leftovers.find(), time.monotonic()
     with stalls.reported() as reports:
-        statuses = run(plan(options.tier or (1, 2), possible, options.beside), more, flaky, skips)
+        results = run(plan(options.tier or (1, 2), possible, options.beside), more, flaky, skips)
         held = stalls.read(reports)
     for each in held:
         print(f"stall{'' if each.fails else ', tolerated'}: {each}", flush=True)
@@ -210,8 +231,12 @@ def main() -> int:
         print(f"left over: {what}", flush=True)
     print(f"== left-overs: {len(new)}", flush=True)
     print(f"== all stages: {time.monotonic() - begun:.0f} s", flush=True)
-    failures = (status for status in statuses if status and not (status == NO_TESTS and more))
-    return next(failures, 1 if new or any(each.fails for each in held) else 0)
+    failed = [each for each in results if each.status and not (each.status == NO_TESTS and more)]
+    failures = [command for each in failed for command in each.repeat]
+    failures += [f"# stall: {each}" for each in held if each.fails]
+    failures += [f"# left over: {what}" for what in new]
+    print(f"== failures: {len(failures)}", *failures, sep="\n", flush=True)
+    return next((each.status for each in failed), FAILED if failures else 0)
 
 
 if __name__ == "__main__":

@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 
 from tests.simulator.__main__ import HASH_SEED, captured
-from tests.simulator.parts import SHARES
+from tests.simulator.parts import SHARES, parts_of
 from tests.simulator.planted import PLANTS
 
 ROOT = Path(__file__).parents[2]
 MAX_SEEDS = 60
 """A planted bug must be seen within so many seeds."""
+SEEDS, ROLE_CHANGE_SEEDS = range(1, 11), range(81, 83)
 Run = Callable[..., str]
 
 
@@ -34,19 +35,24 @@ def run() -> Iterator[Run]:
         yield succeed
 
 
-@pytest.mark.parametrize("seed", range(1, 11))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_a_seed_keeps_every_promise(run: Run, seed: int) -> None:
     assert "1 seeds, 0 failed" in run(f"--list={seed}")
 
 
-@pytest.mark.parametrize("seed", range(81, 83))
+@pytest.mark.parametrize("seed", ROLE_CHANGE_SEEDS)
 def test_a_seed_keeps_every_promise_while_roles_change(run: Run, seed: int) -> None:
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--role-changes")
 
 
+def test_the_first_seeds_have_every_part_that_has_no_test_of_its_own() -> None:
+    covered = {part for seed in (*SEEDS, *ROLE_CHANGE_SEEDS) for part in parts_of(seed)}
+    assert SHARES.keys() - covered == {"sync", "deployments"}
+
+
 @pytest.mark.parametrize("seed", [*range(11, 81), *range(83, 101)])
 def test_a_further_seed_keeps_every_promise(run: Run, seed: int) -> None:
-    """These are in the second tier."""
+    """Only `make test-all` runs these."""
     assert "1 seeds, 0 failed" in run(f"--list={seed}", *["--role-changes"] * (seed > 80))
 
 

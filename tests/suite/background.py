@@ -3,7 +3,6 @@
 import os
 import signal
 import subprocess
-import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -14,29 +13,16 @@ IDLE = 19
 
 @contextmanager
 def in_background(command: Sequence[str], niceness: int) -> Iterator[Callable[[], int]]:
-    """Start a command, and yield a function that waits for it, prints its output and returns its status."""
+    """Start a command, and yield a function that waits for it and returns its status.
+
+    Its output is not held back, so that a failure shows while other commands still run.
+    """
     lowered = ["chrt", "--idle", "0"] if niceness == IDLE else ["nice", "-n", str(niceness)]
-    with (
-        tempfile.TemporaryFile("w+", errors="replace") as output,
-        subprocess.Popen(
-            [*lowered, *command],
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            start_new_session=True,
-        ) as process,
-    ):
+    with subprocess.Popen([*lowered, *command], stdin=subprocess.DEVNULL, start_new_session=True) as process:
         with suppress(OSError):  # a kernel with autogroups shares its time between sessions first
             Path(f"/proc/{process.pid}/autogroup").write_text(str(niceness))
-
-        def wait() -> int:
-            process.wait()
-            output.seek(0)
-            print(output.read(), end="", flush=True)
-            return process.returncode
-
         try:
-            yield wait
+            yield process.wait
         finally:
             if process.poll() is None:  # Ctrl-C does not reach another session
                 os.killpg(process.pid, signal.SIGKILL)

@@ -66,7 +66,7 @@ def write(durations: Durations, path: Path) -> None:
 def renew(measured: Path = MEASURED, path: Path = DURATIONS) -> None:
     """Record the real tests' last durations. Modules that did not run keep theirs, unless they are gone."""
     durations = read(path)
-    for stage in measured.glob("*.txt"):
+    for stage in sorted(measured.glob("*.txt"), key=lambda each: each.stat().st_mtime):
         if "kernel" in stage.name or "playground" in stage.name:
             durations |= read(stage)
     write({key: each for key, each in durations.items() if (path.parents[1] / key[1]).exists()}, path)

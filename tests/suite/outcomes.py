@@ -18,8 +18,8 @@ class Outcomes(msgspec.Struct):
     """The ids of the tests that failed, also in a fixture."""
     skipped: dict[str, str] = {}
     """The reason of each skip, by the id of the test or module."""
-    durations: dict[str, Duration] = {}
-    """The duration of each module, with its fixtures."""
+    durations: dict[int, dict[str, Duration]] = {}
+    """The duration of each module with its fixtures, by tier."""
 
     @classmethod
     def read(cls, path: Path) -> "Outcomes":
@@ -38,7 +38,8 @@ class Recorder:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._note(report)
-        module, durations = report.nodeid.partition("::")[0], self._outcomes.durations
+        module, tier = report.nodeid.partition("::")[0], dict(report.user_properties).get("tier", 0)
+        durations = self._outcomes.durations.setdefault(tier, {})
         wall, used = durations.get(module, Duration())
         durations[module] = Duration(wall + report.duration, used + getattr(report, "processor_seconds", 0.0))
 
@@ -49,7 +50,7 @@ class Recorder:
         if report.failed:
             self._outcomes.failed.add(report.nodeid)
             # At once: pytest itself names it only at the end, which may be half an hour away.
-            print(f"\nfailed: {report.nodeid}: {report.longreprtext[-600:]}", file=sys.stderr, flush=True)
+            print(f"\nfailed: {report.nodeid}: {report.longreprtext[-4000:]}", file=sys.stderr, flush=True)
         elif report.skipped:
             reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else "expected to fail"
             self._outcomes.skipped[report.nodeid] = reason.removeprefix("Skipped: ")

@@ -24,6 +24,8 @@ class Selection:
         groups = {item: self._group_of(item) for item in items}
         config.hook.pytest_deselected(items=[item for item in items if groups[item] not in self._groups])
         items[:] = [item for item in items if groups[item] in self._groups]
+        for item in items:
+            item.user_properties.append(("tier", groups[item].tier))  # durations are recorded by tier
 
     def _group_of(self, item: pytest.Item) -> Group:
         group = tiers.group_of(item.nodeid, {marker.name for marker in item.iter_markers()}, self._listed)

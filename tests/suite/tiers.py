@@ -57,6 +57,7 @@ class Tiers(msgspec.Struct, forbid_unknown_fields=True):
     """The contents of tests/tiers.toml."""
 
     later: list[str] = []
+    repeats: list[str] = []
     outside_ci: dict[str, list[str]] = {}
     features: dict[str, list[str]] = {}
     systems: dict[str, list[str]] = {}
@@ -70,7 +71,7 @@ class Tiers(msgspec.Struct, forbid_unknown_fields=True):
         """Return the tier of each module and function that the file names."""
         return (
             dict.fromkeys(chain(self.later, *self.systems.values()), 2)
-            | dict.fromkeys(chain(*self.outside_ci.values()), 3)
+            | dict.fromkeys(chain(self.repeats, *self.outside_ci.values()), 3)
             | dict.fromkeys(chain(*self.features.values(), *self.guarantees.values()), 1)
         )
 

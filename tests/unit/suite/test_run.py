@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.run import BESIDE, Stage, run
+from tests.run import BESIDE, Result, Stage, run
 from tests.suite import durations, lists
 from tests.suite.background import IDLE, in_background
 from tests.suite.durations import Duration
@@ -51,7 +51,7 @@ def own_suite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def status(module: str, flaky: str = "", skips: str = "", options: tuple[str, ...] = ()) -> int:
     Path("test_it.py").write_text(module)
-    return run([Stage("tried", (), options)], (), lists.parse(flaky), lists.parse(skips))[0]
+    return run([Stage("tried", (), options)], (), lists.parse(flaky), lists.parse(skips))[0].status
 
 
 def test_a_test_that_would_pass_when_run_again_fails_the_run() -> None:
@@ -84,17 +84,28 @@ def test_skips_are_seen_in_workers(module: str, capsys: pytest.CaptureFixture[st
     assert re.search("does not allow: test_it.py.*: no tool", capsys.readouterr().out)
 
 
-def test_an_idle_command_yields_to_others_and_keeps_its_status_and_output(capsys) -> None:
+def test_an_idle_command_yields_to_others_and_keeps_its_status_and_output(capfd) -> None:
     with in_background(["sh", "-c", "chrt --pid $$; exit 3"], IDLE) as wait:
         assert wait() == 3
-    assert "SCHED_IDLE" in capsys.readouterr().out
+    assert "SCHED_IDLE" in capfd.readouterr().out
 
 
 def test_a_stage_runs_beside_the_one_before_it_and_keeps_its_status() -> None:
     os.mkfifo("both")
     first = Stage("reads", (), command=("grep", "-q", "here", "both"))
     second = Stage("writes", (), niceness=BESIDE, command=("sh", "-c", "echo here >both; exit 3"))
-    assert run([first, second], (), [], []) == [0, 3]
+    assert run([first, second], (), [], []) == [Result(0), Result(3, ("sh -c 'echo here >both; exit 3'",))]
+
+
+def test_a_failure_hides_no_later_stage_and_its_command_repeats_only_that_test() -> None:
+    Path("test_it.py").write_text(
+        "import pytest\n@pytest.mark.parametrize('word', ['a b', 'c'])\ndef test_it(word): assert word == 'c'"
+    )
+    first, second = run([Stage("fails", (), command=("false",)), Stage("tried", ())], (), [], [])
+    assert first == Result(1, ("false",))
+    (command,) = second.repeat
+    repeated = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=False)
+    assert "= 1 failed in " in repeated.stdout
 
 
 def test_a_stage_runs_its_groups_only_and_records_their_processor_time() -> None:
@@ -105,7 +116,7 @@ def test_a_stage_runs_its_groups_only_and_records_their_processor_time() -> None
     Path("tests/unit/test_a.py").write_text(WORKS + "def test_later(): assert False")
     Path("tests/unit/test_b.py").write_text("raise ImportError")
     stage = Stage("tried", (Group(2, Kind.PLAYGROUND),), ("-p", "xdist.plugin", "-n", "1"))
-    assert run([stage], (), [], []) == [0]
+    assert run([stage], (), [], []) == [Result(0)]
     ((key, duration),) = durations.read(Path("build/durations/2-playground.txt")).items()
     assert key == (2, "tests/unit/test_a.py")
     assert duration.processor_seconds >= 1
@@ -115,7 +126,7 @@ def test_a_test_that_no_stage_would_collect_fails_the_run(capfd: pytest.CaptureF
     Path("tests").mkdir()
     Path("tests/tiers.toml").touch()
     Path("tests/test_a.py").write_text("from pytest import mark as m\n@m.host\ndef test_it(): pass")
-    assert run([Stage("tried", (Group(1, Kind.PURE),))], (), [], []) == [pytest.ExitCode.USAGE_ERROR]
+    assert run([Stage("tried", (Group(1, Kind.PURE),))], (), [], [])[0].status == pytest.ExitCode.USAGE_ERROR
     assert "no tier would run tests/test_a.py::test_it" in capfd.readouterr().err
 
 

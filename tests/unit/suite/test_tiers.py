@@ -4,13 +4,16 @@ import re
 import subprocess
 import sys
 from collections import Counter
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
 
 from tests.run import STAGES, plan
 from tests.suite import tiers
+from tests.suite.background import IDLE
 from tests.suite.tiers import Group, Kind, Tiers, group_of, named
+from tests.support.releases import RELEASES
 
 ROOT = Path(__file__).parents[3]
 TIERS = Tiers.read()
@@ -130,8 +133,29 @@ def test_a_group_follows_from_markers_and_the_list(test: str, markers: str, grou
 def test_nothing_but_the_simulator_runs_beside_tests_that_run_alone() -> None:
     stages = plan((1, 2, 3), {group for stage in STAGES for group in stage.groups}, "make unit-pythons")
     assert [stage.command for stage in stages if stage.command] == [("make", "unit-pythons")]
-    for stage, following in zip(stages, [*stages[1:], None], strict=True):
+    for number, stage in enumerate(stages):
         if any(group.kind == Kind.ALONE for group in stage.groups):
             assert stage.real
             assert "-n" not in stage.options
-            assert following is None or following.real
+            for beside in takewhile(lambda each: not each.real, stages[number + 1 :]):
+                assert {group.kind for group in beside.groups} == {Kind.SIMULATOR}
+                assert beside.niceness == IDLE
+
+
+@pytest.mark.parametrize("wanted", [(1,), (2,), (1, 2)])
+def test_a_plan_has_all_groups_of_its_tiers_and_one_stage_of_playgrounds(wanted: tuple[int, ...]) -> None:
+    possible = {group for stage in STAGES for group in stage.groups}
+    planned = {group: stage for stage in plan(wanted, possible) for group in stage.groups}
+    assert planned.keys() == {group for group in possible if group.tier in wanted}
+    assert len({planned[Group(tier, Kind.PLAYGROUND)] for tier in wanted}) == 1
+
+
+def test_ci_upgrades_from_the_oldest_and_the_newest_release() -> None:
+    test = "tests/playground/test_upgrade.py::test_an_upgrade_from_a_release"
+    in_ci = [each for each in RELEASES if group_of(f"{test}[{each}]", ["playground"], LISTED).tier < 3]
+    assert in_ci == [RELEASES[0], RELEASES[-1]], "list the releases between them under `repeats`"
+
+
+def test_no_proof_of_a_guarantee_is_left_out_as_a_repeat() -> None:
+    page = (ROOT / "docs/concepts/guarantees.md").read_text()
+    assert [name for name in TIERS.repeats if f"`{name.partition('::')[2]}`" in page] == []
