@@ -20,9 +20,15 @@ from netplane.kernel.netns import enter_namespace
 from netplane.model import SandboxSpec
 from tests.host.netplane import peer
 from tests.support.cluster import DEFAULT_SECONDS, eventually
+from tests.support.forked_planes import ForkedPlane, ForkServer
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 _SCRIPTS = REPOSITORY / "tests" / "host" / "netplane"
+
+
+def plane_environment(code: Path = REPOSITORY) -> dict[str, str]:
+    """Return the environment of a plane that runs the packages in the folder `code`."""
+    return {"PYTHONPATH": f"{code}:{REPOSITORY}", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
 
 
 class PlaneError(Exception):
@@ -40,9 +46,10 @@ class PlaneDied(AssertionError):
 class Lab:
     """All that a test starts; `close` ends it, and with it every namespace."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, fork_server: ForkServer | None = None) -> None:
         self.directory = directory
-        self._processes: list[subprocess.Popen[Any]] = []
+        self._fork_server = fork_server
+        self._processes: list[subprocess.Popen[Any] | ForkedPlane] = []
         self._hosts = 0
         self.fast_path = bool(os.environ.get("SHOAL_TEST_FAST_PATH"))
         """Whether planes that start from now on have it."""
@@ -54,6 +61,22 @@ class Lab:
         process = subprocess.Popen(command, **options)
         self._processes.append(process)
         return process
+
+    def spawn_plane(
+        self, pid: int, arguments: Sequence[str], code: Path
+    ) -> subprocess.Popen[bytes] | ForkedPlane:
+        """Start host_process.py in a host's namespaces. The fork server has only today's code."""
+        if self._fork_server and code == REPOSITORY:
+            plane = self._fork_server.start_plane(pid, arguments)
+            self._processes.append(plane)
+            return plane
+        command = [sys.executable, "-W", "error", str(_SCRIPTS / "host_process.py"), *arguments]
+        return self.spawn(
+            self.inside(pid, command),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=plane_environment(code),
+        )
 
     def namespace(self) -> int:
         """The pid of a process that holds a network and a mount namespace."""
@@ -153,28 +176,18 @@ class Host:
         self.pid = lab.namespace()
         lab.plug(self.pid, f"{address}/24")
         self.directory = lab.directory / name
-        self._plane: subprocess.Popen[bytes] | None = None
+        self._plane: subprocess.Popen[bytes] | ForkedPlane | None = None
 
     def start_plane(self, code: Path = REPOSITORY) -> None:
         """Start the daemon, with the packages in the folder `code`."""
-        command = [
-            sys.executable,
-            "-W",
-            "error",
-            str(_SCRIPTS / "host_process.py"),
+        arguments = [
             str(self.directory / "state"),
             str(self.directory / "run"),
             self.name,
             self.cgroup,
             "fast path" if self.lab.fast_path else "",
         ]
-        self._plane = self.lab.spawn(
-            self.lab.inside(self.pid, command),
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            cwd=REPOSITORY,
-            env={"PYTHONPATH": f"{code}:{REPOSITORY}", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
-        )
+        self._plane = self.lab.spawn_plane(self.pid, arguments, code)
         self.call("start")
 
     def kill_plane(self) -> None:
