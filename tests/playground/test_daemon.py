@@ -20,7 +20,7 @@ LIBRARIES = {
     *("aiohappyeyeballs", "aiohttp", "aiosignal", "attr", "frozenlist", "multidict", "propcache", "yarl"),
     *("cryptography", "msgspec", "prometheus_client"),
 }
-SHOALDS_LIBRARIES = {*LIBRARIES, "click", "isal", "pyroute2"}
+SHOALDS_LIBRARIES = {*LIBRARIES, "click", "isal", "pyroute2", "pysyncobj"}
 MANAGERS_LIBRARIES = {*LIBRARIES, "pysyncobj"}
 
 

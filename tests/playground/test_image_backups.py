@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.playground, pytest.mark.timeout(600)]
 COMPOSE = """
 name: shop
 services:
-  web: {build: ., command: [sleep, infinity], stop_grace_period: 0s}
+  web: {build: ., command: [httpd, -f, -h, /], ports: ["8080:80"], stop_grace_period: 0s}
   db:
     build: {context: ., target: base}
     command: [sleep, infinity]
@@ -35,7 +35,9 @@ def image_of(cluster: Cluster, service: str) -> str:
 
 
 def served(cluster: Cluster) -> str:
-    return cluster.enter(cluster.running("shop_web", 1)[0], "cat /version")
+    """Return the version that a client gets from the published port."""
+    cluster.running("shop_web", 1)
+    return eventually("the published port answers", lambda: cluster.fetch("host1", 8080, "/version"))
 
 
 def in_db(cluster: Cluster, script: str) -> str:

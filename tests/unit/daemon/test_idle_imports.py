@@ -48,7 +48,7 @@ LIBRARIES = ("acme", "apprise", "dns", "google", "grpclib", "h2", "requests", "r
 UNUSED = {
     "shoal.daemon": (
         *("manager.explain", "manager.orchestrator", "manager.raft.engine", "manager.scheduler"),
-        *("pyroute2.ipdb", "pyroute2.ndb", "worker.buildkit", "worker.csi.driver", "pysyncobj"),
+        *("pyroute2.ipdb", "pyroute2.ndb", "worker.buildkit", "worker.csi.driver"),
         *("shoal.backup.node", "shoal.backup.restic", "shoal.backup.restoring", "worker.disk.cleanup"),
     ),
     "manager": ("click", "netplane", "pyroute2.netlink", "worker"),
