@@ -477,8 +477,20 @@ def test_late_local_snapshot_does_not_replace_a_newer_installed_one() -> None:
     assert world["C"].machine.entries == world["A"].machine.entries
 
 
-def test_importing_the_engine_leaves_the_socket_module_alone() -> None:
-    """Stock pysyncobj replaces socket.inet_ntop with a function for Windows."""
-    code = "import socket, manager.raft; print(socket.inet_ntop(socket.AF_INET, bytes([192, 0, 2, 1])))"
-    run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert run.stdout.strip() == "192.0.2.1"
+PATCHES_AFTER_IMPORTS = """
+import pickle, socket
+def functions():
+    return {{**vars(socket), **vars(pickle), **pickle._Unpickler.dispatch}}
+before = functions()
+import {modules}
+print([name for name, value in functions().items() if value is not before.get(name)])
+"""
+
+
+@pytest.mark.parametrize(
+    "modules", ["manager.raft, pysyncobj", "pysyncobj, manager.raft", "manager.raft.storage.snapshot"]
+)
+def test_importing_the_engine_leaves_the_standard_library_alone(modules: str) -> None:
+    """Stock pysyncobj replaces socket.inet_ntop, and two readers of pickles."""
+    code = PATCHES_AFTER_IMPORTS.format(modules=modules)
+    assert subprocess.check_output([sys.executable, "-c", code], text=True).strip() == "[]"
