@@ -24,7 +24,6 @@ from cluster.seams import Clock, Random
 from cluster.system.turns import Pace
 from cluster.telemetry import logs
 from manager.acme import Acme
-from manager.api import repeats
 from manager.api.answer import answer
 from manager.api.app import MAX_BODY, engine_app
 from manager.api.membership.leave import leave
@@ -229,7 +228,7 @@ class Manager(Core):
             monitor=self._monitor,
         )
         guard = Guard(Bounds(body_bytes=MAX_BODY).within(API_SHARE))
-        app.middlewares.extend((guard.bodies, repeats.offer))
+        app.middlewares.append(guard.bodies)
         runner = guard.runner(app, **SERVER)
         await runner.setup()
         stack.push_async_callback(runner.cleanup)

@@ -24,7 +24,6 @@ from aiohttp.web_request import BaseRequest
 
 from cluster.errors import ShoalError, Unavailable
 from manager.serving.client_faults import requests_log
-from manager.serving.shortcuts import ShortcutConnection
 
 log = logging.getLogger("shoal.http")
 
@@ -253,7 +252,7 @@ class _Server(web.Server):
         return _Connection(self, self.guard, loop=self._loop, **self._kwargs)
 
 
-class _Connection(ShortcutConnection):
+class _Connection(RequestHandler):
     __slots__ = ("_begun", "_body", "_cutter", "_guard", "_head", "_socket")
 
     def __init__(self, server: web.Server, guard: Guard, **settings: Any) -> None:
@@ -383,7 +382,7 @@ class _Connection(ShortcutConnection):
 
     def _too_slow(self) -> None:
         self._cutter = None
-        if self.answering:  # the next one's head began to come; this one takes its time
+        if self._current_request is not None:  # the next one's head began to come; this one takes its time
             self._wait_for_head()
             return
         self._cut(408, f"no complete request came within {self._guard.bounds.head_timeout:.0f} s")
@@ -398,7 +397,7 @@ class _Connection(ShortcutConnection):
     def _cut(self, status: int, message: str) -> None:
         """Say why, if nothing else is being said, and close."""
         transport = self.transport
-        if transport is not None and not self.answering and not transport.is_closing():
+        if transport is not None and self._current_request is None and not transport.is_closing():
             text = json.dumps({"message": message})
             transport.write(
                 f"HTTP/1.1 {status} \r\nContent-Type: application/json\r\nConnection: close\r\n"

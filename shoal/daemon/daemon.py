@@ -187,7 +187,6 @@ class Daemon:
             web_page=config.web_page,
             web_port=web_port,
             logins=logins,
-            audited=bool(config.audit_log),
         )
         if config.metrics_addr:
             metrics = Metrics(

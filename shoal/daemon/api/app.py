@@ -13,7 +13,6 @@ from shoal.daemon.api.bodies import json_bodies
 from shoal.daemon.api.events import ClusterEvents, EventsAPI, LocalEvents, Source
 from shoal.daemon.api.networks import NetworksAPI
 from shoal.daemon.api.overview import OwnOverview
-from shoal.daemon.api.repeats import Repeats
 from shoal.daemon.api.support import add_warning_headers, supported_only
 from shoal.daemon.api.web_port import WebPort
 from shoal.daemon.auth.callers import Callers
@@ -45,9 +44,8 @@ def node_app(
     web_page: bool,
     web_port: WebPort | None = None,
     logins: Logins | None = None,
-    audited: bool = True,
 ) -> web.Application:
-    """Return the application that shoald serves on all its listeners. `audited`: requests are logged."""
+    """Return the application that shoald serves on all its listeners."""
     engine, node, proxy, agents = swarm.engine, swarm.node, swarm.proxy, swarm.agents
     requests = CountedRequests(counts, clock)
     app = web.Application(
@@ -60,7 +58,6 @@ def node_app(
             callers.known_only,
             json_bodies(guard),
             supported_only,
-            *([] if audited or tracer.on else [Repeats(proxy, requests, clock).offer]),
         ],
         client_max_size=guard.bounds.body_bytes,
     )

@@ -29,7 +29,7 @@ async def supported_only(request: web.Request, handler: Handler) -> web.StreamRe
         return await handler(request)
     raw = await request.read() if operation.body is not None else b""
     version = api_version(request) if split_version(request.path)[0] else None
-    warnings = await walked(raw, lambda raw: operation.check(request.query, json_or_none(raw), version))
+    warnings = await walked(raw, lambda raw: operation.check(request.query, _json(raw), version))
     if not warnings:
         return await handler(request)
     if len(warnings) > MAX_WARNINGS:
@@ -49,7 +49,7 @@ async def add_warning_headers(request: web.Request, response: web.StreamResponse
         response.headers.add(HEADER, warning.encode("ascii", "backslashreplace").decode()[:400])
 
 
-def json_or_none(raw: bytes) -> Any:
+def _json(raw: bytes) -> Any:
     """Decode a body; None if it is no JSON, which the handler refuses in its own words."""
     try:
         return msgspec.json.decode(raw)
@@ -64,7 +64,7 @@ def _log_once(route: str, warning: str) -> None:
 
 def _add_to_answer(response: web.Response, field: str, warnings: list[str]) -> None:
     """Add to the answer's list `Warnings`, or to its text `Warning`."""
-    answer = json_or_none(response.body) if isinstance(response.body, bytes) else None
+    answer = _json(response.body) if isinstance(response.body, bytes) else None
     if isinstance(answer, dict):
         own = answer.get(field)
         answer[field] = (

@@ -32,7 +32,7 @@ NOT_A_MANAGER = (
     "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please "
     "run this command on a manager node or promote the current node to a manager."
 )
-HOP_BY_HOP = frozenset(
+_HOP_BY_HOP = frozenset(
     (
         "connection",
         "content-length",
@@ -80,11 +80,6 @@ class ManagerProxy:
     def attached(self) -> bool:
         """Return whether this node has a manager."""
         return self._http is not None
-
-    @property
-    def link(self) -> ManagerLink | None:
-        """Return the connections to the manager, if this node has one."""
-        return self._link
 
     def attach(self, socket: str) -> None:
         """Send requests to the manager process on this unix socket from now on."""
@@ -255,7 +250,7 @@ async def _passed_on(request: web.Request, answer: ManagerAnswer) -> web.StreamR
 
 
 def _end_to_end(headers: Mapping[str, str]) -> CIMultiDict[str]:
-    return CIMultiDict([item for item in headers.items() if item[0].lower() not in HOP_BY_HOP])
+    return CIMultiDict([item for item in headers.items() if item[0].lower() not in _HOP_BY_HOP])
 
 
 @contextlib.contextmanager
@@ -264,10 +259,5 @@ def _as_unavailable() -> Iterator[None]:
     try:
         yield
     except (aiohttp.ClientError, OSError) as error:
-        raise no_answer(error) from error
-
-
-def no_answer(cause: Exception) -> Unavailable:
-    """Return the error for a connection to the manager that has failed."""
-    why = str(cause) or type(cause).__name__
-    return Unavailable(f"the manager of this node does not answer ({why}): try again shortly")
+        why = str(error) or type(error).__name__
+        raise Unavailable(f"the manager of this node does not answer ({why}): try again shortly") from error

@@ -90,17 +90,18 @@ class CountedRequests:
         request[_BEGUN] = self._clock.monotonic()
         response = await handler(request)
         if isinstance(response, Done):  # the connection became another one, and no answer was prepared
-            self.count(request.method, route_of(request), response.status)
+            self._count(request, response.status)
         return response
 
     async def answers(self, request: web.Request, response: web.StreamResponse) -> None:
         """Count an answer and its latency; this is a handler of `on_response_prepare`."""
-        self.count(request.method, route_of(request), response.status, request.get(_BEGUN))
-
-    def count(self, method: str, route: str, status: int, begun: int | None = None) -> None:
-        """Count an answer, and its latency since `begun` (monotonic, ns). `route` is a `route_name` or ""."""
-        path = route.partition(" ")[2]
-        self._counts.requests.labels(method, path, status).inc()
-        if begun is not None:
+        route = self._count(request, response.status)
+        if (begun := request.get(_BEGUN)) is not None:
             taken = (self._clock.monotonic() - begun) / SECOND
-            self._counts.answer_seconds.labels(method, path).observe(taken)
+            self._counts.answer_seconds.labels(request.method, route).observe(taken)
+
+    def _count(self, request: web.Request, status: int) -> str:
+        """The route, without the method and what stands for a name in it; "" for none, whatever was asked."""
+        route = route_of(request).partition(" ")[2]
+        self._counts.requests.labels(request.method, route, status).inc()
+        return route

@@ -1,4 +1,4 @@
-"""A write that repeats its connection's last one skips the middlewares, and nobody can tell."""
+"""Every request of a connection passes shoald's checks, however much it resembles the one before."""
 
 import asyncio
 import getpass
@@ -15,7 +15,6 @@ from aiohttp import web
 from cluster.rbac import CALLER, caller_in, digest
 from cluster.seams import SystemClock, system_random
 from cluster.telemetry.tracing import Tracer
-from manager.serving import shortcuts
 from manager.serving.guard import Bounds, Guard
 from shoal.daemon.api.app import node_app
 from shoal.daemon.auth.callers import Callers
@@ -58,7 +57,7 @@ class Node:
         """So many requests have passed through the middlewares."""
         self.answer: Callable[[web.Request], Awaitable[web.StreamResponse]] = self.echo
 
-    async def start(self, *, audited: bool = False, traced: bool = False) -> None:
+    async def start(self) -> None:
         manager = web.Application()
         manager.router.add_route("*", "/{path:.*}", self._manage)
         await self._listen(web.AppRunner(manager, handler_cancellation=True), "manager")
@@ -73,9 +72,9 @@ class Node:
         callers = Callers(
             KnownUsers(managers, store, lambda: member, clock), (), ask_all=False, told=self._count
         )
-        tracer = Tracer(clock, system_random(), (lambda _: None) if traced else None)
+        tracer = Tracer(clock, system_random(), None)
         parts = {"clock": clock, "counts": self.counts, "tracer": tracer}
-        app = node_app(swarm, part, part, callers, guard, web_page=False, audited=audited, **parts)
+        app = node_app(swarm, part, part, callers, guard, web_page=False, **parts)
         self.runner = await self._listen(guard.runner(app, handler_cancellation=True), "node")
         self.reader, self.writer = await asyncio.open_unix_connection(self._root / "node")
         self._stack.callback(self.writer.close)
@@ -97,32 +96,14 @@ class Node:
         return web.json_response({"ID": await request.text()}, status=201, headers={"Shoal-Write": "done"})
 
     async def ask(self, request: bytes) -> Answer:
-        await self.idle()
         self.writer.write(request)
         return await self.read()
-
-    async def idle(self) -> None:
-        assert self.runner.server is not None
-        while not any(each._waiter for each in self.runner.server.connections):
-            await asyncio.sleep(0)
 
     async def read(self) -> Answer:
         first, *lines = (await self.reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
         headers = dict(line.split(": ", 1) for line in lines if not line.startswith("Date"))
         body = await self.reader.readexactly(int(headers["Content-Length"]))
         return Answer(int(first.split()[1]), headers, json.loads(body))
-
-    def hold_answers(self) -> tuple[asyncio.Event, asyncio.Event]:
-        """Return events: a request has come to the manager; it may answer."""
-        came, go = asyncio.Event(), asyncio.Event()
-
-        async def held(request: web.Request) -> web.StreamResponse:
-            came.set()
-            await go.wait()
-            return await self.echo(request)
-
-        self.answer = held
-        return came, go
 
     def counted(self, status: int) -> float | None:
         labels = {"method": "POST", "route": "/services/create", "status": str(status)}
@@ -140,7 +121,6 @@ async def node(unstarted: Node) -> Node:
     """The connection has created one service."""
     await unstarted.start()
     assert (await unstarted.ask(create("first"))).status == 201
-    await unstarted.idle()
     return unstarted
 
 
@@ -151,7 +131,7 @@ async def test_a_repeat_is_forwarded_answered_and_counted_as_the_first(unstarted
     assert await node.ask(request) == await node.ask(request)
     assert node.forwarded[0] == node.forwarded[1]
     assert caller_in(node.forwarded[1][2][CALLER]).name == getpass.getuser()
-    assert (node.judged, node.counted(201)) == (1, 2)
+    assert (node.judged, node.counted(201)) == (2, 2)
 
 
 async def test_ids_versions_and_bodies_may_differ(node: Node) -> None:
@@ -162,7 +142,7 @@ async def test_ids_versions_and_bodies_may_differ(node: Node) -> None:
         await node.ask(post(f"/services/{id}/update?version={version}", "{}"))
     assert node.forwarded[5][:2] == ("DELETE", f"/v1.52/services/{IDS[3]}")
     assert node.forwarded[-1][1] == f"/services/{IDS[3]}/update?version=3"
-    assert node.judged == 3, "the first of each kind"
+    assert node.judged == len(node.forwarded) == 10
 
 
 @pytest.mark.parametrize(
@@ -199,88 +179,8 @@ async def test_a_token_is_checked_each_time(node: Node) -> None:
     assert node.judged == 4
 
 
-@pytest.mark.parametrize("setting", ["audited", "traced"])
-async def test_the_audit_log_and_traces_miss_no_request(unstarted: Node, setting: str) -> None:
-    await unstarted.start(**{setting: True})
-    for _ in range(3):
-        await unstarted.ask(create("a"))
-    assert unstarted.judged == 3
-
-
-async def test_a_new_middleware_has_to_consider_repeats(node: Node) -> None:
-    """One that looks at bodies or ids, or must see every request, needs its part in `repeats.py`."""
-    assert [each.__name__ for each in node.runner.app.middlewares] == [
-        *("middleware", "begin", "errors_middleware", "browsers_to_page", "own_pages_only"),
-        *("known_only", "bodies", "supported_only", "offer"),
-    ]
-
-
-@pytest.mark.parametrize(("patience", "judged"), [(600, 1), (0, 2)])
-async def test_a_body_may_come_after_its_head(
-    node: Node, monkeypatch: pytest.MonkeyPatch, patience: int, judged: int
-) -> None:
-    monkeypatch.setattr(shortcuts, "_BODY_SECONDS", patience)
-    request = create("late")
-    node.writer.write(request[:-5])
-    for _ in range(20):
-        await asyncio.sleep(0)
-    node.writer.write(request[-5:])
-    assert (await node.read()).body == {"ID": '{"Name": "late"}'}
-    assert node.judged == judged
-
-
-async def test_requests_behind_a_repeat_wait_for_its_answer(node: Node) -> None:
-    came, go = node.hold_answers()
-    node.writer.write(create("a"))
-    await came.wait()
-    node.writer.write(create("b") + create("c"))
-    for _ in range(20):
-        await asyncio.sleep(0)
-    assert len(node.forwarded) == 2
-    go.set()
-    assert [json.loads((await node.read()).body["ID"])["Name"] for _ in "abc"] == ["a", "b", "c"]
-
-
-async def test_a_client_that_sends_no_more_gets_its_answer(node: Node) -> None:
-    node.writer.write(create("a"))
-    node.writer.write_eof()
-    assert (await node.read()).status == 201
-    assert await node.reader.read() == b""
-
-
-async def test_a_repeat_is_carried_out_without_its_client(node: Node) -> None:
-    came, go = node.hold_answers()
-    node.writer.write(create("a"))
-    await came.wait()
-    node.writer.transport.abort()
-    assert node.runner.server is not None
-    while node.runner.server.connections:
-        await asyncio.sleep(0.01)
-    go.set()
-    while node.counted(201) != 2:
-        await asyncio.sleep(0.01)
-
-
-async def test_an_answer_in_pieces_arrives_whole(node: Node) -> None:
-    async def in_pieces(request: web.Request) -> web.StreamResponse:
-        response = web.StreamResponse(status=409)
-        await response.prepare(request)
-        for piece in (b'"', b"x" * (1 << 20), b'"'):
-            await response.write(piece)
-        return response
-
-    node.answer = in_pieces
-    answer = await node.ask(create("a"))
-    assert (answer.status, answer.body, node.judged) == (409, "x" * (1 << 20), 1)
-
-
-@pytest.mark.parametrize("begun", [False, True])
-async def test_a_repeat_whose_manager_goes_is_not_sent_again(node: Node, begun: bool) -> None:
+async def test_a_repeat_whose_manager_goes_is_not_sent_again(node: Node) -> None:
     async def stop(request: web.Request) -> web.StreamResponse:
-        if begun:
-            await web.StreamResponse().prepare(request)
-            for _ in range(20):
-                await asyncio.sleep(0)
         await node.proxy.detach()
         await asyncio.Event().wait()
         raise AssertionError
