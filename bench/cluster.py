@@ -19,6 +19,7 @@ from shoal.tools.playground.boxes import default_daemon
 from shoal.tools.playground.formation import wait_ready
 from shoal.tools.playground.layout import Settings
 from shoal.tools.playground.playground import Playground
+from tests.support.releases import code_of
 
 SHOAL = Daemon("Shoal", default_daemon(), "-m manager ")
 FAST_PATH = Daemon("Shoal with the fast path", (*SHOAL.command, "--network-fast-path"), SHOAL.process)
@@ -167,3 +168,9 @@ def host_processes(place: Playground, host: str) -> dict[int, str]:
         except OSError:
             continue  # it has ended
     return found
+
+
+def released(release: str) -> Daemon:
+    """Return an earlier release from git's history, which starts by the same script as today's shoald."""
+    command = ("/usr/bin/env", f"PYTHONPATH={code_of(release)}", *SHOAL.command)
+    return Daemon(f"Shoal {release}", command, SHOAL.process)

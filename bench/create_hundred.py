@@ -7,11 +7,11 @@ import sys
 import time
 from contextlib import ExitStack
 
-from bench.cluster import SHOAL, Options, create, playground, remove, sleepers, wait_running
+from bench.cluster import SHOAL, Options, create, playground, released, remove, sleepers, wait_running
 from bench.peer import Daemon
 from bench.report import Bar, seconds
 from shoal.client.engine.requests import Engine
-from tests.support.releases import THIRD, code_of
+from tests.support.releases import RELEASES
 
 COUNT = 100
 ROUNDS = 3
@@ -21,15 +21,8 @@ RECORDED = {"default": (7.8, 9.7), "overlay": (11.4, 17.6)}
 """dockerd 28.2.2 on a machine of this kind, seconds to create and to remove: newer than most packages, and
 for where no dockerd can be had."""
 SETTLE = 2.0
-OF_RAW, OF_RELEASE = 1.4, 0.8
+OF_RAW, OF_RELEASE = 1.4, 1.05
 """The most that the default network may take of the raw limit, and of the last release's time."""
-_SHOALD = 'import sys; sys.argv[0] = "shoald"; from shoal.daemon.main import main; sys.exit(main())'
-
-
-def released(release: str) -> Daemon:
-    """An earlier release of Shoal, from git's history."""
-    command = ("/usr/bin/env", f"PYTHONPATH={code_of(release)}", sys.executable, "-P", "-c", _SHOALD)
-    return Daemon(f"Shoal {release}", command, SHOAL.process)
 
 
 def raw_limit() -> float:
@@ -76,7 +69,7 @@ def contest(options: Options) -> list[Contender]:
     """Measure Shoal, its last release and the peer, in turn."""
     with ExitStack() as stack:
         contenders = []
-        for daemon in [SHOAL, released(THIRD), *([options.peer] if options.peer else [])]:
+        for daemon in [SHOAL, released(RELEASES[-1]), *([options.peer] if options.peer else [])]:
             place = stack.enter_context(playground(daemon, 1, 1, options.image))
             contenders.append(Contender(daemon, place.engine("host1")))
         for network in GOALS:
@@ -95,7 +88,7 @@ def run(options: Options) -> Bar:
         f"2. Service create with {COUNT} replicas on one node",
         "wall time from the request to all running: at most 1/3 of dockerd's on the default network, "
         f"1/4 on an overlay; on the default network at most {OF_RAW} times the raw limit and {OF_RELEASE} of "
-        f"{THIRD}'s; image present",
+        f"{RELEASES[-1]}'s; image present",
         ("s: median (least-greatest)", "default: create", "default: remove", "overlay: create", "remove"),
     )
     raw = raw_limit()

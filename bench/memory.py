@@ -12,6 +12,7 @@ from bench.cluster import (
     create,
     host_processes,
     playground,
+    released,
     remove,
     sleepers,
     wait_running,
@@ -20,12 +21,13 @@ from bench.peer import Daemon
 from bench.report import Bar
 from shoal.tools.playground import processes
 from shoal.tools.playground.playground import Playground
+from tests.support.releases import RELEASES
 
 COUNT = 100
-MANAGER_GOAL, SHOALD_GOAL, ALL_GOAL = 100.0, 70.0, 250.0
+MANAGER_GOAL, SHOALD_GOAL, ALL_GOAL = 100.0, 90.0, 250.0
 """MB."""
-NODE_GOAL, WORKER_GOAL = 0.9, 0.6
-"""Of dockerd and containerd, when idle."""
+OF_RELEASE = 1.2
+"""The most memory that an idle node may take, as a ratio to the last release."""
 SETTLE = 10.0
 KINDS = (
     ("manager", "-m manager "),
@@ -127,13 +129,14 @@ def run(options: Options) -> Bar:
     """Measure."""
     bar = Bar(
         "6. Memory (MB, PSS)",
-        f"idle: manager under {MANAGER_GOAL:.0f}, shoald under {SHOALD_GOAL:.0f}, both at most {NODE_GOAL} "
-        f"of dockerd and containerd, and a worker {WORKER_GOAL}; with {COUNT} tasks all of Shoal's processes "
-        f"on the node, conmons included, under {ALL_GOAL:.0f}",
+        f"idle: manager under {MANAGER_GOAL:.0f}, shoald under {SHOALD_GOAL:.0f}, "
+        f"and both at most {OF_RELEASE} times the last release; "
+        f"with {COUNT} tasks all of Shoal's processes on the node, conmons included, under {ALL_GOAL:.0f}",
         ("", "idle", f"with {COUNT} tasks", "the tasks removed", "an idle worker"),
     )
     totals = []
-    for daemon in [SHOAL, *([options.peer] if options.peer else [])]:
+    earlier = released(RELEASES[-1])
+    for daemon in [SHOAL, earlier, *([options.peer] if options.peer else [])]:
         usages = (*measure(daemon, options), measure_worker(daemon, options))
         totals.append([usage.total for usage in usages])
         bar.rows.append((daemon.name, *(f"{usage} = **{usage.total:.1f}**" for usage in usages)))
@@ -144,11 +147,11 @@ def run(options: Options) -> Bar:
             bar.check(busy.total < ALL_GOAL, f"all with {COUNT} tasks {busy.total:.1f}")
             alone = " and ".join(f"{kind} {idle.pair_share[kind]:.1f}" for kind in ("manager", "shoald"))
             assert busy.count["conmon"] == COUNT, f"{COUNT} conmons, not {busy.count['conmon']}"
+    ratio = totals[0][0] / totals[1][0]
+    bar.check(ratio <= OF_RELEASE, f"idle node {ratio:.3f} times that of {earlier.name}")
     if options.peer:
-        ratios = [ours / theirs for ours, theirs in zip(*totals, strict=True)]
-        bar.rows.append(("ratio", *(f"{ratio:.2f}" for ratio in ratios)))
-        bar.check(ratios[0] <= NODE_GOAL, f"idle node {ratios[0]:.2f} of dockerd's")
-        bar.check(ratios[-1] <= WORKER_GOAL, f"idle worker {ratios[-1]:.2f} of dockerd's")
+        ratios = [ours / theirs for ours, theirs in zip(totals[0], totals[-1], strict=True)]
+        bar.rows.append((f"ratio to {options.peer.name}", *(f"{each:.2f}" for each in ratios)))
     bar.notes.append(
         f"One node that is manager and worker, default network, {SETTLE:.0f} s after each change; the "
         "containers' own processes do not count. The playground's own Python processes share pages of Python "

@@ -2,10 +2,13 @@
 
 import sys
 
-from cluster.system.late_imports import postponed
+from cluster import released
+from cluster.system import malloc
 from manager.gc_tuning import no_collections
 
 if __name__ == "__main__":
-    with no_collections(), postponed("manager"):
+    released.forget_names()
+    malloc.return_freed_memory()
+    with no_collections():
         from manager.main import main
     sys.exit(main())

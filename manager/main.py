@@ -7,6 +7,7 @@ import sys
 
 from cluster.errors import ShoalError
 from cluster.seams import SystemClock, system_random
+from cluster.system import malloc
 from cluster.telemetry import logs
 from cluster.telemetry.stalls import report_stalls
 from manager import gc_tuning
@@ -45,6 +46,7 @@ async def run(settings: Settings) -> None:
         loop.add_signal_handler(number, stop.set)
     loop.add_signal_handler(signal.SIGHUP, reload)
     gc_tuning.keep_collections_short()
+    malloc.trim()  # return what the imports have freed
     try:
         await manager.run(stop)
     finally:

@@ -45,9 +45,7 @@ def shoald() -> None:
     from cluster import released
 
     released.skip_adapters()
-    from cluster.system.late_imports import postponed
-
-    with postponed("shoal.daemon"):
-        from shoal.daemon.main import main
+    released.forget_names()
+    from shoal.daemon.main import main
 
     main()

@@ -2,13 +2,13 @@
 
 import logging
 from collections.abc import Awaitable, Callable
+from pkgutil import resolve_name
 
 from aiohttp import web
 
 from cluster.api.request import check_api_version, flag, refusal, refusal_code
 from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
 from cluster.seams import MILLISECOND
-from cluster.system.late_imports import FilesReplaced, late_handler
 from manager.api import reads
 from manager.api.access import ACCESS, OVERVIEWS, Access, SelfLeads
 from manager.api.answer import answer
@@ -48,7 +48,7 @@ def engine_app(access: Access, *extra: web.RouteDef, monitor: Monitor | None = N
     app.cleanup_ctx.append(events.event_log)
     app.on_response_prepare.append(reads.label)
     for route in ROUTES:
-        handler = _ANSWERED[route.where](late_handler(f"manager.api.{route.handler}"))
+        handler = _ANSWERED[route.where](_HANDLERS[route.handler])
         for prefix in ("", _VERSION):
             app.add_routes([web.route(route.method, prefix + route.path, handler)])  # a GET brings its HEAD
     app.router.add_get("/internal/info", swarm.swarm_info)
@@ -127,21 +127,12 @@ def local_when_following(handler: Handler) -> Handler:
     return handle
 
 
-def _always_local(handler: Handler) -> Handler:
-    """aiohttp wants a coroutine function, which a handler that is not loaded yet is not."""
-
-    async def handle(request: web.Request) -> web.StreamResponse:
-        return await handler(request)
-
-    return handle
-
-
 _ANSWERED: dict[Where, Callable[[Handler], Handler]] = {
     Where.LEADER: on_the_leader,
     Where.PREFER_LEADER: prefer_leader,
     Where.LOGS: local_when_following,
     Where.LOCAL: local_unless_lagging,
-    Where.ALWAYS_LOCAL: _always_local,
+    Where.ALWAYS_LOCAL: lambda handler: handler,
 }
 
 
@@ -179,8 +170,6 @@ async def errors(request: web.Request, handler: Handler) -> web.StreamResponse:
         return await handler(request)
     except ShoalError as error:
         return not_done(str(error)) if isinstance(error, NotLeader) else _refusal(request, error)
-    except FilesReplaced as error:
-        return problem(500, str(error))
     except web.HTTPException as error:
         return problem(error.status, refusal(error.status, error.reason), refusal_code(error.status))
     except web.RequestPayloadError as error:
@@ -209,3 +198,9 @@ def problem(status: int, message: str, error_code: str = ErrorCode.OTHER) -> web
 async def ping(request: web.Request) -> web.Response:
     """GET /_ping: this manager serves; says nothing of a quorum."""
     return web.Response(text="OK", headers={"Swarm": "active/manager"})
+
+
+# The table names its handlers by text, as shoald reads it too and needs none of their code.
+_HANDLERS: dict[str, Handler] = {
+    route.handler: resolve_name(f"manager.api.{route.handler}") for route in ROUTES
+}

@@ -21,6 +21,7 @@ from manager.orchestrator.jobs.global_job import is_global_job
 from manager.orchestrator.restart import ENDED_BY_ITSELF, TIMEOUT, judge
 from manager.orchestrator.snapshot import ServiceSnapshot, age, stopped
 from manager.orchestrator.start_order import waits_for
+from manager.replicated_volumes.drbd import tasks
 from manager.replicated_volumes.problems import printable
 from manager.scheduler.volume_locality import RESTORING
 from manager.scheduler.why import Nodes, NodeVerdict, advice
@@ -137,11 +138,9 @@ def _wanted(
 def _volume_waits(view: View, task: Task, now: int) -> Iterator[str]:
     """Yield why a task can't have its sync volumes yet."""
     for name, wanted in volumes_of(task).items():
-        if wanted.size and (volume := view.get(ReplicatedVolume, name)) is not None:
-            from manager.replicated_volumes.drbd import tasks
-
-            if why := tasks.waits_for(view, volume, task, now):
-                yield printable(why)
+        volume = view.get(ReplicatedVolume, name) if wanted.size else None
+        if volume is not None and (why := tasks.waits_for(view, volume, task, now)):
+            yield printable(why)
 
 
 def _node_awaited(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | None, task: Task) -> bool:

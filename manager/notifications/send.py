@@ -9,6 +9,7 @@ from cluster.seams import SECOND
 from cluster.values.problem import Problem
 from manager.notifications.decide import Change
 from manager.notifications.formats import FORMATS, Message, format_of
+from manager.notifications.mail import read_account, submit
 from manager.notifications.news import News
 from manager.notifications.outcome import RETRY as RETRY
 from manager.notifications.outcome import Outcome
@@ -29,8 +30,6 @@ async def transmit(channel: Channel, message: Message) -> Outcome:
     request = format_of(channel.type).request(message)
     if channel.type != "mail":
         return await post(channel, request)
-    from manager.notifications.mail import read_account, submit
-
     mail = (read_account(channel.url), request.headers["Subject"], str(request.body))
     try:
         async with asyncio.timeout(2 * _MAIL_SECONDS):

@@ -7,6 +7,7 @@ from typing import Protocol
 from cluster.objects import Failover, ReplicatedVolume
 from cluster.values.problem import Problem
 from manager.replicated_volumes.copies import Copies
+from manager.replicated_volumes.drbd.backend import Drbd
 from manager.store import View
 
 
@@ -42,9 +43,7 @@ class Backend(Protocol):
 
 
 def backend_of(volume: ReplicatedVolume) -> Backend:
-    """Return a volume's back end. DRBD's is imported once there is such a volume."""
+    """Return a volume's back end."""
     if volume.sync is None:
         return Copies()
-    from manager.replicated_volumes.drbd.backend import Drbd
-
     return Drbd()

@@ -13,7 +13,6 @@ import click
 
 from cluster.errors import ShoalError
 from cluster.system import malloc
-from cluster.system.late_imports import loading_thread, postponed
 from cluster.telemetry import logs
 from cluster.telemetry.stalls import report_stalls
 from manager import gc_tuning
@@ -99,7 +98,7 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
             os.environ[name.upper()] = value
     malloc.return_freed_memory()
     open_files = _raise_open_files()
-    with gc_tuning.no_collections(), postponed("shoal.daemon"):
+    with gc_tuning.no_collections():
         from shoal.daemon.daemon import Daemon  # after the flags, so that --help answers at once
 
     gc_tuning.keep_collections_short()  # while one runs, nobody answers names
@@ -111,8 +110,7 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
         ):
             hybrid.enter(Path(config.exec_root))  # before any thread exists
             report_stalls("shoald")
-            with loading_thread():
-                asyncio.run(Daemon(config, open_files, lambda: load(given, config_file)).run())
+            asyncio.run(Daemon(config, open_files, lambda: load(given, config_file)).run())
     except ShoalError as error:
         log.critical("%s", error)
         sys.exit(1)

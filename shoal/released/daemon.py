@@ -99,3 +99,7 @@ async def opened_tunnel(proxy: ManagerProxy, wanted: TunnelRequest) -> AsyncGene
     """Open a tunnel, as `ManagerProxy.tunnel` does."""
     async with proxy.tunnel(wanted) as opened:
         yield opened
+
+
+def defer_init(package: str) -> None:
+    """Do nothing: a package has the same names when it is imported in the ordinary way."""

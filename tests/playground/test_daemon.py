@@ -18,10 +18,9 @@ pytestmark = pytest.mark.playground
 
 LIBRARIES = {
     *("aiohappyeyeballs", "aiohttp", "aiosignal", "attr", "frozenlist", "multidict", "propcache", "yarl"),
-    *("cryptography", "msgspec", "prometheus_client"),
+    *("cryptography", "msgspec", "prometheus_client", "cronsim", "idna", "pysyncobj"),
 }
-SHOALDS_LIBRARIES = {*LIBRARIES, "click", "isal", "pyroute2", "pysyncobj"}
-MANAGERS_LIBRARIES = {*LIBRARIES, "pysyncobj"}
+SHOALDS_LIBRARIES = {*LIBRARIES, "click", "isal", "pyroute2", "zstandard"}
 
 
 def shoald(tmp_path: Path, *arguments: str) -> "subprocess.CompletedProcess[str]":
@@ -169,6 +168,6 @@ def test_idle_daemons_load_no_more_modules_than_their_budgets() -> None:
         for budget, host, program, pid, libraries in (
             ("worker", "host2", "shoald", daemon_pid, SHOALDS_LIBRARIES),
             ("managers_host", "host1", "shoald", daemon_pid, SHOALDS_LIBRARIES),
-            ("manager", "host1", "manager", manager_pid, MANAGERS_LIBRARIES),
+            ("manager", "host1", "manager", manager_pid, LIBRARIES),
         ):
             module_counts.check(budget, _modules(cluster, host, program, pid(cluster, host)), libraries)

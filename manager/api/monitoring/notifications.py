@@ -21,6 +21,7 @@ from manager.api.reads import read
 from manager.controller.board import NOTIFICATIONS
 from manager.notifications.addresses import check_url, type_of
 from manager.notifications.decide import NO_CHANGE
+from manager.notifications.mail import read_account
 from manager.notifications.pausing import resume
 from manager.notifications.send import send
 from manager.store import Transaction
@@ -158,8 +159,6 @@ def _check_url(kind: str, text: str) -> None:
     if len(text) > MAX_URL:
         raise InvalidArgument(f"a channel's URL has {MAX_URL} characters at most")
     if kind == "mail":
-        from manager.notifications.mail import read_account
-
         read_account(text)
     else:
         check_url(kind, text)

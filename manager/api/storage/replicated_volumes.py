@@ -25,6 +25,7 @@ from manager.audit.volumes import failover_text, missing
 from manager.backup.schedule import last_backed_up
 from manager.deployments.own_volumes import Ownership
 from manager.replicated_volumes.backend import backend_of
+from manager.replicated_volumes.drbd.status import capacity, percent, state
 from manager.replicated_volumes.nodes import owner_host
 from manager.replicated_volumes.problem_kinds import short_name
 from manager.replicated_volumes.problems import hostname, printable, volume_problems
@@ -174,8 +175,6 @@ def _async_json(view: View, volume: ReplicatedVolume, now: int) -> Json:
 
 def _sync_json(view: View, volume: ReplicatedVolume, mirror: Mirror, now: int) -> Json:
     """Return the mirror's state. The secondary is among `Copies` too, which earlier clients read."""
-    from manager.replicated_volumes.drbd.status import capacity, percent, state
-
     last = mirror.verification
     at = now if mirror.in_sync else mirror.outdated_at
     secondary = {

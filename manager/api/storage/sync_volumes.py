@@ -19,6 +19,7 @@ from manager.api.caller import writes
 from manager.api.reads import confirm
 from manager.replicated_volumes.nodes import host, ignores_size, reached
 from manager.replicated_volumes.sync_admission import check_size
+from manager.replicated_volumes.sync_records import repaired
 from manager.store import Transaction, View
 from manager.store.format import check_allows
 
@@ -80,8 +81,6 @@ async def repair(request: web.Request) -> web.Response:
 
     The former copy is set aside. The response names its node in `Secondary`.
     """
-    from manager.replicated_volumes.sync_records import repaired
-
     await confirm(request)
 
     def write(tx: Transaction) -> str:

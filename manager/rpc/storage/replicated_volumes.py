@@ -41,8 +41,11 @@ from manager.removals import nodes as removals
 from manager.replicated_volumes import decide, failover, leases, operations
 from manager.replicated_volumes.nodes import knows_leases, reached
 from manager.replicated_volumes.transfers import Transfers
+from manager.rpc.storage import (
+    sync_volumes,
+    volume_users,  # noqa: F401  (it declares handlers)
+)
 from manager.rpc.storage import volume_records as records
-from manager.rpc.storage import volume_users  # noqa: F401  (it declares handlers)
 from manager.rpc.storage.volume_calls import HANDLERS, serves
 from manager.rpc.websocket import connected
 from manager.store import Transaction, View
@@ -75,8 +78,6 @@ async def find(access: Access, node_id: str, asked: Use) -> Answer:
     """Tell a node where to copy a volume from, or that it must wait."""
     view = access.store.view()
     if _is_sync(view, asked):
-        from manager.rpc.storage import sync_volumes
-
         return await sync_volumes.use(access, node_id, asked, starts=False)
     volume = view.get(ReplicatedVolume, asked.volume)
     if volume is None or not operations.exists(volume):
@@ -88,8 +89,6 @@ async def find(access: Access, node_id: str, asked: Use) -> Answer:
 async def take(access: Access, node_id: str, asked: Use) -> Answer:
     """Decide whether a task's node may take ownership of a volume, and record that."""
     if _is_sync(access.store.view(), asked):
-        from manager.rpc.storage import sync_volumes
-
         return await sync_volumes.use(access, node_id, asked, starts=True)
 
     def write(tx: Transaction) -> Answer:
@@ -117,8 +116,6 @@ def _is_sync(view: View, asked: Use) -> bool:
 @serves(calls.SYNC)
 async def sync(access: Access, node_id: str, asked: Report) -> Order:
     """Record a node's report on a sync volume, and answer with its order."""
-    from manager.rpc.storage import sync_volumes
-
     return await sync_volumes.report(access, node_id, asked)
 
 

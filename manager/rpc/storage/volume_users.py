@@ -26,10 +26,12 @@ from cluster.volumes.sync import Refill, Refilling
 from manager.api.access import Access
 from manager.local_volumes import by_hand
 from manager.replicated_volumes import operations
+from manager.replicated_volumes.drbd.refill import refilled
 from manager.replicated_volumes.status import status
 from manager.replicated_volumes.survey import survey
 from manager.replicated_volumes.sync_admission import check_possible, check_replication, check_size
 from manager.replicated_volumes.tickets import check_ticket, ticket
+from manager.rpc.storage import sync_volumes
 from manager.rpc.storage import volume_records as records
 from manager.rpc.storage.volume_calls import serves
 from manager.store import Transaction
@@ -54,8 +56,6 @@ async def mount(access: Access, node_id: str, asked: Mounting) -> Mounted:
         return Mounted()
     check_allows(view, REPLICATED_VOLUMES)
     if options(asked.options).size or (volume is not None and volume.sync is not None):
-        from manager.rpc.storage import sync_volumes
-
         return await sync_volumes.create(access, node_id, asked)
 
     def create(tx: Transaction) -> Mounted:
@@ -117,8 +117,6 @@ async def replace_data(access: Access, node_id: str, asked: Replace) -> Replaced
 @serves(calls.REFILL)
 async def refill(access: Access, node_id: str, asked: Refill) -> Refilling:
     """Let the node that got a manager's ticket fill a sync volume, or convert a volume."""
-    from manager.replicated_volumes.drbd.refill import refilled
-
     await access.confirmed()
 
     def write(tx: Transaction) -> Refilling:

@@ -20,7 +20,6 @@ from cluster.seams import Clock
 from cluster.spec import GlobalJobMode, GlobalMode, ServiceMode, ServiceSpec
 from cluster.states import NodeState, Role
 from cluster.values.ports import host_and_port
-from manager.dispatcher.queries.usages import Usages
 from manager.overview.rows import Overview
 from manager.store.transaction import Transaction
 from manager.store.view import View
@@ -35,6 +34,7 @@ from worker.usage import count
 
 if TYPE_CHECKING:
     from manager.controller.board import Board
+    from manager.dispatcher.queries.usages import Usages
 
 
 class OwnOverview:
@@ -49,7 +49,9 @@ class OwnOverview:
         """It keeps when each problem was first seen."""
 
     @cached_property
-    def _usages(self) -> Usages:
+    def _usages(self) -> "Usages":
+        from manager.dispatcher.queries.usages import Usages
+
         return Usages(self._clock)
 
     async def make(self, membership: Membership, service: str) -> bytes:
