@@ -3,9 +3,18 @@
 import os
 from importlib.util import find_spec
 
-# Another project's `cluster` must not be imported here: tools/install/collisions.py explains it first.
-_cluster = getattr(find_spec("cluster"), "origin", None) or os.devnull
-if os.path.realpath(_cluster) == os.path.realpath(f"{__path__[0]}/../cluster/__init__.py"):
+
+def _foreign_cluster() -> str:
+    """Return the file or folder that `import cluster` would take in place of Shoal's own package, or ""."""
+    spec = find_spec("cluster")
+    if spec is None:
+        return ""
+    place = next(iter(spec.submodule_search_locations or ()), spec.origin or "")
+    return "" if os.path.realpath(place) == os.path.realpath(f"{__path__[0]}/../cluster") else place
+
+
+# Another project's `cluster` must not run. The programs (start.py) and the client each explain a collision.
+if not _foreign_cluster() and getattr(find_spec("cluster"), "origin", None):
     from cluster import released
 
     released.install(__name__)

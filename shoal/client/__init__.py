@@ -6,6 +6,14 @@ Each loads at its first use, since every command imports a part of this package.
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from shoal import _foreign_cluster
+
+if _in_the_way := _foreign_cluster():
+    raise ImportError(
+        f"{_in_the_way} hides Shoal's own package `cluster`, which shoal.client needs. Rename it, or keep "
+        "its folder out of Python's search path: `python -P SCRIPT` leaves out the script's own folder."
+    )
+
 if TYPE_CHECKING:
     from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError, Unavailable
     from shoal.client.api import Client

@@ -1,5 +1,7 @@
 """Environments that Shoal shares with other projects' packages of the same names."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -70,3 +72,34 @@ def test_a_clone_is_fine_beside_folders_of_such_names(tmp_path: Path) -> None:
     home = Path(collisions.__file__).parents[3]
     (tmp_path / "worker").mkdir()  # no package: without __init__.py, ours is found
     assert collisions.collision(home, [str(tmp_path)]) == ""
+
+
+def run_client_beside(folder: Path, files: list[str], *flags: str) -> "subprocess.CompletedProcess[str]":
+    """Run a script that loads all of the client, beside files that must not run."""
+    for name in files:
+        (folder / name).parent.mkdir(exist_ok=True)
+        (folder / name).write_text("print('a neighbour ran')")
+    (folder / "script.py").write_text(
+        "import importlib, pkgutil, shoal.client\n"
+        "for each in pkgutil.walk_packages(shoal.client.__path__, 'shoal.client.'):\n"
+        "    importlib.import_module(each.name)\n"
+        "print(shoal.client.Client.__name__)"
+    )
+    command = [sys.executable, *flags, str(folder / "script.py")]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize(
+    ("file", "named"), [("cluster.py", "cluster.py"), ("cluster/__init__.py", "cluster")]
+)
+def test_the_client_names_a_scripts_own_cluster_and_does_not_run_it(tmp_path: Path, file, named) -> None:
+    refused = run_client_beside(tmp_path, [file])
+    assert refused.stdout == ""
+    assert f"ImportError: {tmp_path / named} hides Shoal's own package" in refused.stderr
+    assert "python -P" in refused.stderr
+    assert run_client_beside(tmp_path, [file], "-P").stdout == "Client\n"
+
+
+def test_the_client_works_beside_files_with_the_names_of_the_other_packages(tmp_path: Path) -> None:
+    done = run_client_beside(tmp_path, ["worker.py", "manager.py", "netplane.py"])
+    assert done.stdout == "Client\n", done.stderr
