@@ -120,7 +120,7 @@ class Storage:
                 return
             if idle and self._disk.is_mount() and disk.failed(self._disk):
                 self.close()
-            if not self._disk.is_mount():
+            if not (mounted := self._disk.is_mount()):
                 disk.unmount(self.data)
                 disk.unmount_elsewhere(self.data)
                 disk.unmount_elsewhere(self._disk)
@@ -129,7 +129,7 @@ class Storage:
                 self._remove_unpacked()
             self._bind()
             if self._controller is None or self._controller.stopped:
-                self._controller = RoomController(self._image, self._disk, self._demand)
+                self._controller = RoomController(self._image, self._disk, self._demand, adopted=mounted)
 
     def close(self) -> None:
         """Unmount the image."""

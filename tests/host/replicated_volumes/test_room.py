@@ -15,7 +15,7 @@ import pytest
 from cluster.errors import ShoalError
 from tests.host.replicated_volumes.nodes import NAME, fill, tree
 from worker.replicated_volumes import disk
-from worker.replicated_volumes.room import controller
+from worker.replicated_volumes.room import controller, plan
 
 pytestmark = [pytest.mark.host, pytest.mark.skipif(bool(disk.lacking()), reason="no disk images here")]
 
@@ -81,7 +81,8 @@ async def test_a_volume_that_fills_the_disk_leaves_its_neighbour_working(node):
     assert not disk.failed(other.data)
     (data / "hog").unlink()
     a.contents.unstage()
-    assert (free(a.root) > 500, a.contents.error()) == (True, "")
+    assert free(a.root) > 500
+    assert a.contents.error() == ""
     write(data / "after", 30)
 
 
@@ -100,7 +101,8 @@ async def test_a_disk_that_another_fills_gives_no_io_error_and_df_follows_it(nod
     assert "is full" in a.contents.error()
     foreign.unlink()
     a.contents.fit()
-    assert (200 < free(data) <= free(a.root), a.contents.error()) == (True, "")
+    assert 200 < free(data) <= free(a.root)
+    assert a.contents.error() == ""
     a.contents.close()
     await a.local.open(NAME)
     assert (data / "log").read_bytes() == BLOCK * 100
@@ -165,11 +167,38 @@ async def test_snapshots_and_set_aside_data_take_nothing_of_the_size(node):
     a.capacity = 100 * MIB
     write((data := await a.own(image=True)) / "rows", 90)
     await a.order("import", await a.export())
-    assert (len(a.contents.set_aside()), 5 <= free(data) <= 12) == (1, True)
+    assert len(a.contents.set_aside()) == 1
+    assert 5 <= free(data) <= 12
+    write(data / "rows", 4)
     await b.take(a, image=True)
     (data / "rows").unlink()
     a.contents.fit()
     write(data / "new", 90)
+
+
+@pytest.mark.parametrize("by_earlier_daemon", [False, True])
+async def test_the_free_room_can_be_used_after_a_failed_shrink(node, monkeypatch, caplog, by_earlier_daemon):
+    a = node("a", size="2g")
+    data = await a.own(image=True)
+    with (data / "rows").open("wb") as file:
+        for offset in (0, 150 * MIB):  # more than fits into the smallest size
+            os.posix_fallocate(file.fileno(), offset, 150 * MIB)
+            os.fsync(file.fileno())
+            a.contents.fit()
+    size = shutil.disk_usage(data).total
+    monkeypatch.setattr(plan, "next_size", lambda *_: size if by_earlier_daemon else plan.MIN_RESIZE)
+    if by_earlier_daemon:
+        with pytest.raises(ShoalError, match="No space left"):
+            disk.btrfs("filesystem", "resize", str(plan.MIN_RESIZE), data)
+        take_all(data / "more")  # leaves no empty chunk, whose removal would cure Btrfs by chance
+        a.start()
+        await a.local.open(NAME)
+    a.contents.fit()
+    assert shutil.disk_usage(data).total == data.with_name("disk.img").stat().st_size == size
+    assert "can't be adjusted" not in caplog.text
+    take_all(data / "more")
+    assert (data / "more").stat().st_size // MIB >= 200
+    assert free(data) <= 2
 
 
 async def test_a_volume_without_a_byte_left_on_a_full_disk_is_copied_and_emptied(node):
@@ -201,7 +230,8 @@ async def test_an_import_larger_than_the_size_is_refused(node):
         archive.addfile(entry, io.BytesIO(b"x" * entry.size))
     with pytest.raises(ShoalError, match="takes 80m, and volume data has size=64m"):
         await a.order("import", made.getvalue())
-    assert (tree(data), free(data) <= 64) == (before, True)
+    assert tree(data) == before
+    assert free(data) <= 64
 
 
 async def test_no_container_starts_on_a_size_that_the_node_cannot_keep(node, monkeypatch):

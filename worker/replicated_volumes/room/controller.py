@@ -48,13 +48,15 @@ class _Count(NamedTuple):
 class RoomController:
     """The controller looks after the image that is mounted on `root`, from its creation until `stop`."""
 
-    def __init__(self, image: Path, root: Path, demand: Callable[[], Demand]) -> None:
-        """Raises OSError."""
+    def __init__(self, image: Path, root: Path, demand: Callable[[], Demand], *, adopted: bool) -> None:
+        """An `adopted` image was already mounted, perhaps by an earlier daemon. Raises OSError."""
         self._image, self._root, self._demand = image, root, demand
         self._file_system = FileSystem(image, root)
         self._lock, self._stopped = threading.Lock(), threading.Event()
         self._count, self._shrinks_at, self._error = _Count(), 0.0, ""
         self._interval = INTERVAL_SECONDS
+        self._maybe_marked_full = adopted
+        """A shrink may have failed since the image was mounted: see `FileSystem.clear_full_mark`."""
         self.size = -1
         """The data took this many bytes when last measured; without a capacity, with its snapshots."""
         self.cramped = False
@@ -100,6 +102,7 @@ class RoomController:
             return 0
 
     def _adjust(self, needed: int) -> int:
+        self._clear_full_mark()
         demand, usage = self._demand(), self._usage()
         self._interval = INTERVAL_SECONDS if demand.writable else COPY_INTERVAL_SECONDS
         left = self._left(demand, usage)
@@ -112,6 +115,8 @@ class RoomController:
                 self._shrinks_at = time.monotonic() + _RETRY_SECONDS
                 if size > usage.size or usage.holes:
                     self._warn(error)
+                self._maybe_marked_full |= size < usage.size
+                self._clear_full_mark()
             usage = self._usage()
         elif usage.holes and usage.size <= usage.affordable:  # as after fstrim(8)
             disk.allocate(self._image, usage.size)
@@ -127,6 +132,14 @@ class RoomController:
             left is None or obtainable < left
         )
         return usage.free
+
+    def _clear_full_mark(self) -> None:
+        if self._maybe_marked_full:
+            try:
+                self._file_system.clear_full_mark()
+                self._maybe_marked_full = False
+            except (ShoalError, OSError) as error:  # the next step tries again
+                self._warn(error)
 
     def _usage(self) -> plan.Usage:
         volumes = self._image.parent.parent

@@ -12,7 +12,7 @@ from pathlib import Path
 from cluster.files import closing_fd
 from cluster.volumes.replicated import MIB
 from worker.replicated_volumes import disk
-from worker.replicated_volumes.room.plan import Usage
+from worker.replicated_volumes.room.plan import MIN_RESIZE, Usage
 
 _DEV_INFO, _FS_INFO = 0xD000941E, 0x8400941F  # linux/btrfs.h
 _START_SYNC, _WAIT_SYNC = 0x80089418, 0x40089416
@@ -49,10 +49,31 @@ class FileSystem:
         disk.allocate(self._image, new)
         if new < old:
             self.drop_ballast(old)  # Btrfs would need room to move it to
+        self._set_size(new)
+
+    def clear_full_mark(self) -> None:
+        """Make all free room usable again after a failed shrink. Raises CopyFailed.
+
+        Btrfs marks itself full when it finds no place for a chunk within the smaller size. It then returns to
+        the old size, but may keep the mark: writes fail with ENOSPC while statfs(2) shows free room. Growing
+        clears the mark (btrfs_grow_device), so grow by one block and back, which also works on a full disk.
+        """
+        inside = os.statvfs(self._root)
+        size = inside.f_blocks * inside.f_frsize
+        if size <= MIN_RESIZE:  # too small for any shrink
+            return
+        with self._image.open("r+b", buffering=0) as file:
+            file.truncate(max(size + inside.f_frsize, self._image.stat().st_size))
+            os.fsync(file.fileno())
+        self._set_size(size + inside.f_frsize)
+        self._set_size(size)
+
+    def _set_size(self, size: int) -> None:
+        """Resize the file system within the image, and cut the image to that size."""
         self._announce()
-        disk.btrfs("filesystem", "resize", str(new), self._root)
+        disk.btrfs("filesystem", "resize", str(size), self._root)
         self._commit()
-        os.truncate(self._image, new)
+        os.truncate(self._image, size)
         self._announce()
 
     def add_ballast(self, amount: int) -> None:
