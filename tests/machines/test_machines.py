@@ -101,6 +101,35 @@ def in_limited(machine: Machine, script: str) -> str:
     return machine.run(f"docker exec {LIMITED} sh -c {shlex.quote(script)}")
 
 
+def test_processes_signal_and_inspect_each_other_with_no_new_privileges(cluster: Cluster) -> None:
+    """A restart of shoald, as in an upgrade, also repairs the profile of a container that is running."""
+    machine = cluster.manager
+    script = "sleep 60 & kill $! && kill -CONT 1 && readlink /proc/1/exe && cat /proc/1/attr/current"
+    check = f"docker exec hardened sh -c {shlex.quote(script)}"
+    machine.run("docker run -d --pull never --name hardened --security-opt no-new-privileges web sleep 1200")
+    assert "docker-default" in machine.run(check)
+
+    outdated = "profile docker-default flags=(attach_disconnected) { file, network, unix, signal (receive), }"
+    machine.run(f"echo 'abi <abi/3.0>, {outdated}' | apparmor_parser --replace --skip-cache")
+    with pytest.raises(CommandFailed, match="Permission denied"):
+        machine.run(check)
+    machine.run("systemctl restart shoald")
+    cluster.check()
+    assert "docker-default" in machine.run(check)
+    machine.run("docker rm --force hardened")
+
+
+def test_a_process_with_a_stacked_label_signals_its_child_but_not_the_node(cluster: Cluster) -> None:
+    """Debian 13 has profiles for crun and runc. They attach by path, so not to shoald's sealed crun."""
+    machine = cluster.manager
+    loaded = machine.run("cat /sys/kernel/security/apparmor/profiles").split()
+    for other in ("unconfined", *(name for name in ("crun", "runc") if name in loaded)):
+        stacked = f"aa-exec -p '{other}//&docker-default' -- sh -c"
+        machine.run(f"{stacked} 'sleep 60 & readlink /proc/$!/exe && kill $!'")
+        with pytest.raises(CommandFailed, match="Permission denied"):
+            machine.run(f'{stacked} "kill -CONT $$"; true')
+
+
 @pytest.mark.parametrize("firewall", FIREWALLS)
 def test_a_firewall_that_is_turned_on_and_off_cuts_nothing(cluster: Cluster, firewall: str) -> None:
     for command in FIREWALLS[firewall]:

@@ -44,6 +44,7 @@ from worker.runtime.process import open_process, send_signal
 from worker.runtime.recorder import Recorder
 from worker.runtime.resources.cgroups import Cgroups, detect, thaw
 from worker.runtime.resources.controllers import LIMITS, Controllers
+from worker.runtime.security import apparmor
 from worker.runtime.spawn import Programs, RuntimeFailed, find, find_program, must_run, thread_pool
 from worker.runtime.stopping import KILL, ends_within, parse_signal
 from worker.runtime.table import Entry, Observer
@@ -133,6 +134,8 @@ class OCIRuntime(Execs):
                 continue
             ids.add(id)
             await self._adopt(config, state)
+        if ids and self._launcher.host.apparmor:
+            await self._threaded(apparmor.refresh)
         strays = self._launcher.cgroups.children(self._launcher.cgroup_parent) - ids
         for id in strays:
             self._launcher.cgroups.kill(self._launcher.cgroup(id))

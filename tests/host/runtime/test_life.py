@@ -6,6 +6,7 @@ import shutil
 import stat
 from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -36,6 +37,7 @@ from worker.runtime.launch import find_init
 from worker.runtime.oci import OCIRuntime
 from worker.runtime.resources import block_io
 from worker.runtime.resources.cgroups import Cgroups
+from worker.runtime.security import apparmor
 from worker.volumes.mounts import resolve_mounts
 from worker.volumes.store import VolumeStore
 
@@ -65,6 +67,18 @@ async def test_a_restarted_daemon_adopts(node: Node, config: MakeConfig) -> None
     assert (await second.exec(lives.id, ["true"])).exit_code == 0
     await second.stop(lives.id, 0)
     assert second.get(lives.id)[1].exit_code == 137
+
+
+async def test_a_restarted_daemon_refreshes_its_containers_apparmor_profile(
+    node: Node, config: MakeConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first = await node.runtime()
+    await first.create(config("true"))
+    await first.close()
+    monkeypatch.setattr(apparmor, "supported", lambda: True)
+    monkeypatch.setattr(apparmor, "refresh", refresh := Mock())
+    await node.runtime()
+    refresh.assert_called_once_with()
 
 
 async def test_after_a_power_loss(node: Node, config: MakeConfig) -> None:

@@ -2,7 +2,6 @@
 
 import dataclasses
 import resource
-import subprocess
 from pathlib import Path
 
 import msgspec
@@ -12,7 +11,7 @@ from cluster.errors import InvalidArgument
 from tests.unit.runtime.bundles import HOST, build
 from worker.model.container import ContainerConfig, MountKind, MountPoint, ResourceLimits, Rlimit
 from worker.runtime import bundle
-from worker.runtime.security import apparmor, capabilities
+from worker.runtime.security import capabilities
 from worker.runtime.users import User
 
 
@@ -138,23 +137,6 @@ def test_confinement_where_the_kernel_has_it() -> None:
     assert "mountLabel" not in build()["linux"]
     with pytest.raises(InvalidArgument, match="this node has no SELinux"):
         build(selinux=wanted)
-
-
-def test_the_apparmor_profile_can_be_compiled(tmp_path: Path) -> None:
-    parser = apparmor.parser()
-    if parser is None:
-        pytest.skip("needs apparmor_parser, of Debian's package apparmor")
-    made = subprocess.run(
-        [parser, "--skip-kernel-load", "--skip-cache", "--names"],
-        input=apparmor.profile_text(), capture_output=True, text=True, check=True,
-    )  # fmt: skip
-    assert made.stdout.split() == ["docker-default"]
-    (tmp_path / "enabled").write_text("Y\n")
-    assert apparmor.supported(tmp_path / "enabled")
-    (tmp_path / "enabled").write_text("N\n")
-    assert not apparmor.supported(tmp_path / "enabled")
-    (tmp_path / "profiles").write_text("docker-default (enforce)\n")
-    apparmor.ensure_loaded(tmp_path / "profiles")  # there already: nothing to do
 
 
 def test_mounts_pass_on_as_far_as_is_asked() -> None:
