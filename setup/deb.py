@@ -67,6 +67,11 @@ echo "Shoal's Python is gone, so its service stays: install Shoal again to run o
 
 def build(folder: Path) -> Path:
     """Build the package in the folder, and return its file."""
+    if untested := release.untested():
+        raise SystemExit(
+            f"The package would have untested libraries: {', '.join(untested)}. "
+            "To get the tested ones: rm .venv/.ready && make deb"
+        )
     architecture = subprocess.run(
         ["dpkg", "--print-architecture"], capture_output=True, text=True, check=True
     ).stdout.strip()

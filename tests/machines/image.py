@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from shoal.needs import Level, needs
+from shoal.tools.install.libraries import CONSTRAINTS
 from tests.machines.debian import CHOSEN, INSTALL, RELEASES, Debian, minimal
 from tests.machines.kernel import kernel
 from tests.machines.workshop import in_root, kept, output, run, scratch, workshop
@@ -174,7 +175,7 @@ def shoal_wheel() -> Path:
 def wheels(debian: Debian, *platforms: str) -> Path:
     """A folder with Shoal's dependencies for a release's Python, on this platform or on others."""
     dependencies = [*PROJECT["project"]["dependencies"], *PROJECT["build-system"]["requires"]]
-    downloaded = kept(f"wheels-{debian.suite}", wheels, dependencies, platforms)
+    downloaded = kept(f"wheels-{debian.suite}", wheels, dependencies, CONSTRAINTS.read_text(), platforms)
     if not downloaded.exists():
         with scratch() as folder:
             run(*_BUILD, str(folder), *(each for each in dependencies if each.startswith(NO_WHEEL)))
@@ -182,6 +183,7 @@ def wheels(debian: Debian, *platforms: str) -> Path:
                 *(sys.executable, "-m", "pip", "download", "--quiet", "--dest", str(folder)),
                 *("--find-links", str(folder), "--only-binary=:all:", "--python-version", debian.python),
                 *(f"--platform={platform}" for platform in platforms),
+                f"--constraint={CONSTRAINTS}",
                 *dependencies,
             )
             folder.rename(downloaded)

@@ -55,6 +55,11 @@ def run(environment: Path, tmp_path: Path) -> Run:
     return lambda *words: call([environment / "bin" / words[0], *words[1:]], cwd=tmp_path, env=variables)
 
 
+def test_the_constraints_come_through_source_archive_and_wheel(environment: Path) -> None:
+    (installed,) = environment.glob("lib/python3.*/site-packages/shoal/constraints.txt")
+    assert installed.read_text() == (ROOT / "shoal/constraints.txt").read_text()
+
+
 def test_every_command_is_there(run: Run) -> None:
     assert "Run containers on a cluster" in run("shoal", "--help").stdout
     for name in ("demo", "doctor", "install", "playground", "uninstall"):

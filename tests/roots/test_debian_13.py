@@ -44,7 +44,7 @@ _RUN = """
 cd /root/shoal
 grep -x VERSION_CODENAME=trixie /etc/os-release
 make tutorial
-.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile $tools
+.venv/bin/python -m pip install -q --disable-pip-version-check --no-compile -c shoal/constraints.txt $tools
 .venv/bin/python -m compileall -q cluster manager
 .venv/bin/python --version; crun --version; conmon --version; nft --version; haproxy -v; restic version
 .venv/bin/python -m pytest -q -m '' --durations=8 "$@"

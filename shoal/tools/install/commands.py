@@ -20,7 +20,7 @@ from shoal.daemon.membership import MembershipStore
 from shoal.daemon.settings import config as settings
 from shoal.daemon.settings.loading import load
 from shoal.daemon.settings.values import GROUP
-from shoal.tools.install import accounts, docker_service, release, remains, service, shell_files
+from shoal.tools.install import accounts, docker_service, libraries, release, remains, service, shell_files
 
 _COMMAND = Path("/usr/local/bin/shoal")
 _COMMAND_FOR_SUDO = Path("/usr/bin/shoal")
@@ -30,19 +30,22 @@ _SMALL_TOOLS = ("nft", "docker-init")
 
 @click.command()
 @flag("-y --yes", "Install missing system packages without asking")
-def install(yes: bool) -> None:
+@flag("--keep-libraries", "Copy this environment's libraries even if they are not the tested versions")
+def install(yes: bool, keep_libraries: bool = False) -> None:
     """Install Shoal on this machine as a service, or upgrade it.
 
     Copies this installation to /opt/shoal, writes the systemd unit, and starts the daemon, now and with the
     machine. Run it again from a newer installation to upgrade: settings, data and running containers stay.
+    If this environment has other versions of libraries than the release was tested with, the service gets the
+    tested ones from Python's package index.
     """
     _check_root("install")
     service.check_systemd()
     with service.alone():
-        _install(load({}, None), yes=yes)
+        _install(load({}, None), yes=yes, keep_libraries=keep_libraries)
 
 
-def _install(config: settings.DaemonConfig, *, yes: bool) -> None:
+def _install(config: settings.DaemonConfig, *, yes: bool, keep_libraries: bool) -> None:
     service.check_docker(config)
     _install_packages(yes)
     _bring_tools(yes)
@@ -50,7 +53,7 @@ def _install(config: settings.DaemonConfig, *, yes: bool) -> None:
     os.umask(0o022)  # the manager process, which is not root, reads what is written here
     eprint(f"Copying Shoal to {release.PREFIX}")
     with activity("copying", logged=False):
-        copy = release.make()
+        copy = _copy(release.PREFIX, keep_libraries)
     _keep_python(release.interpreter())
     accounts.add()
     settings.DEFAULT_CONFIG_FILE.parent.mkdir(exist_ok=True)
@@ -71,6 +74,18 @@ def _install(config: settings.DaemonConfig, *, yes: bool) -> None:
     release.remove_old()
     _recommend_docker_command()
     _print_next_steps(config)
+
+
+def _copy(prefix: Path, keep_libraries: bool) -> Path:
+    """Make the release, with the tested libraries unless the user wants those of this environment."""
+    untested = ", ".join(release.untested())
+    if untested and not keep_libraries:
+        eprint(f"Fetching the tested libraries, since this environment has {untested}")
+        with libraries.fetched() as packages:
+            return release.make(prefix, packages)
+    if untested:
+        eprint(f"warning: the service gets untested libraries: {untested}")
+    return release.make(prefix)
 
 
 def _check_root(verb: str) -> None:

@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cluster.errors import InvalidArgument
+from shoal.tools.install import libraries
 from shoal.tools.install.collisions import PACKAGES
 
 PREFIX = Path("/opt/shoal")
@@ -28,15 +29,23 @@ _OF_THIS_COPY = frozenset({"INSTALLER", "RECORD", "REQUESTED", "direct_url.json"
 _DIGEST_LENGTH = 12
 
 
-def make(prefix: Path = PREFIX) -> Path:
+def untested() -> list[str]:
+    """Describe each library of this installation whose version is not the tested one."""
+    return libraries.differences(_needed("shoal", set()))
+
+
+def make(prefix: Path = PREFIX, fetched: Path | None = None) -> Path:
     """Copy this installation to `prefix`, if it is not there, and return the release's folder.
+
+    Args:
+        fetched: a site-packages whose libraries are copied instead of this installation's.
 
     Raises:
         InvalidArgument: this Python can't run a service.
     """
     python = interpreter()
     check_interpreter(python)
-    system_packages, files = contents()
+    system_packages, files = contents(fetched)
     release = prefix / f"{_digest(files)}-python{sys.version_info.major}.{sys.version_info.minor}"
     if (release / "bin" / _PROGRAMS[-1]).exists():  # written last
         return release
@@ -107,8 +116,8 @@ def check_interpreter(python: Path) -> None:
             )
 
 
-def contents() -> tuple[bool, dict[str, Path]]:
-    """Return the files of a release, by their names in site-packages.
+def contents(fetched: Path | None = None) -> tuple[bool, dict[str, Path]]:
+    """Return the files of a release, by their names in site-packages. `fetched` is as for `make`.
 
     Returns:
         Whether some packages are the system's own (from apt), which stay where they are; and the files.
@@ -120,9 +129,9 @@ def contents() -> tuple[bool, dict[str, Path]]:
             path.relative_to(home).as_posix(): path for path in (home / package).rglob("*") if path.is_file()
         }
     system_packages = False
-    for distribution in _needed("shoal", set()):
+    for distribution in _needed("shoal", set(), fetched):
         of_shoal = distribution.name == "shoal"  # parses the whole description each time
-        if not of_shoal and _of_the_system(distribution):
+        if not of_shoal and fetched is None and _of_the_system(distribution):
             system_packages = True
             continue
         for name, path in _files(distribution):
@@ -149,19 +158,21 @@ def _files(distribution: importlib.metadata.Distribution) -> Iterator[tuple[str,
             yield path.relative_to(folder).as_posix(), path
 
 
-def _needed(name: str, seen: set[str]) -> Iterator[importlib.metadata.Distribution]:
+def _needed(
+    name: str, seen: set[str], fetched: Path | None = None
+) -> Iterator[importlib.metadata.Distribution]:
     """The installed project of that name and all that it requires, extras left out."""
     if name in seen:
         return
     seen.add(name)
-    try:
-        distribution = importlib.metadata.distribution(name)
-    except importlib.metadata.PackageNotFoundError:
+    path = sys.path if fetched is None or name == "shoal" else [str(fetched)]
+    distribution = next(iter(importlib.metadata.distributions(name=name, path=path)), None)
+    if distribution is None:
         return  # for another system or version of Python
     yield distribution
     for requirement in distribution.requires or ():
         if "extra ==" not in requirement and (match := re.match(r"[\w.-]+", requirement)):
-            yield from _needed(re.sub(r"[-_.]+", "-", match[0]).lower(), seen)
+            yield from _needed(libraries.normalized(match[0]), seen, fetched)
 
 
 def _digest(files: dict[str, Path]) -> str:

@@ -27,5 +27,6 @@ for each in $RECOMMENDED; do
   command -v "${each%%=*}" >/dev/null || packages "${each#*=}" || :
 done
 $python -m venv "$folder/new"
-"$folder/new/bin/pip" install --quiet --disable-pip-version-check "$folder/$1"
+$python -I -m zipfile -e "$folder/$1" "$folder/files"
+"$folder/new/bin/pip" install --quiet --disable-pip-version-check -c "$folder/files/shoal/constraints.txt" "$folder/$1"
 "$folder/new/bin/shoal" install --yes

@@ -6,17 +6,16 @@ machine needs them built for its own processor.
 
 import base64
 import hashlib
-import importlib.metadata
 import io
-import tomllib
 import zipfile
 from pathlib import Path
 
 from cluster.values.version import VERSION
 from shoal.tools.install.collisions import PACKAGES
+from shoal.tools.install.libraries import HOME as HOME
+from shoal.tools.install.libraries import requirements as requirements
 
 NAME = f"shoal-{VERSION}-py3-none-any.whl"
-HOME = Path(__file__).parents[3]
 SUFFIXES = (".py", ".css", ".html", ".js", ".json", ".service", ".sh", ".txt", ".typed")
 """A package has these kinds of file, as pyproject.toml says. All are text."""
 
@@ -34,13 +33,6 @@ def digest(files: dict[str, bytes]) -> str:
     for name, content in files.items():
         whole.update(name.encode() + b"\0" + hashlib.sha256(content).digest())
     return whole.hexdigest()[:16]
-
-
-def requirements(home: Path = HOME) -> list[str]:
-    """Return what Shoal requires on any system, with the environment markers."""
-    if (project := home / "pyproject.toml").exists():
-        return list(tomllib.loads(project.read_text(encoding="utf-8"))["project"]["dependencies"])
-    return [each for each in importlib.metadata.requires("shoal") or () if "extra ==" not in each]
 
 
 def pack(files: dict[str, bytes], required: list[str]) -> bytes:

@@ -23,10 +23,17 @@ _PACKAGE = """\
 $as_root env DEBIAN_FRONTEND=noninteractive apt-get install --yes --reinstall --allow-downgrades "$folder/$1"
 """
 # A new environment, since pip leaves a package alone that has the version of the installed one. An upgrade of
-# the distribution takes the module venv from the release's Python.
+# the distribution takes the module venv from the release's Python. Releases up to 0.3.0 have no constraints,
+# so pip gets an empty file for them.
 _ENVIRONMENT = """\
 /opt/shoal/current/bin/python -m venv "$folder/new" || /usr/bin/python3 -m venv --clear "$folder/new"
-"$folder/new/bin/pip" install --quiet --disable-pip-version-check "$folder/$1"
+mkdir "$folder/files"
+case $1 in
+  *.whl) "$folder/new/bin/python" -I -m zipfile -e "$folder/$1" "$folder/files" ;;
+  *) tar -xzf "$folder/$1" --no-same-owner -C "$folder/files" ;;
+esac
+find "$folder/files" -maxdepth 3 -path '*/shoal/constraints.txt' -exec cat {} + >"$folder/constraints.txt"
+"$folder/new/bin/pip" install --quiet --disable-pip-version-check -c "$folder/constraints.txt" "$folder/$1"
 """
 _INSTALL = """\
 $as_root "$folder/new/bin/shoal" install --yes

@@ -3,15 +3,18 @@
     pack.py SOURCE DIRECTORY
 
 Writes an archive of SOURCE to DIRECTORY; an sdist or wheel is taken as it is. Prints, as JSON, the archive's
-`path` and a `digest` that names its content. Runs on the controller, with any Python 3 that Ansible runs on.
+`path`, a `digest` that names its content, and its `constraints` for pip. Runs on the controller, with any
+Python 3 that Ansible runs on.
 """
 
 import gzip
 import hashlib
 import io
 import json
+import re
 import sys
 import tarfile
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,6 +22,7 @@ CONTENT = ("pyproject.toml", "README.md", "LICENSE", "cluster", "netplane", "wor
 """What an installation is made of."""
 
 _DIGEST_LENGTH = 12
+_CONSTRAINTS = re.compile(r"(\./)?([^/]+/)?shoal/constraints\.txt")
 
 
 def files(source: Path) -> Iterator[Path]:
@@ -48,6 +52,18 @@ def pack(source: Path) -> bytes:
     return packed.getvalue()
 
 
+def constraints(archive: Path) -> bytes:
+    """The constraints file in a wheel or source archive; empty for releases up to 0.3.0, which have none."""
+    if zipfile.is_zipfile(archive):
+        with zipfile.ZipFile(archive) as wheel:
+            return b"".join(map(wheel.read, filter(_CONSTRAINTS.fullmatch, wheel.namelist())))
+    if not tarfile.is_tarfile(archive):
+        raise SystemExit(f"{archive} is neither a wheel nor a source archive; set shoal_source")
+    with tarfile.open(archive) as source:
+        found = map(source.extractfile, filter(_CONSTRAINTS.fullmatch, source.getnames()))
+        return b"".join(file.read() for file in found if file)
+
+
 def main(source: Path, directory: Path) -> None:
     """Pack, and say what came of it."""
     if source.is_file():
@@ -56,7 +72,8 @@ def main(source: Path, directory: Path) -> None:
         archive, content = directory / "shoal.tar.gz", pack(source)
         archive.write_bytes(content)
     digest = hashlib.sha256(content).hexdigest()[:_DIGEST_LENGTH]
-    sys.stdout.write(json.dumps({"path": str(archive), "digest": digest}) + "\n")
+    pins = constraints(archive).decode("utf-8-sig")
+    sys.stdout.write(json.dumps({"path": str(archive), "digest": digest, "constraints": pins}) + "\n")
 
 
 if __name__ == "__main__":

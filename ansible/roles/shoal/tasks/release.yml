@@ -77,6 +77,13 @@
         mode: "0644"
       when: not ansible_check_mode
 
+    - name: Copy the versions of the libraries that the release was tested with
+      ansible.builtin.copy:
+        content: "{{ (shoal_packed.stdout | from_json).constraints }}\n"
+        dest: "{{ shoal_release }}/constraints.txt"
+        mode: "0644"
+      when: not ansible_check_mode
+
     - name: Make the virtual environment
       ansible.builtin.command:
         argv: [sh, -c, 'umask 022 && exec "$@"', sh, "{{ shoal_python_path.stdout }}", -m, venv, "{{ shoal_release }}"]
@@ -94,6 +101,7 @@
           - install
           - --quiet
           - --disable-pip-version-check
+          - --constraint={{ shoal_release }}/constraints.txt
           - "{{ shoal_release }}/{{ shoal_archive | basename }}"
         creates: "{{ shoal_release }}/bin/shoald"
 
