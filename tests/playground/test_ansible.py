@@ -139,6 +139,18 @@ def test_a_partial_run_founds_no_cluster(controller: Controller) -> None:
     assert "a host of the group managers is left out (host1)" in " ".join(done.stdout.split())
 
 
+def test_beside_a_public_address_the_run_asks_for_the_network(controller: Controller) -> None:
+    def public_address(verb: str) -> None:
+        command = ["ip", "address", verb, "192.88.99.1/24", "dev", "eth0"]
+        assert controller.cluster.playground.run("host1", command).returncode == 0
+
+    public_address("add")
+    done = controller.play("site.yml", "--tags", "cluster")
+    public_address("delete")
+    assert done.returncode == 2
+    assert re.search("multiple addresses.*shoal_advertise_addr", done.stdout)
+
+
 def test_a_run_makes_hosts_a_cluster(controller: Controller) -> None:
     assert controller.recap("site.yml", "--tags", "cluster", "-vvv") == {"host1": 1, "host2": 1, "host3": 1}
     assert controller.roles() == {"host1": "manager", "host2": "manager", "host3": "worker"}

@@ -4,9 +4,11 @@ Playground hosts have no systemd, and run this code already; tests/machines has 
 """
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
+from shoal.tools.provision import exposure
 from tests.manual.blocks import block
 from tests.support import ssh
 from tests.support.cluster import eventually, playground
@@ -68,3 +70,74 @@ def test_another_manager_answers_for_the_cluster_but_not_for_the_node(laptop: La
     assert "Using the manager at" in laptop.attempt("echo word | shoal secret create pin -").stderr
     assert len(laptop.cluster.playground.engine("host2").get("/secrets")) == 1
     assert "no engine answers" in laptop.refused("shoal info")
+
+
+def start_over(laptop: Laptop) -> None:
+    for host in laptop.cluster.hosts[:2]:
+        laptop.cluster.playground.engine(host).post("/swarm/leave", force=True)
+
+
+def add_two(laptop: Laptop) -> tuple[list[str], str]:
+    """Make a cluster of the first two hosts; return their data-path addresses, and the command's remarks."""
+    done = laptop.attempt(f"shoal node add --new-cluster {' '.join(laptop.logins[:2])}")
+    assert done.returncode == 0, done.stderr
+    return sorted(exposure.data_paths(laptop.cluster.playground.engine("host1")).values()), done.stderr
+
+
+def test_a_private_network_is_preferred_if_it_connects_the_machines(laptop: Laptop) -> None:
+    """As in a cloud: a public address, a private /32 with a route, and a range that each has for itself."""
+    laptop.cluster.playground.restart_daemon("host1")
+    start_over(laptop)
+    laptop.cluster.playground.engine("host3").post("/swarm/leave", force=True)
+    for number in (1, 2):
+        laptop.on(
+            f"host{number}",
+            f"""ip address add 192.88.99.{number}/24 dev eth0
+            ip link add apart type veth peer name nowhere; ip link set apart up; ip link set nowhere up
+            ip address add 10.77.0.{number}/24 dev apart
+            ip link add private link eth0 type macvlan mode bridge; ip link set private up
+            ip address add 10.88.0.{number}/32 dev private; ip route add 10.88.0.0/16 dev private
+            echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore""",
+        )
+    addresses, said = add_two(laptop)
+    assert addresses == ["10.88.0.1", "10.88.0.2"]
+    assert "unencrypted" not in said
+
+
+def test_a_new_node_follows_the_clusters_private_data_path(laptop: Laptop) -> None:
+    start_over(laptop)
+    laptop.on("host1", "shoal swarm init --advertise-addr 192.88.99.1 --data-path-addr 10.88.0.1")
+    addresses, said = add_two(laptop)
+    assert addresses == ["10.88.0.1", "10.88.0.2"]
+    assert {node["Status"]["Addr"] for node in laptop.cluster.nodes().values()} == {
+        "192.88.99.1",
+        "192.88.99.2",
+    }
+    assert "unencrypted" not in said
+
+
+def test_on_a_public_network_the_advice_encrypts_the_traffic(laptop: Laptop, archive: Path) -> None:
+    start_over(laptop)
+    for address in ("10.88.0.1", "10.77.0.1", laptop.cluster.address("host1")):
+        laptop.on("host2", f"ip route add unreachable {address}")
+    addresses, said = add_two(laptop)
+    assert addresses == ["192.88.99.1", "192.88.99.2"]
+    assert "travels unencrypted in ingress" in said
+    networks, *commands = (line.strip() for line in said.splitlines() if line.startswith("    "))
+    laptop.on("host1", "\n".join(commands))
+    laptop.on("host2", f"docker load --input {archive}")
+    (project := laptop.folder / "site").mkdir()
+    (project / "compose.yml").write_text(f"""{networks}
+services:
+  web:
+    image: busybox
+    pull_policy: never
+    command: httpd -f -h /etc
+    hostname: served
+    ports: ["8080:80"]
+    deploy: {{placement: {{constraints: [node.hostname == host2]}}}}
+""")
+    laptop.type(f"cd {project}; shoal deploy --yes --resolve-image never")
+    assert "travels unencrypted by default in new networks" in laptop.type("shoal system exposure")
+    ask = ["curl", "--silent", "--max-time", "2", "http://192.88.99.1:8080/hostname"]
+    eventually("the site answers", lambda: laptop.cluster.playground.run("host1", ask).stdout == "served\n")

@@ -40,6 +40,9 @@ def add(
 
     USER is root, or may use sudo. If this client uses no cluster yet, the first machine creates one, and
     later commands go there. Machines that are already in the cluster stay as they are.
+
+    A new cluster uses a private network that all the machines share. If nodes use public addresses, the
+    command says what travels unencrypted, and how to encrypt it.
     """
     from shoal.tools.provision import adding  # other commands don't wait for it
 

@@ -1,14 +1,20 @@
 """`shoal system` has what a client runs on a node over ssh, such as the far end of an `ssh://` address."""
 
+import json
 import os
 import socket
+import sys
 import threading
 from contextlib import suppress
 
 import click
 
+from cluster.defaults import CLUSTER_PORT
+from cluster.errors import Unavailable
+from shoal.cli.forms import one
 from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session, pass_session
+from shoal.cli.systems import refusal
 from shoal.client.engine.requests import Engine, Unreachable, default_host
 
 _CHUNK = 256 * 1024
@@ -45,6 +51,51 @@ def digest() -> None:
     from shoal.tools.provision import wheel
 
     print_line(wheel.digest(wheel.code()))
+
+
+@system.command(name="answer-probes")
+@click.argument("word")
+def answer_probes(word: str) -> None:
+    """Print this machine's addresses, and answer probes with WORD until standard input ends.
+
+    `shoal node add` runs this before it creates a cluster, to find a network that all machines share.
+    """
+    if sys.platform == "linux":
+        from shoal.tools.install.own_addresses import selectable
+        from shoal.tools.provision import network, probes
+
+        own = [network.Candidate(a.address, a.device, a.virtual, a.default_route) for a in selectable()]
+        try:
+            listener = socket.create_server(("0.0.0.0", CLUSTER_PORT))
+        except OSError as error:
+            raise Unavailable(f"the cluster's port {CLUSTER_PORT} can't be used: {error.strerror}") from error
+        with listener:
+            print_line(f"candidates={json.dumps(own)}")
+            sys.stdout.flush()
+            probes.answer(listener, word, until=0)
+    else:
+        raise refusal("shoal system answer-probes")
+
+
+@system.command()
+@click.argument("addresses", metavar="[ADDRESS]…", nargs=-1)
+@one("--port", "The cluster's port", click.IntRange(1, 65535), default=CLUSTER_PORT)
+@one("--word", "The answer to expect from `answer-probes`", default="")
+def probe(addresses: tuple[str, ...], port: int, word: str) -> None:
+    """Print which addresses this machine reaches, and from which of its own. `shoal node add` runs this."""
+    from shoal.tools.provision import probes
+
+    print_line(f"reached={json.dumps(probes.probe(addresses, port, word))}")
+
+
+@system.command()
+@pass_session
+def exposure(session: Session) -> None:
+    """Print what travels unencrypted between the nodes' public addresses, and how to encrypt it."""
+    from shoal.tools.provision.exposure import of_cluster
+
+    for line in of_cluster(session.engine):
+        print_line(line)
 
 
 def _send(connection: socket.socket) -> None:

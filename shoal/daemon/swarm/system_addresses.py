@@ -50,6 +50,16 @@ class Address(NamedTuple):
     without a physical port. 3: link-local (169.254.0.0/16), or a secondary address in its subnet."""
     default_route: bool = False
 
+    @property
+    def virtual(self) -> bool:
+        """Return whether the address is on a tunnel, or on a bridge without a physical port."""
+        return self.rank == _UNREACHABLE
+
+    @property
+    def secondary(self) -> bool:
+        """Return whether the address is link-local, or a further one in its subnet."""
+        return self.rank > _UNREACHABLE
+
     def __str__(self) -> str:
         return f"{self.address} on {self.device}"
 
@@ -82,7 +92,9 @@ def choose(addresses: Sequence[Address], command: str = "swarm init") -> str:
     outward = [each for each in real if each.default_route]
     if len(outward) == 1 and not (_public(outward[0]) and not all(map(_public, real))):
         return outward[0].address
-    advised = next((each for each in real if not _public(each)), real[0])
+    # A private address on the public device, such as DigitalOcean's anchor, is rarely the private network.
+    public_devices = {each.device for each in real if _public(each)}
+    advised = min(real, key=lambda each: (_public(each), each.device in public_devices))
     by_device = Counter(each.device for each in addresses)[advised.device] == 1
     raise InvalidArgument(
         "could not choose an IP address to advertise since this system has multiple addresses "

@@ -3,13 +3,15 @@
 Each step is decided from what is found, so an interrupted command goes on when it is run again.
 """
 
-import ipaddress
 import os
+import secrets
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
+from cluster.defaults import CLUSTER_PORT
 from cluster.errors import Conflict, InvalidArgument, ShoalError
+from cluster.values.ports import host_and_port
 from cluster.values.version import VERSION
 from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session
@@ -17,7 +19,7 @@ from shoal.client.engine.endpoint import Source, choose, docker_folder, on_a_nod
 from shoal.client.engine.known_clusters import KnownClusters
 from shoal.client.engine.requests import Engine, Unreachable
 from shoal.client.engine.ssh import Destination
-from shoal.tools.provision import decide, overlaps, wheel
+from shoal.tools.provision import decide, exposure, network, overlaps, wheel
 from shoal.tools.provision.decide import Survey
 from shoal.tools.provision.machine import Machine
 
@@ -58,7 +60,8 @@ def add(session: Session, hosts: tuple[str, ...], manager: bool | None, advertis
                 )
             _check({machine: survey}, engine, survey.digest)
             if engine is None:
-                _create(machine, advertise)
+                address = advertise or _first_address(machine, machines[1:])
+                machine.shoal("swarm", "init", f"--advertise-addr={address}")
                 role = "manager"
                 engine = stack.enter_context(closing(_take_up(session, machine, known)))
             elif survey.joined:
@@ -66,6 +69,8 @@ def add(session: Session, hosts: tuple[str, ...], manager: bool | None, advertis
             else:
                 role = decide.role(engine.get("/nodes"), manager)
                 _join(machine, engine, role, advertise)
+            if machine is first:  # also if a later machine fails, as the earlier ones stay in the cluster
+                stack.callback(_warn_of_exposure, engine)
             if role == "manager":
                 _stand_by(machine, engine, known)
             _tell(machine, survey, role, manager)
@@ -153,21 +158,29 @@ def _install(wanted: list[Machine], code: dict[str, bytes]) -> None:
         raise ShoalError("\n".join(["the installation failed; run the command again to go on", *failed]))
 
 
-def _create(machine: Machine, advertise: str) -> None:
-    """Create the cluster. A machine with several addresses advertises the one at which ssh has reached it."""
-    try:
-        machine.shoal("swarm", "init", f"--advertise-addr={advertise}")
-    except ShoalError:  # whatever else is in the way, the second try says it again
-        if advertise or not _can_be_advertised(machine.address):
-            raise
-        machine.shoal("swarm", "init", f"--advertise-addr={machine.address}")
+def _first_address(first: Machine, others: list[Machine]) -> str:
+    """Return the address that a new cluster's first machine advertises; "" leaves that to its daemon.
+
+    Each other machine will advertise the address from which it reaches this one.
+    """
+    word = secrets.token_hex(16)
+    with first.answering(word) as candidates, ThreadPoolExecutor(_AT_ONCE) as pool:
+        if not candidates:
+            return ""
+        addresses = [each.address for each in candidates]
+        probes = dict(pool.map(lambda each: (each.name, each.probe(addresses, CLUSTER_PORT, word)), others))
+    chosen = network.choose(candidates, probes, first.address)
+    eprint(f"{first.name}: {network.explanation(chosen, candidates, probes)}")
+    return chosen.address
 
 
-def _can_be_advertised(address: str) -> bool:
+def _warn_of_exposure(engine: Engine) -> None:
     try:
-        return not ipaddress.IPv4Address(address).is_loopback
-    except ValueError:
-        return False
+        lines = exposure.of_cluster(engine)
+    except ShoalError as error:
+        lines = [f"warning: run `shoal system exposure` to see if traffic crosses a public network: {error}"]
+    for line in lines:
+        eprint(line)
 
 
 def _take_up(session: Session, machine: Machine, known: KnownClusters) -> Engine:
@@ -198,9 +211,22 @@ def _join(machine: Machine, engine: Engine, role: str, advertise: str) -> None:
         raise Conflict("only an admin of the cluster may add nodes")
     swarm = engine.get("/info")["Swarm"]
     (address,) = (each["Addr"] for each in swarm["RemoteManagers"] if each["NodeID"] == swarm["NodeID"])
-    warnings = machine.remarks(
-        "swarm", "join", "--token-file=-", f"--advertise-addr={advertise}", address, told=token
-    )
+    host, port = host_and_port(address)
+    port = port or CLUSTER_PORT
+    flags = ["--token-file=-", f"--advertise-addr={advertise}"]
+    path = exposure.data_paths(engine).get(swarm["NodeID"]) or host
+    if path != host and not network.is_public(path) and (reached := machine.probe([path], port)):
+        flags.append(f"--data-path-addr={reached[path].source}")
+    try:
+        warnings = machine.remarks("swarm", "join", *flags, address, told=token)
+    except ShoalError as error:
+        if network.is_public(host) or machine.probe([host], port):
+            raise
+        raise ShoalError(
+            f"{error}\nThe cluster uses a private network: connect {machine.name} to the network of {host}, "
+            f"and open {port}/tcp there. Or move the cluster to public addresses: on one node after the "
+            'other, set "advertise-addr" in /etc/shoal/daemon.json, and restart shoald'
+        ) from error
     for line in warnings.splitlines():
         eprint(f"{machine.name}: {line}")
 

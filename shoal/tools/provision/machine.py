@@ -6,7 +6,8 @@ Passwords and tokens travel on standard input, never on a command line.
 import json
 import subprocess
 import sys
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from importlib import resources
 
 import click
@@ -18,6 +19,7 @@ from shoal.client.engine.requests import Json
 from shoal.client.engine.ssh import FAILED, Destination, Login
 from shoal.tools.provision import overlaps, wheel
 from shoal.tools.provision.decide import USUAL_SOCKET, Survey, is_shoal, login_socket
+from shoal.tools.provision.network import Candidate, Reached
 
 _PATH = 'export PATH="$PATH:/usr/local/bin:/opt/shoal/current/bin:/usr/local/sbin:/usr/sbin:/sbin"\n'
 _ACCOUNT = """\
@@ -160,6 +162,28 @@ class Machine:
         """Run a command as `shoal` does, and return its standard error alone."""
         script = 'shoal "$@" 2>&1 >/dev/null'
         return self._as_root(script, "--host", f"unix://{self.socket}", *arguments, told=told.encode())
+
+    @contextmanager
+    def answering(self, word: str) -> Iterator[list[Candidate]]:
+        """Have the machine answer probes with a word, and yield the addresses that it could advertise."""
+        script = _PATH + 'shoal system answer-probes "$1"'
+        with self._login.start([*self._sudo, "sh", "-c", script, "sh", word], subprocess.STDOUT) as process:
+            assert process.stdin is not None
+            assert process.stdout is not None
+            process.stdin.write(self._password)
+            said = ""
+            for line in (each.decode(errors="replace") for each in process.stdout):
+                if line.startswith("candidates="):
+                    yield [Candidate(*each) for each in json.loads(line.partition("=")[2])]
+                    process.communicate()  # the port is free again after this
+                    return
+                said += line.removeprefix("shoal: ")
+        raise ShoalError(f"{self.name}: {said.strip() or 'the connection was lost; run the command again'}")
+
+    def probe(self, addresses: Sequence[str], port: int, word: str = "") -> dict[str, Reached]:
+        """Return those of the addresses that the machine reaches; see `probes.probe`."""
+        said = dict(_fields(self.shoal("system", "probe", f"--port={port}", f"--word={word}", *addresses)))
+        return {address: Reached(*path) for address, path in json.loads(said["reached"]).items()}
 
     def grant(self) -> bool:
         """Let the account use the engine from its next login on; return whether that is new."""

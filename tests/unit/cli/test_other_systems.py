@@ -26,7 +26,8 @@ def test_every_command_runs_or_says_that_it_needs_linux(platform: str, tmp_path:
     assert done.returncode == 0, done.stderr
     ended: dict[str, str] = json.loads(done.stdout)
     assert {line: said for line, said in ended.items() if "Traceback" in said} == {}
-    assert {line for line, said in ended.items() if "needs Linux" in said} == {*LINUX_ONLY, "doctor"}
+    refused = {line for line, said in ended.items() if "needs Linux" in said}
+    assert refused == {*LINUX_ONLY, "doctor", "system answer-probes ./name"}
     assert sum("no engine answers" in said for said in ended.values()) > len(ended) / 2
 
 

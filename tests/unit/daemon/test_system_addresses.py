@@ -54,6 +54,11 @@ def test_a_public_address_is_not_chosen_beside_a_private_one() -> None:
         choose([PUBLIC, SECOND])
 
 
+def test_the_advice_names_the_private_network_and_not_an_anchor_address() -> None:
+    with pytest.raises(InvalidArgument, match=r"--advertise-addr eth1`$"):
+        choose([PUBLIC, PUBLIC._replace(address="10.19.0.5"), SECOND])
+
+
 def test_of_two_on_one_card_the_advice_names_the_address() -> None:
     with pytest.raises(InvalidArgument, match=r"--advertise-addr 192\.0\.2\.5`$"):
         choose([CARD, CARD._replace(address="198.51.100.5")])

@@ -34,7 +34,17 @@
   register: shoal_founding
   when: shoal_seed == "" and inventory_hostname == groups["managers"][0]
   changed_when: true
+  failed_when: false # the next task says why, without the token
   no_log: true # it prints a token
+
+- name: Check that the cluster was founded
+  ansible.builtin.assert:
+    that: shoal_founding.rc == 0
+    fail_msg: >-
+      {{ shoal_founding.stderr | default(shoal_founding.msg, true) }}
+      (In the inventory, --advertise-addr is the variable shoal_advertise_addr.)
+    quiet: true
+  when: shoal_founding is not skipped
 
 - name: Remember who founded it
   ansible.builtin.set_fact:

@@ -17,6 +17,19 @@
   changed_when: false
   when: inventory_hostname == shoal_seed and not ansible_check_mode
 
+- name: Ask whether the nodes' traffic crosses a public network
+  ansible.builtin.command:
+    argv: "{{ shoal_cli + ['system', 'exposure'] }}"
+  register: shoal_exposure
+  changed_when: false
+  failed_when: shoal_exposure.rc not in [0, 2] # releases up to 0.3.0 lack the command
+  when: inventory_hostname == shoal_seed and not ansible_check_mode
+
+- name: Warn of unencrypted traffic on a public network
+  ansible.builtin.debug:
+    msg: "{{ shoal_exposure.stdout_lines }}"
+  when: shoal_exposure.stdout | default("") | length > 0
+
 - name: Check the roles
   ansible.builtin.assert:
     that: shoal_role == shoal_wanted_role
