@@ -6,7 +6,7 @@ from cluster.seams import SECOND, Clock
 from cluster.volumes.databases import common_data
 from worker.model.container import ContainerStatus
 from worker.model.task_ids import container_id
-from worker.runtime.runtime import Runtime
+from worker.runtime.oci import OCIRuntime
 from worker.volumes.databases import databases_of
 from worker.volumes.foreign import probed
 
@@ -14,7 +14,7 @@ MAX_INTERVAL = 60 * SECOND
 _SERVICE = "com.docker.swarm.service.id"
 
 
-async def present_databases(runtime: Runtime, task: Task) -> dict[str, str] | None:
+async def present_databases(runtime: OCIRuntime, task: Task) -> dict[str, str] | None:
     """Return the servers by the sources of their mounts, or None if the task's container does not run."""
     identifier, sources = container_id(task.id), {each.source for each in common_data(task)}
     if not _runs(runtime, identifier):
@@ -33,7 +33,7 @@ async def present_databases(runtime: Runtime, task: Task) -> dict[str, str] | No
     return found if _runs(runtime, identifier) else None
 
 
-async def new_databases(runtime: Runtime, clock: Clock, task: Task) -> dict[str, str]:
+async def new_databases(runtime: OCIRuntime, clock: Clock, task: Task) -> dict[str, str]:
     """Look at growing intervals, until there is a database that the task's status lacks."""
     interval = SECOND
     while True:
@@ -44,7 +44,7 @@ async def new_databases(runtime: Runtime, clock: Clock, task: Task) -> dict[str,
         interval = min(2 * interval, MAX_INTERVAL)
 
 
-def _runs(runtime: Runtime, identifier: str) -> bool:
+def _runs(runtime: OCIRuntime, identifier: str) -> bool:
     try:
         return runtime.get(identifier)[1].running
     except NotFound:

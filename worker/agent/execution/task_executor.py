@@ -70,7 +70,7 @@ from worker.model.id_map import HOST_NETWORK
 from worker.model.task_ids import container_id, task_id_of
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
-from worker.runtime.runtime import Runtime
+from worker.runtime.oci import OCIRuntime
 from worker.volumes.bound_folder import prepare_folders
 from worker.volumes.claimed import note_mount_point, why_missing
 from worker.volumes.foreign import foreign_mounts
@@ -91,7 +91,7 @@ class TaskExecutor:
     """
 
     images: ImageStore
-    runtime: Runtime
+    runtime: OCIRuntime
     network: NetPlane
     volumes: VolumeStore
     networks: Callable[[], Mapping[str, NetworkRecord]]
