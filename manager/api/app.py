@@ -29,7 +29,6 @@ log = logging.getLogger("shoal.api")
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 MAX_BODY = 4 << 20  # a config's 1000 KiB in base64 fits
-_VERSION = r"/v{api_version:\d{1,3}\.\d{1,3}}"
 _ATTEMPTS = 40
 _CATCH_UP = 25 * MILLISECOND
 
@@ -49,8 +48,7 @@ def engine_app(access: Access, *extra: web.RouteDef, monitor: Monitor | None = N
     app.on_response_prepare.append(reads.label)
     for route in ROUTES:
         handler = _ANSWERED[route.where](_HANDLERS[route.handler])
-        for prefix in ("", _VERSION):
-            app.add_routes([web.route(route.method, prefix + route.path, handler)])  # a GET brings its HEAD
+        app.add_routes([web.route(route.method, route.path, handler)])  # a GET brings its HEAD
     app.router.add_get("/internal/info", swarm.swarm_info)
     app.router.add_get("/internal/users", users.known_users)
     app.router.add_get("/internal/audit", audit.later_records)

@@ -25,9 +25,9 @@ from manager.rpc.membership import Membership, admit_manager, dismiss_manager
 from manager.rpc.peers import OutOfDate, certificate_of, identity, require_manager, require_node
 from manager.rpc.session import MAX_FRAME, WebSocketChannel
 from manager.rpc.storage import live_migration, replicated_volumes, volumes
+from manager.serving.routing import FORWARD
 from manager.store import View
 
-_FORWARD = "/forward"
 ROLE_TIMEOUT = 10 * SECOND
 ROLE_POLL = 20 * MILLISECOND
 
@@ -63,21 +63,21 @@ def port_app(port: Port, monitor: Monitor | None = None) -> web.Application:
     app.router.add_get(trends.PATH, trends.own)
     app.router.add_post("/raft/join/{node_id}", handlers.own(on_the_leader(handlers.raft_join)))
     app.router.add_post("/raft/leave/{node_id}", handlers.own(on_the_leader(handlers.raft_leave)))
-    attachments.routes(app, handlers.own_node, _FORWARD)
+    attachments.routes(app, handlers.own_node, FORWARD)
     floating.routes(app, handlers.own_node)
-    images.routes(app, handlers.own_node, _FORWARD)
-    layers.routes(app, handlers.own_node, _FORWARD)
-    replicated_volumes.routes(app, handlers.own_node, _FORWARD, port.sessions)
-    live_migration.routes(app, handlers.own_node, _FORWARD)
-    diagnosis.routes(app, handlers.own_node, _FORWARD)
+    images.routes(app, handlers.own_node, FORWARD)
+    layers.routes(app, handlers.own_node, FORWARD)
+    replicated_volumes.routes(app, handlers.own_node, FORWARD, port.sessions)
+    live_migration.routes(app, handlers.own_node, FORWARD)
+    diagnosis.routes(app, handlers.own_node, FORWARD)
     volumes.routes(app, handlers.own_node)
-    logs.routes(app, _FORWARD)
-    app.router.add_get(f"{_FORWARD}{relay.PATH}", handlers.relay)
+    logs.routes(app, FORWARD)
+    app.router.add_get(f"{FORWARD}{relay.PATH}", handlers.relay)
     app.router.add_post("/users/{node_id}", handlers.own_node(users.known_users))
-    app.router.add_post(f"{_FORWARD}/join", on_the_leader(handlers.join))
-    app.router.add_post(f"{_FORWARD}/raft/join/{{node_id}}", on_the_leader(handlers.raft_join))
-    app.router.add_post(f"{_FORWARD}/raft/leave/{{node_id}}", on_the_leader(handlers.raft_leave))
-    app.add_subapp(_FORWARD, engine_app(port, monitor=monitor))
+    app.router.add_post(f"{FORWARD}/join", on_the_leader(handlers.join))
+    app.router.add_post(f"{FORWARD}/raft/join/{{node_id}}", on_the_leader(handlers.raft_join))
+    app.router.add_post(f"{FORWARD}/raft/leave/{{node_id}}", on_the_leader(handlers.raft_leave))
+    app.add_subapp(FORWARD, engine_app(port, monitor=monitor))
     return app
 
 
@@ -88,7 +88,7 @@ class _Handlers:
     @web.middleware
     async def managers_only(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         """What managers ask each other, they alone may ask; checked before anything is read."""
-        if request.path.startswith((_FORWARD + "/", "/raft/")):
+        if request.path.startswith((FORWARD + "/", "/raft/")):
             try:
                 self._manager(request)
             except Forbidden as error:

@@ -7,6 +7,8 @@ from aiohttp import web
 
 from cluster.api.request import split_version
 
+FORWARD = "/forward"
+"""A follower puts this before the path of a request that it forwards, and so before the version."""
 _PRIVATE = "/internal/"
 """How paths begin that have no version."""
 
@@ -25,11 +27,11 @@ class _Asked:
 
 class _Router(web.UrlDispatcher):
     async def resolve(self, request: web.Request) -> Any:
-        version, path = split_version(request.rel_url.path_safe)
+        asked = request.rel_url.path_safe
+        prefix = FORWARD if asked.startswith(f"{FORWARD}/") else ""
+        version, path = split_version(asked.removeprefix(prefix))
         if version and not path.startswith(_PRIVATE):
-            match = await super().resolve(cast(web.Request, _Asked(request.method, path)))
-            if match.http_exception is None:
-                return match
+            request = cast(web.Request, _Asked(request.method, prefix + path))
         return await super().resolve(request)
 
 

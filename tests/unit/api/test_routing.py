@@ -12,12 +12,15 @@ async def _told(request: web.Request) -> web.Response:
 
 async def test_versions_make_no_difference() -> None:
     app = web.Application()
-    for prefix in ("", r"/v{api:\d{1,3}\.\d{1,3}}"):
-        app.router.add_get(prefix + "/things/{id:.+}", _told)
-        app.router.add_post(prefix + "/things/create", _told)
+    forwarded = web.Application()
+    for each in (app, forwarded):
+        each.router.add_get("/things/{id:.+}", _told)
+        each.router.add_post("/things/create", _told)
+    ignore_versions(forwarded)
+    app.add_subapp("/forward", forwarded)
     ignore_versions(app)
     async with TestClient(TestServer(app)) as client:
-        for version in ("", "/v1.50"):
+        for version in ("", "/v1.50", "/forward", "/forward/v1.50"):
             async with client.get(f"{version}/things/a/b%2Fc") as answer:
                 assert await answer.text() == f"{version}/things/a/b/c a/b/c"
             async with client.post(f"{version}/things/create") as answer:
