@@ -4,11 +4,10 @@ import sys
 
 from cluster import released
 from cluster.system import malloc
-from manager.gc_tuning import no_collections
 
 if __name__ == "__main__":
     released.forget_names()
     malloc.return_freed_memory()
-    with no_collections():
-        from manager.main import main
+    from manager.main import main
+
     sys.exit(main())

@@ -17,7 +17,6 @@ from netplane.node.taken_ports import TakenPorts
 from netplane.sandbox.resolv import HostServers
 from netplane.trace.kernel import SystemKernel
 from netplane.trace.model import Scene, Trace, parse_target
-from netplane.trace.walk import trace
 
 log = logging.getLogger("shoal.netplane")
 
@@ -72,6 +71,8 @@ class Tracer:
             preferred=shared.names.preferred,
             own=shared.names.own,
         )
+        from netplane.trace.walk import trace  # large, and only for diagnosis
+
         return await trace(scene, SystemKernel(shared.backends), source, target, protocol, probe=probe)
 
 

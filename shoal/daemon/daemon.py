@@ -29,7 +29,6 @@ from shoal.daemon.engine import open_engine
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.manager.watchdog import ManagerWatch
 from shoal.daemon.metrics.counts import Counts
-from shoal.daemon.metrics.endpoint import Metrics
 from shoal.daemon.settings import values
 from shoal.daemon.settings.config import DaemonConfig
 from shoal.daemon.settings.config import listeners as addresses
@@ -189,6 +188,8 @@ class Daemon:
             logins=logins,
         )
         if config.metrics_addr:
+            from shoal.daemon.metrics.endpoint import Metrics
+
             metrics = Metrics(
                 engine,
                 swarm.proxy,

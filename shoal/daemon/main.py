@@ -98,8 +98,7 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
             os.environ[name.upper()] = value
     malloc.return_freed_memory()
     open_files = _raise_open_files()
-    with gc_tuning.no_collections():
-        from shoal.daemon.daemon import Daemon  # after the flags, so that --help answers at once
+    from shoal.daemon.daemon import Daemon  # after the flags, so that --help answers at once
 
     gc_tuning.keep_collections_short()  # while one runs, nobody answers names
     try:

@@ -5,6 +5,7 @@ import shutil
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace as changed
 
@@ -13,14 +14,13 @@ from cluster.errors import ShoalError
 from cluster.seams import Clock
 from cluster.values.reference import Reference
 from worker import node
-from worker.build import evaluation, history
+from worker.build import history
 from worker.build.bases import Bases, unambiguous
 from worker.build.cache import Cache
 from worker.build.commands import Commands
 from worker.build.files import Files
 from worker.build.mounting import MountProvider
 from worker.build.options import BuildOptions, Reports
-from worker.build.plan import Plan
 from worker.build.process.running import Process, Processes
 from worker.build.pruning import EntryFilter
 from worker.build.seam import Job, Outcome, Outline, Workbench
@@ -37,6 +37,9 @@ from worker.images.changes import variables
 from worker.images.errors import NoSuchImage
 from worker.images.model import Image, ImageUser
 from worker.images.oci.manifest import Platform
+
+if TYPE_CHECKING:  # most nodes never build, so the first build imports the evaluation of Dockerfiles
+    from worker.build.plan import Plan
 
 PRELOADED = [
     "worker.build.evaluation",
@@ -84,6 +87,8 @@ class Builder:
 
         Raises ShoalError, OSError.
         """
+        from worker.build import evaluation
+
         with ExitStack() as stack:
             try:
                 async with self._served(order, reports, stack) as (process, serving):
@@ -112,14 +117,18 @@ class Builder:
     async def outline(self, order: BuildOptions, reports: Reports) -> tuple[Outline, list[tuple[str, Image]]]:
         """Plan a build without running it; return what it reads, and its named images, which are pulled if
         need be. Raises ShoalError, OSError."""
+        from worker.build import evaluation
+
         with ExitStack() as stack:
             async with self._served(order, reports, stack) as (process, serving):
                 outline = await process.call(evaluation.outline, serving, Job.of(order, _machine()))
             return outline, serving.bases.found()
 
-    async def inputs(self, order: BuildOptions, reports: Reports) -> tuple[Plan, list[tuple[str, Image]]]:
+    async def inputs(self, order: BuildOptions, reports: Reports) -> tuple["Plan", list[tuple[str, Image]]]:
         """Return the whole plan in place of its `outline`. It is made in the caller's process, without
         limits, so shoald does not call this."""
+        from worker.build import evaluation
+
         with ExitStack() as stack:
             bases = Bases(self.engine.images, order, reports, stack)
             return (await evaluation.make_plan(order, _machine(), bases.resolve))[0], bases.found()
