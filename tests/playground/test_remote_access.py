@@ -86,9 +86,9 @@ def add_two(laptop: Laptop) -> tuple[list[str], str]:
 
 def test_a_private_network_is_preferred_if_it_connects_the_machines(laptop: Laptop) -> None:
     """As in a cloud: a public address, a private /32 with a route, and a range that each has for itself."""
+    laptop.cluster.playground.stop_daemon("host3")
     laptop.cluster.playground.restart_daemon("host1")
     start_over(laptop)
-    laptop.cluster.playground.engine("host3").post("/swarm/leave", force=True)
     for number in (1, 2):
         laptop.on(
             f"host{number}",
