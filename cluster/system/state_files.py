@@ -153,7 +153,12 @@ def read_with_spare(path: Path, decode: Callable[[bytes], T], advice: str, mode:
 
 
 def _spare(path: Path) -> Path:
-    return path.with_name(f"{path.name}.spare")
+    """Return the path of a file's second copy.
+
+    Releases up to 0.3.0 replace a key by way of NAME.tmp. With that name, no unencrypted copy stays behind
+    when such a release turns on autolock after a downgrade.
+    """
+    return path.with_name(f"{path.name}.tmp" if path.suffix == ".key" else f"{path.name}.spare")
 
 
 def _keep_spare(path: Path, content: bytes, mode: int) -> None:

@@ -10,6 +10,7 @@ import threading
 import pytest
 
 from cluster.errors import Conflict
+from cluster.files import replace_synced
 from cluster.protocol.membership import Membership
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import SystemClock
@@ -121,6 +122,12 @@ def test_a_node_repairs_its_membership(manager, name, damage, caplog):
     assert (manager.load(), manager.identity()) == before
     assert str(manager.root / name) in caplog.text
     assert (manager.root / name).stat().st_mode & 0o777 == 0o600
+
+
+def test_an_earlier_release_that_encrypts_the_key_leaves_no_copy_in_clear(manager):
+    key = manager.certificates / "node.key"
+    replace_synced(key, key.with_name("node.key.tmp"), b"encrypted", 0o600)  # as 0.3.0 does
+    assert [each.read_bytes() for each in manager.certificates.glob("node.key*")] == [b"encrypted"]
 
 
 def test_autolock_leaves_no_spare_key_in_clear(manager):
