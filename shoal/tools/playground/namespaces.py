@@ -106,6 +106,13 @@ def mount_host_filesystem(etc: dict[str, str]) -> None:
         path.unlink(missing_ok=True)  # resolv.conf is often a link into /run, which is empty here
         path.write_text(content)
     _mount_cgroups(cgroups.hierarchies())
+    _hide_apparmor()
+
+
+def _hide_apparmor() -> None:
+    """Make this a host without AppArmor. Profiles belong to the whole machine, where Docker may use them."""
+    if (module := Path("/sys/module/apparmor")).is_dir():
+        mount("tmpfs", module, "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC, "mode=0755")
 
 
 def _mount_cgroups(hierarchies: Sequence[cgroups.Hierarchy]) -> None:
