@@ -310,6 +310,7 @@ class TaskDriver:
         Nothing is awaited between finding no such replica and taking the data, so only one task is first.
         """
         data = protected_data(self.task, self.task.service_labels)
+        announced = False
         while replicas := self._replicas_on(data):
             proven = next((each for each in replicas if each._had_head_start), None)
             found = None
@@ -326,7 +327,8 @@ class TaskDriver:
                 )
                 if self.status.error != error:
                     self._set(self.status.state, "waiting", TaskReason.SECOND_SERVER, error=error)
-            elif self.status.message != _AWAITS_REPLICA:
+            elif not announced or self.status.reason == TaskReason.SECOND_SERVER:
+                announced = True
                 self._set(self.status.state, _AWAITS_REPLICA)
             await self._clock.sleep(DATA_POLL if self.status.error else DATA_POLL // 8)
         else:
