@@ -81,8 +81,11 @@ def _copy(prefix: Path, keep_libraries: bool) -> Path:
     untested = ", ".join(release.untested())
     if untested and not keep_libraries:
         eprint(f"Fetching the tested libraries, since this environment has {untested}")
-        with libraries.fetched() as packages:
-            return release.make(prefix, packages)
+        try:
+            with libraries.fetched() as packages:
+                return release.make(prefix, packages)
+        except libraries.NotFetched as error:  # a machine without a package index can still be installed
+            eprint(f"warning: {error}")
     if untested:
         eprint(f"warning: the service gets untested libraries: {untested}")
     return release.make(prefix)

@@ -17,6 +17,10 @@ CONSTRAINTS = HOME / "shoal/constraints.txt"
 _ERROR_LINES = 10
 
 
+class NotFetched(ShoalError):
+    """pip could not install the tested libraries."""
+
+
 def normalized(name: str) -> str:
     """Return a project's name in the form in which pip compares names (PEP 503)."""
     return re.sub(r"[-_.]+", "-", name).lower()
@@ -51,7 +55,7 @@ def fetched() -> Iterator[Path]:
     """Install the tested libraries in a temporary environment, and yield its site-packages.
 
     Raises:
-        ShoalError: pip could not install them; has the end of its output.
+        NotFetched: pip could not install them; has the end of its output.
     """
     with tempfile.TemporaryDirectory(prefix="shoal-libraries-") as folder:
         pip = [f"{folder}/bin/python", "-I", "-m", "pip", "--quiet", "--disable-pip-version-check"]
@@ -65,5 +69,5 @@ def _run(command: list[str]) -> None:
     done = subprocess.run(command, capture_output=True, errors="replace", check=False)
     if done.returncode != 0:
         output = (done.stdout + done.stderr).strip().splitlines()[-_ERROR_LINES:]
-        advice = "Let pip reach its package index, or run `shoal install` with --keep-libraries"
-        raise ShoalError("\n".join(["the tested libraries could not be fetched:", *output, advice]))
+        advice = "To get them, let pip reach its package index, and run `shoal install` again"
+        raise NotFetched("\n".join(["the tested libraries could not be fetched:", *output, advice]))

@@ -15,7 +15,6 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
-from cluster.errors import ShoalError
 from setup import deb
 from setup.constraints import PROCESSORS, PYTHONS
 from shoal.tools.install import commands, libraries, release
@@ -82,12 +81,14 @@ def test_install_fetches_the_tested_version_in_place_of_another(index: Path) -> 
     assert commands._copy(index, keep_libraries=False).read_text() == "1.0"
 
 
-def test_untested_libraries_are_installed_only_on_request(
+def test_untested_libraries_are_installed_with_a_warning_when_offline_or_on_request(
     index: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sys, "executable", "/bin/false")
-    with pytest.raises(ShoalError, match="--keep-libraries"):
-        commands._copy(index, keep_libraries=False)
+    assert "import Command" in commands._copy(index, keep_libraries=False).read_text()
+    told = capsys.readouterr().err
+    assert "could not be fetched" in told
+    assert "untested libraries: click" in told
     assert "import Command" in commands._copy(index, keep_libraries=True).read_text()
     assert "warning: the service gets untested libraries: click" in capsys.readouterr().err
     with pytest.raises(SystemExit, match=r"untested libraries: click \S+ \(tested: 1.0\)"):
