@@ -33,6 +33,8 @@ ALLOWED = {
     ("shoal/stack/secret_command.py", "shell=True"),
     # To fetch the root CA, before there is anything to verify with; it is then compared with the join token.
     ("shoal/daemon/swarm/join.py", "ssl.CERT_NONE"),
+    # Only to put back two functions that pysyncobj replaces. Nothing is unpickled.
+    ("manager/raft/upstream.py", "import pickle"),
 }
 ADVISORIES = ".venv/audit"
 """Where pip-audit is installed, apart from what it looks at."""
