@@ -89,7 +89,7 @@ def test_json_has_its_object_after_any_exception(
         raise TypeError("odd")
 
     monkeypatch.setattr(Session, "engine", SimpleNamespace(get=broken))
-    assert command.deploy.main(["--json"], obj=Session.__new__(Session), standalone_mode=False) == 1
+    assert command.deploy.main(["--json"], obj=Session(), standalone_mode=False) == 1
     out, err = capfd.readouterr()
     assert json.loads(out).items() >= {"Status": "failed", "Error": "unexpected TypeError: odd"}.items()
     assert "Traceback" in err

@@ -8,6 +8,7 @@ import click
 import pytest
 
 from cluster.values.cluster_images import reference_of
+from shoal.cli.session import ProjectChoice
 from shoal.commands.engine.image import holders
 from shoal.commands.stacks.deploy import deploy
 from shoal.deploy.bases import base_changes
@@ -37,7 +38,9 @@ def test_sigterm_ends_a_deployment_as_ctrl_c_does(capsys: pytest.CaptureFixture[
         assert signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
         signal.raise_signal(signal.SIGTERM)
 
-    session = SimpleNamespace(engine=SimpleNamespace(get=get), allow_empty_volumes=False)
+    session = SimpleNamespace(
+        engine=SimpleNamespace(get=get), allow_empty_volumes=False, project=ProjectChoice()
+    )
     chosen = dict.fromkeys(("yes", "dry_run", "prune", "take_over", "allow_commands"), False)
     command = deploy.callback.__wrapped__  # type: ignore[union-attr]
     before = signal.signal(signal.SIGTERM, signal.SIG_DFL)
