@@ -207,6 +207,8 @@ def _choose_environment(context: click.Context, _: click.Parameter, given: str |
     if given is not None:
         if not given.strip():  # an unset variable of a script must not mean production
             raise click.BadParameter("the name is empty")
+        if (first := context.meta.setdefault("shoal.environment", given)) != given:
+            raise click.BadParameter(f"the command names two environments, {first} and {given}: give one")
         context.ensure_object(Session).project.environment = given
 
 

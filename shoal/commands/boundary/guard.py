@@ -61,7 +61,7 @@ class Guard:
 
     def _copying(self, path: str) -> str:
         folder, _, name = path.rpartition("/")
-        if folder != f"{RESTORE}/volumes":
+        if folder != f"{RESTORE}/volumes" or name.startswith(f"{self._own.stack}_"):
             return ""
         return (
             f".\nTo get the backup's data as a new volume: `shoal -e {shlex.quote(self._own.name)} restore "

@@ -94,6 +94,14 @@ async def test_commands_stop_at_another_environment(shoal, live):
     assert before == {each.id: each.spec for each in live.view.all(Service)}
 
 
+async def test_two_flags_may_not_name_different_environments(shoal):
+    ended = await shoal("-e staging env set -e production WRONG=1")
+    assert ended.code
+    assert "two environments, staging and production" in ended.err
+    await allowed(shoal, "staging", "-e production env set -e production RIGHT=1")
+    assert (await shoal("env ls -e production")).out.split() == ["NAME", "STACK", "RIGHT", "shop"]
+
+
 async def test_reading_and_what_is_no_other_environments_stay_allowed(shoal, live):
     for line in (
         "service inspect shop_web",
