@@ -8,12 +8,12 @@ from tests.support.cluster import eventually, playground
 pytestmark = pytest.mark.playground
 
 # No command names the server, so the node has to see its process or its files.
-SCRIPT = 'echo secret > /tmp/password; mkdir -p "$PGDATA"; exec docker-entrypoint.sh "$SERVER"'
+SCRIPT = 'mkdir -p "$PGDATA"; exec docker-entrypoint.sh "$SERVER"'
 ENVIRONMENT = (
     "SERVER=postgres",
     "PGDATA=/d/18/docker",
     "POSTGRES_DB=shop",
-    "POSTGRES_PASSWORD_FILE=/tmp/password",
+    "POSTGRES_PASSWORD=secret",
 )
 
 

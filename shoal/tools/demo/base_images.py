@@ -36,10 +36,13 @@ if [ "$(id -u)" = 0 ]; then
   exec start-stop-daemon --start --chuid postgres:postgres --pidfile /none --exec "$0" -- "$@"
 fi
 if [ ! -e "$PGDATA/PG_VERSION" ]; then
-  initdb --locale C --encoding UTF8 --data-checksums --auth trust --pwfile "$POSTGRES_PASSWORD_FILE"
+  password=${POSTGRES_PASSWORD:-$(cat "$POSTGRES_PASSWORD_FILE")} user=${POSTGRES_USER:-postgres}
+  printf '%s\\n' "$password" |
+    initdb --locale C --encoding UTF8 --data-checksums --auth trust --username "$user" --pwfile /dev/stdin
   echo "host all all all password" >>"$PGDATA/pg_hba.conf"
   printf '%s\\n' "listen_addresses = '*'" "jit = off" >>"$PGDATA/postgresql.conf"
-  echo "CREATE DATABASE $POSTGRES_DB" | postgres --single postgres
+  database=${POSTGRES_DB:-$user}
+  [ "$database" = postgres ] || echo "CREATE DATABASE $database" | postgres --single postgres
 fi
 exec "$@"
 """
