@@ -29,7 +29,7 @@ from bench import (
     rolling_update,
     volume_copies,
 )
-from bench.cluster import IMAGE, SHOAL, Options
+from bench.cluster import IMAGE, SHOAL, Options, released
 from bench.report import hardware, spread, table
 from bench.volume_loads import database, files
 from bench.web import failures, under_load
@@ -37,6 +37,7 @@ from cluster.errors import ShoalError
 from tests.support.acme_server import CADDY
 from tests.support.haproxy import path_with_haproxy
 from tests.support.images import build_image
+from tests.support.releases import RELEASES
 
 RESULTS = Path(__file__).with_name("RESULTS.md")
 BEGIN, END = "<!-- written by python -m bench.compare -->", "<!-- end of the measured figures -->"
@@ -65,10 +66,16 @@ def limits(options: Options) -> str:
     ours, earlier = create_hundred.contest(replace(options, peer=None))
     start, before = (statistics.median(each.up["default"]) for each in (ours, earlier))
     worker, theirs = (memory.measure_worker(each, options).total for each in (SHOAL, options.peer))
+    last = released(RELEASES[-1])
+    idle, idle_before = (memory.measure(each, options)[0].total for each in (SHOAL, last))
     tasks = f"Start {create_hundred.COUNT} tasks"
     rows = [
         (f"{tasks}, beside conmon and crun alone", f"{start:.2f} s", f"{raw:.2f} s", f"{start / raw:.2f}"),
         (f"{tasks}, beside {earlier.name}", f"{start:.2f} s", f"{before:.2f} s", f"{start / before:.2f}"),
+        (
+            f"Memory of an idle node, beside {last.name}",
+            *(f"{idle:.0f} MB", f"{idle_before:.0f} MB", f"{idle / idle_before:.2f}"),
+        ),
         (
             f"Memory of an idle worker, beside {options.peer.name}",
             *(f"{worker:.0f} MB", f"{theirs:.0f} MB", f"{worker / theirs:.2f}"),
