@@ -38,15 +38,21 @@ def read(path: str | os.PathLike[str], limit: int = MAX_BYTES, *, keep_cr: bool 
     return decode(data, str(path), limit, keep_cr=keep_cr)
 
 
-def read_input(limit: int = MAX_BYTES) -> str:
+def read_input() -> str:
     """Read standard input to its end, as `read` reads a file. Raises InvalidArgument."""
-    return decode(sys.stdin.buffer.read(limit + 1), "standard input", limit)
+    return decode(sys.stdin.buffer.read(MAX_BYTES + 1), "standard input")
 
 
 def input_line() -> str:
     """Read one line that is typed, or the first line with text that is piped in, without its outer blanks."""
-    is_text = sys.stdin.isatty() or not hasattr(sys.stdin, "buffer")  # a calling program may set a StringIO
-    return (sys.stdin.readline() if is_text else read_input()).strip().partition("\n")[0].strip()
+    if sys.stdin.isatty() or not hasattr(sys.stdin, "buffer"):  # a calling program may set a StringIO
+        return sys.stdin.readline().strip()
+    while line := sys.stdin.buffer.readline(MAX_BYTES + 1):  # the writer may keep the pipe open
+        if b"\0" in line:  # in UTF-16, a line does not end at this byte
+            line += sys.stdin.buffer.read(MAX_BYTES)
+        if text := decode(line, "standard input").strip():
+            return text.partition("\n")[0].strip()
+    return ""
 
 
 def head(path: str | os.PathLike[str], count: int) -> bytes:

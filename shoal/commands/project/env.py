@@ -130,8 +130,13 @@ def _check_owner(session: Session, file: Path) -> None:
 def _ask(name: str) -> str:
     if sys.stdin.isatty():
         return str(click.prompt(name, hide_input=True, err=True))
-    text = text_file.read_input(_MAX_INPUT)
+    data = sys.stdin.buffer.read(_MAX_INPUT + 1)
+    text = text_file.decode(data, "standard input", _MAX_INPUT)
     first, _, rest = text.partition("\n")
+    if rest.strip() and text != text_file.decode(data, "standard input", keep_cr=True):
+        eprint(
+            f"{name} is stored with Unix line ends. To keep a file's exact bytes, use `shoal secret create`."
+        )
     if not (value := text if rest.strip() else first):
         raise InvalidArgument(f"standard input has no value for {name}: for an empty one, write {name}=")
     return value

@@ -85,7 +85,8 @@ async def test_a_piped_key_keeps_its_last_line_end_and_a_password_does_not(shoal
         b"\xef\xbb\xbfword\r\n\r\n": "word",
     }.items():
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(given)))
-        await ok(shoal, "env set TOKEN")
+        told = (await ok(shoal, "env set TOKEN")).err
+        assert ("Unix line ends" in told) == (b"\r" in given and "\n" in kept)
         assert json.loads((await ok(shoal, "env ls --values --format json")).out)[0]["Value"] == kept
 
 

@@ -71,3 +71,9 @@ def test_a_line_of_input_may_come_as_bytes_or_as_text(monkeypatch: pytest.Monkey
     for stream in (io.StringIO("key\n"), io.TextIOWrapper(io.BytesIO(b"\xef\xbb\xbf\r\nkey \r\nmore"))):
         monkeypatch.setattr("sys.stdin", stream)
         assert input_line() == "key"
+
+
+def test_a_line_of_input_leaves_the_rest_unread(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.stdin", stream := io.TextIOWrapper(io.BytesIO(b"key\nmore")))
+    assert input_line() == "key"
+    assert stream.buffer.read() == b"more"
