@@ -26,6 +26,8 @@ log = logging.getLogger("shoal.api")
 API_VERSION = written(MAX_API_VERSION)
 MIN_API_VERSION = written(LOWEST)
 
+ROUTER_STRIPS_VERSIONS = web.AppKey("router strips versions", bool)
+"""Such an application needs each route only once."""
 RULES = web.AppKey("rules", dict[str, Rule])
 """An application keeps the rule of each route here, by its `route_name`."""
 WARNINGS = web.RequestKey("warnings", list[str])
@@ -124,7 +126,8 @@ def add_route(
     if rule is not None:
         app.setdefault(RULES, {})[route_name(method, path)] = rule
     app.router.add_route(method, path, handler)
-    app.router.add_route(method, r"/v{api:[0-9]{1,3}\.[0-9]{1,3}}" + path, handler)
+    if not app.get(ROUTER_STRIPS_VERSIONS):
+        app.router.add_route(method, r"/v{api:[0-9]{1,3}\.[0-9]{1,3}}" + path, handler)
 
 
 def route_name(method: str, path: str) -> str:

@@ -24,7 +24,7 @@ from shoal.daemon.swarm.parts import SwarmParts
 from worker.api import containers, disk_usage, system, unsupported, volumes
 from worker.api.container import container_commit
 from worker.api.csrf import own_pages_only
-from worker.api.http import add_common_headers, errors_middleware
+from worker.api.http import ROUTER_STRIPS_VERSIONS, add_common_headers, errors_middleware
 from worker.api.image import auth, build, buildkit, images
 from worker.api.shielded import ShieldedRequests
 from worker.build.builder import Builder
@@ -61,6 +61,8 @@ def node_app(
         ],
         client_max_size=guard.bounds.body_bytes,
     )
+    ignore_versions(app)
+    app[ROUTER_STRIPS_VERSIONS] = True
     ShieldedRequests().install(app)
     app.on_response_prepare.append(add_common_headers)
     app.on_response_prepare.append(add_warning_headers)
@@ -91,6 +93,5 @@ def node_app(
     page.routes(app, on=web_page)
     if web_port is not None and logins is not None:
         web_login.routes(app, web_port, logins, swarm.membership, web_page=web_page)
-    ignore_versions(app)
     diagnosis.routes(app, engine.network, proxy, swarm.store, swarm.membership)
     return app

@@ -9,6 +9,7 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from cluster.errors import Forbidden
 from cluster.rbac import Caller, UserRole
+from manager.serving.routing import ignore_versions
 from shoal.daemon.routes import check
 from tests.compatibility.routes import node_app, routes_of
 from worker.api import http
@@ -71,6 +72,7 @@ async def client() -> AsyncIterator[TestClient[web.Request, web.Application]]:
 
     served = node_app()
     app = web.Application(middlewares=[only_rights])
+    ignore_versions(app)  # as the served application does
     app[http.RULES] = served[http.RULES]
     app.router.add_get("/undeclared", _undeclared)
     for route in served.router.routes():

@@ -19,11 +19,10 @@ from worker.api.image import build_session
 from worker.api.image.build_lines import Lines
 from worker.api.image.build_session import Uploads, named, received
 from worker.api.shielded import while_client_waits
-from worker.build import reading, support
+from worker.build import support
 from worker.build.builder import Builder
 from worker.build.options import BuildClient, BuildOptions, CommandFailed
 from worker.build.process.running import Runner
-from worker.build.sources import context, remote
 from worker.build.workspace import in_threads
 from worker.containers.request import HostConfig
 from worker.engine import Engine
@@ -118,6 +117,9 @@ async def _unused(order: BuildOptions) -> list[str]:
 
 
 async def _order(request: web.Request, builder: Builder, folder: Path, process: Runner) -> BuildOptions:
+    from worker.build import reading  # as in the builder: most nodes never build
+    from worker.build.sources import context, remote
+
     query = request.query
     if url := query.get("remote", ""):
         files = await process.call(remote.fetch, url, folder, named(request, "buildargs"))
