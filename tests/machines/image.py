@@ -29,7 +29,7 @@ NEEDED = tuple(need.packages["apt"][0] for need in needs() if need.level is not 
 """What `shoal install` and `make demo` would ask for: the machines have no way to the package servers."""
 RECOMMENDED = ("haproxy", "rsync", "btrfs-progs")
 TOOLS = (
-    *("nftables", "firewalld", "ufw", "make", "git"),
+    *("nftables", "firewalld", "ufw", "make", "git", "apparmor"),
     *("python3-apt", "tini", "rsync", "btrfs-progs", "drbd-utils", "e2fsprogs", "restic"),
 )
 """The firewalls that are turned on, and what readers and Ansible have."""
