@@ -66,6 +66,7 @@ class Folder:
     method is one step, which a loss of power does not undo."""
 
     driver, is_open, capacity, last_size = DRIVER, True, 0, -1
+    damage, unusable = "", False
 
     def __init__(
         self, machine: "Machine", name: str, labels: Mapping[str, str], options: Mapping[str, str]

@@ -33,7 +33,7 @@ def stored(home: Path) -> Obeyed:
     except FileNotFoundError:
         pass
     except UNREADABLE as error:
-        if path.stat().st_size:  # it is empty until the first order
+        if path.read_bytes():  # it is empty until the first order
             log.warning("%s is damaged (%s): the volume waits for the managers' order", path, error)
     return Obeyed()
 

@@ -6,7 +6,6 @@ from contextlib import suppress
 
 from cluster.errors import Conflict, ShoalError
 from cluster.seams import SECOND, Clock
-from cluster.system.state_files import write_durably
 from cluster.volumes.replicated import (
     DRIVER,
     FOLDER,
@@ -67,7 +66,7 @@ class Home:
             with suppress(OSError):  # the option only informs, and a full disk must not keep an order back
                 store.convert(name, options)
         if not (mark := store.get(name).path.with_name(MIRROR)).exists():
-            write_durably(mark, b"", wait=False)
+            mark.touch()  # `slots.write` syncs the file and its folder with the first record
             self.copy.obeyed = steps.Obeyed()
 
     def filling(self) -> str:
