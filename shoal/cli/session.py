@@ -203,8 +203,8 @@ empty_volumes_option = flag(
 )
 
 
-def _choose_environment(context: click.Context, _: click.Parameter, given: str | None) -> None:
-    if given is not None:
+def _choose_environment(context: click.Context, _: click.Parameter, names: tuple[str, ...]) -> None:
+    for given in names:
         if not given.strip():  # an unset variable of a script must not mean production
             raise click.BadParameter("the name is empty")
         if (first := context.meta.setdefault("shoal.environment", given)) != given:
@@ -216,6 +216,7 @@ environment_option = one(
     "-e --environment",
     "The project's environment, such as staging (default SHOAL_ENVIRONMENT)",
     metavar="ENVIRONMENT",
+    multiple=True,  # or click would silently take the last of two
     expose_value=False,
     callback=_choose_environment,
 )

@@ -95,9 +95,10 @@ async def test_commands_stop_at_another_environment(shoal, live):
 
 
 async def test_two_flags_may_not_name_different_environments(shoal):
-    ended = await shoal("-e staging env set -e production WRONG=1")
-    assert ended.code
-    assert "two environments, staging and production" in ended.err
+    for line in ("-e staging env set -e production WRONG=1", "env set -e staging -e production WRONG=1"):
+        ended = await shoal(line)
+        assert ended.code
+        assert "two environments, staging and production" in ended.err
     await allowed(shoal, "staging", "-e production env set -e production RIGHT=1")
     assert (await shoal("env ls -e production")).out.split() == ["NAME", "STACK", "RIGHT", "shop"]
 
