@@ -42,8 +42,9 @@ def second_server(view: View, service_id: str, spec: ServiceSpec) -> str:
         return ""
     return (
         f"service {spec.name} can't have {replicas(spec)} replicas: a second server would corrupt "
-        f"{database}. Keep one replica, or give each its own data with {{{{.Task.Slot}}}} in the mount's "
-        f"source. If the replicas are not servers of that data, {sharing_advice(spec, database.data)}"
+        f"{database}. Keep one replica: set `deploy.replicas: 1` in the Compose file, or run "
+        f"{one_replica_advice(spec)}. If the replicas are not servers of that data, "
+        f"{sharing_advice(spec, database.data)}"
     )
 
 
