@@ -94,7 +94,9 @@ def exposure(session: Session) -> None:
     """Print what travels unencrypted between the nodes' public addresses, and how to encrypt it."""
     from shoal.tools.provision.exposure import of_cluster
 
-    for line in of_cluster(session.engine):
+    if not (lines := of_cluster(session.engine)):
+        eprint("No traffic between nodes uses a public address.")
+    for line in lines:
         print_line(line)
 
 
