@@ -58,7 +58,8 @@ class Storage:
         """Return the local networks as last saved. Raises DamagedFile."""
         advice = (
             f"it lists this node's local networks. Run {move_aside(self._networks)}, start shoald, and "
-            "create those networks again. The cluster's networks are not affected"
+            "create those networks again. Then `docker restart` their containers, which are cut off until "
+            "then. The cluster's networks are not affected"
         )
         return read_with_spare(self._networks, _networks.decode, advice) or []
 

@@ -9,6 +9,7 @@ state.json and each certificate file have a spare copy beside them, from which a
 """
 
 import hashlib
+import shlex
 import shutil
 import ssl
 from collections.abc import Sequence
@@ -116,10 +117,15 @@ class MembershipStore:
             data_path_address="ADDRESS",
             managers=(ManagerAddress(peer.node_id, "ADDRESS:2377"),),
         )
+        template = self.root / "template.json"  # in the log, the quotes of JSON would be escaped
+        try:
+            write_durably(template, msgspec.json.format(msgspec.json.encode(membership)), 0o600)
+        except OSError:
+            return ""
         return (
-            f"keep {self.raft}, which has the cluster's state, and restore the file from a copy. Or "
-            "write this into the file, with this node's IP address for ADDRESS and with your ports if they "
-            f"differ, and start shoald: {msgspec.json.encode(membership).decode()}"
+            f"keep {self.raft}, which has the cluster's state, and restore the file from a copy. Or run "
+            f"`sudo cp {shlex.join([str(template), str(self._state)])}`, replace each ADDRESS in the file "
+            "with this node's IP address, correct the ports if yours differ, and start shoald"
         )
 
     def exists(self) -> bool:

@@ -40,4 +40,9 @@ def test_a_node_with_empty_state_files_serves_again(docker_command, archive, tmp
         assert not [name for name in (*FILES, *records) if name not in log]
         assert records[0] in node.refused("volume", "prune", "--force")
         assert (host.data / "containers" / box["Id"] / "upper/f").read_text() == "kept\n"
-        assert node.docker(*run, "-v", f"{box['Mounts'][0]['Name']}:/v", "busybox", "cat", "/v/f") == "kept"
+        listing, moving = node.refused("volume", "prune", "--force").split("`")[1::2]
+        (anonymous,) = node.docker(*listing.split()[1:], "--quiet").split()
+        node.docker(*run, "--name", "box", "-v", f"{anonymous}:/v", "busybox", "true")
+        node.playground.run("host1", moving.split()[1:])
+        node.docker("volume", "prune", "--force")
+        assert node.docker(*run, "--volumes-from", "box", "busybox", "cat", "/v/f") == "kept"

@@ -193,7 +193,9 @@ class Layout:
             return ""
         return (
             f"{home / CONFIG} is damaged: the container is stopped and not listed. Its volumes are kept, and "
-            f"so are its own files, in {home / 'upper'}. Create the container again, then run "
+            f"so are its own files, in {home / 'upper'}. Create the container again, and mount its former "
+            "anonymous volumes by name, or a later prune deletes them: `docker volume ls --filter "
+            "dangling=true` lists them. Then run "
             f"{move_aside(home, self.root.with_name(f'container-{id[:12]}'))}"
         )
 

@@ -83,7 +83,7 @@ def volumes(root):
 
 
 def follow(advice):
-    subprocess.run(shlex.split(re.search("`sudo (mv .*?)`", advice)[1]), check=True)
+    subprocess.run(shlex.split(re.search("`sudo ((?:mv|cp) .*?)`", advice)[1]), check=True)
 
 
 def refusal(load, path):
@@ -140,7 +140,8 @@ def test_a_manager_without_a_spare_is_told_what_to_write(manager, damage):
     before, path = manager.load(), manager.root / "state.json"
     for copy in manager.root.glob("state.json*"):
         copy.write_bytes(damage)
-    path.write_text(refusal(manager.load, path).rpartition(" ")[2].replace("ADDRESS", "192.0.2.1"))
+    follow(refusal(manager.load, path))
+    path.write_text(path.read_text().replace("ADDRESS", "192.0.2.1"))
     assert manager.load() == before
 
 
