@@ -222,6 +222,15 @@ class ClusterRecords:
             if new.serving and not ((old := self._endpoints[new.network_id].get(new.task_id)) and old.serving)
         }
 
+    def started_together(self, tasks: Iterable[str], fresh: set[str]) -> set[str]:
+        """Return the fresh tasks of these tasks' services that get connections, as no older task serves."""
+        together: set[str] = set()
+        for key in set(self.services_of(tasks)):
+            serving = {each.task_id for each in self.tasks(key) if each.serving}
+            if serving <= fresh:
+                together |= serving
+        return together
+
     def serving(
         self,
         network_id: str,

@@ -366,11 +366,12 @@ class ClusterNetworks:
     async def _let_in(self, tasks: set[str]) -> None:
         """Send tasks connections that still serve after a moment: many a broken program ends in its first.
 
-        Until then they get some only if nobody else serves.
+        Until then they get some only if nobody else serves. Replicas that got connections for that reason are
+        let in together, or the later ones would lose their sticky clients for the rest of their moment.
         """
         await asyncio.sleep(self.spare)
         async with self._work.lock:
-            self.fresh -= tasks
+            self.fresh -= tasks | self._records.started_together(tasks, self.fresh)
             self._touched.add_services(self._records.services_of(tasks))
         while True:
             try:

@@ -232,6 +232,18 @@ def test_a_task_that_just_began_to_serve_is_spared_while_others_serve(lab: Lab) 
         pass
 
 
+def test_a_new_task_that_got_connections_keeps_them_when_an_earlier_one_is_let_in(lab: Lab) -> None:
+    cluster = Cluster(lab, 2)
+    second = cluster.hosts[1]
+    for name, number in (("t1", 10), ("t2", 11)):
+        cluster.task(name, 1, number)
+        cluster.serving(name, serving=False)
+    for name, seconds in (("t2", 600), ("t1", 0.001)):
+        second.call("spare", seconds)
+        cluster.serving(name, serving=True)
+    assert {answer.split()[0] for answer in cluster.through(2, 6)} == {"t1", "t2"}
+
+
 def test_udp_flows_leave_a_withdrawn_task(lab: Lab) -> None:
     cluster = Cluster(lab, 2)
     cluster.task("t1", 1, 10)
