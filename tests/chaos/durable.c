@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -145,6 +146,9 @@ static int mirror_directory(int fd, const char *path)
     FILE *out = NULL;
     if (identity(fd, "", AT_EMPTY_PATH, name + 2, sizeof name - 2) || (shadow = shadow_of(path)) < 0)
         return -1;
+    /* Two threads may sync one directory at once. They take turns, so that the later listing is the one that stays. */
+    while (flock(shadow, LOCK_EX) && errno == EINTR)
+        continue;
     snprintf(fresh, sizeof fresh, "%s.%d", name, getpid());
     target = openat(shadow, fresh, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
     if (target >= 0 && (out = fdopen(target, "w"))) {
@@ -152,6 +156,7 @@ static int mirror_directory(int fd, const char *path)
         if (fclose(out) || result || renameat(shadow, fresh, shadow, name))
             result = -1;
     }
+    flock(shadow, LOCK_UN); /* a child that was forked meanwhile would keep the lock */
     close(shadow);
     return result;
 }
