@@ -2,12 +2,13 @@
 
 import shutil
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.playground.containers.commands import run, start
-from tests.support.cluster import Cluster
+from tests.support.cluster import Cluster, playground
 from tests.support.registries import OPEN
 
 pytestmark = pytest.mark.playground
@@ -85,7 +86,16 @@ def test_an_image_is_mounted(engine: Cluster) -> None:
     assert "bin" in engine.docker("run", "--rm", "--mount", mount, "busybox", "ls", "/image").split()
 
 
-def test_space_is_counted_and_set_free(node: Cluster) -> None:
+@pytest.fixture
+def new_node(docker_command: None, archive: Path) -> Iterator[Cluster]:
+    """A host with only busybox: on a shared one, other modules leave images that share its layer."""
+    with playground(hosts=1, managers=1) as node:
+        node.load(archive)
+        yield node
+
+
+def test_space_is_counted_and_set_free(new_node: Cluster) -> None:
+    node = new_node
     script = "head -c 3000000 /dev/zero > /file; head -c 5000000 /dev/zero > /data/file"
     mounts = ("--volume", "data:/data", "--volume", "/anonymous")
     node.docker("run", "--name", "writer", *mounts, "busybox", "sh", "-c", script)
