@@ -185,7 +185,8 @@ async def test_a_manager_that_knows_nothing_yet_says_so() -> None:
         TestClient(TestServer(engine_app(LoneManager()))) as client,
         client.get("/swarm", headers=STALE_READ) as answer,
     ):
-        assert (answer.status, READ in answer.headers) == (503, False)
+        assert answer.status == 503
+        assert READ not in answer.headers
         assert "has not learnt the cluster's state yet" in (await answer.json())["message"]
 
 

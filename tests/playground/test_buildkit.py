@@ -309,7 +309,8 @@ def test_credentials_of_urls_are_redacted(
     for name, code in (("private", 0), ("absent", 1), ("absent.git", 1)):
         path = context(tmp_path / name, f"FROM busybox\nADD http://u:PASSWORD@{SERVER}/{name} /f\n")
         done = build("-t", "redacted", path)
-        assert (done.returncode, b"PASSWORD" in done.stderr) == (code, False), done.stderr
+        assert done.returncode == code, done.stderr
+        assert b"PASSWORD" not in done.stderr, done.stderr
     assert f"ADD http://xxxxx@{SERVER}/private" in engine.docker("history", "--no-trunc", "redacted")
     assert "PASSWORD" not in (engine.playground.host("host1").data / "build/cache.json").read_text()
 

@@ -204,7 +204,8 @@ def test_a_drained_volume_stops_its_tasks(disks: Disks) -> None:
     status, answer = cluster.curl(
         "host1", "PUT", "/volumes/paper?version=1", {"Spec": {"Availability": "pause"}}
     )
-    assert (status, "update out of sequence" in answer["message"]) == (400, True)
+    assert status == 400
+    assert "update out of sequence" in answer["message"]
 
 
 def test_the_manual(disks: Disks, tmp_path: Path) -> None:

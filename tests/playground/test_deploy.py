@@ -44,7 +44,8 @@ def test_an_interrupted_deployment_goes_on_and_keeps_others_out(cluster: Cluster
                 lambda: [t for t in cluster.tasks("app_migrate") if t["Status"]["State"] == "running"],
             )
             code, second = deploy(cluster, file)
-            assert (code, "is being deployed by" in second["Error"]) == (1, True), second
+            assert code == 1, second
+            assert "is being deployed by" in second["Error"], second
         finally:
             first.send_signal(signal.SIGINT)
         assert json.loads(first.communicate()[0])["Status"] == "interrupted"
@@ -59,7 +60,8 @@ def test_an_interrupted_deployment_goes_on_and_keeps_others_out(cluster: Cluster
     version = cluster.inspect("service", "app_web")["Version"]
     assert deploy(cluster, file)[1]["Status"] == "unchanged"
     code, other = deploy(cluster, write(tmp_path / "two", wiki={}), "--prune")
-    assert (code, "seems to be another project" in other["Error"]) == (1, True), other
+    assert code == 1, other
+    assert "seems to be another project" in other["Error"], other
     assert cluster.inspect("service", "app_web")["Version"] == version
 
 
@@ -77,7 +79,8 @@ def test_it_takes_over_a_stack_and_stops_at_a_canary(cluster: Cluster, tmp_path:
     after = {"depends_on": ["web"]}
     file = write(tmp_path, web=web, debug={"profiles": ["debug"]}, later=after)
     code, result = deploy(cluster, file, "--prune")
-    assert (code, "deploys the rest" in result["Error"]) == (4, True), result
+    assert code == 4, result
+    assert "deploys the rest" in result["Error"], result
     assert cluster.docker("service", "ls", "--format", "{{.Name}}").split() == ["app_debug", "app_web"]
 
 

@@ -381,4 +381,5 @@ def test_a_command_outlives_the_leader_and_ends_with_its_node(healthy: Cluster) 
         assert line(client) == "after"
         healthy.playground.kill(there)
         code, errors = ending(client)
-        assert (code, f"on node {there} was lost" in errors) == (1, True)
+        assert code == 1
+        assert f"on node {there} was lost" in errors

@@ -41,7 +41,9 @@ def test_addresses_names_and_traffic(cluster: Cluster) -> None:
     assert cluster.spread(servers) == ["host1", "host2", "host3"]
     network = cluster.inspect("network", "shop")
     four, six = network["IPAM"]["Config"]
-    assert (network["EnableIPv6"], ":" in four["Subnet"], four["Gateway"][-2:]) == (True, False, ".1")
+    assert network["EnableIPv6"] is True
+    assert ":" not in four["Subnet"]
+    assert four["Gateway"][-2:] == ".1"
     assert ipaddress.ip_network(six["Subnet"]).subnet_of(ipaddress.ip_network("fd00::/8"))
     assert ipaddress.ip_address(six["Gateway"]) == ipaddress.ip_network(six["Subnet"])[1]
 

@@ -49,7 +49,8 @@ def test_a_lost_host_is_one_message_and_lost_data_another(
         assert "pinned" in [each["subject"] for each in lost["effects"]]
         assert "without the data of its volume data" in left["text"]
         health = attempt(cluster, "cluster", "health")
-        assert (health.returncode, "without the data of its volume data" in health.stdout) == (3, True)
+        assert health.returncode == 3
+        assert "without the data of its volume data" in health.stdout
 
         cluster.playground.heal()
         hook.wait("ended", "host2")

@@ -63,7 +63,9 @@ def test_a_service_from_its_creation_to_the_removal_of_its_stack(client: Client)
 
     data, command = bytes(range(256)) * 20_000, ["sh", "-c", "cat; echo $A $PWD >&2; exit 3"]
     done = client.exec("shop_web.2", command, stdin=data, env={"A": "b"}, workdir="/bin")
-    assert (done.exit_code, done.stdout == data, done.stderr) == (3, True, b"b /bin\n")
+    assert done.exit_code == 3
+    assert done.stdout == data
+    assert done.stderr == b"b /bin\n"
     with pytest.raises(TimedOut):
         client.exec("shop_web", ["sleep", "1000"], timeout=0.5)
 

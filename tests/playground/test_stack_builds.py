@@ -153,7 +153,8 @@ def test_previews_share_a_cache_that_production_lacks_and_are_a_teams(
     first = installed("shop-pr-1", "3")
     assert installed("shop-pr-2", "4") == first
     production = installed("shop", "3")
-    assert (production != first, production[:2]) == (True, "1-")
+    assert production != first
+    assert production[:2] == "1-"
 
     serve = ("sh", "-c", "echo admins >/tmp/index.html; httpd -f -h /tmp")
     cluster.docker("run", "-d", "--pull", "never", "--name", "next", "-p", "8098:80", "busybox", *serve)

@@ -26,7 +26,8 @@ def test_a_command_has_input_signals_and_an_exit_code_and_ends_with_its_client(c
     said = ran(cluster, "exec", *options, "web.1", "sh", "-c", script, data=bytes(5 << 20))
     assert said == (7, b"33 /etc b c\n5242880\n", "oh\n")
     code, _, errors = ran(cluster, "exec", task["ID"][:12], "nothing")
-    assert (code, "can't run nothing" in errors) == (127, True)
+    assert code == 127
+    assert "can't run nothing" in errors
 
     with open("/dev/zero", "rb") as endless:  # a signal overtakes input that the command does not read
         script = "trap 'exit 9' TERM; sh -c 'echo up; exec sleep 1000' & wait"  # it is there by then
@@ -43,7 +44,8 @@ def test_a_command_has_input_signals_and_an_exit_code_and_ends_with_its_client(c
         assert line(client) == "up"
         cluster.docker("service", "rm", "web")
         code, errors = ending(client)
-        assert (code, "has ended" in errors) == (1, True)
+        assert code == 1
+        assert "has ended" in errors
 
 
 def test_a_shell_has_the_terminal_and_its_size(cluster: Cluster) -> None:
@@ -158,7 +160,8 @@ def test_a_team_enters_its_own_tasks_with_their_power_while_it_has_the_right(
             assert line(client) == "up"
             assert ran(cluster, "user", "update", "tina", "--allow", "cp")[0] == 0
             code, errors = ending(client)
-            assert (code, "revoked" in errors) == (1, True)
+            assert code == 1
+            assert "revoked" in errors
         eventually("its process is gone", lambda: "sleep 1000" not in cluster.enter(task, "ps"))
         records = cluster.curl("host3", "GET", '/shoal/audit?filters=%7B"user":%5B"tina"%5D%7D')[1]
         uses = [(each["Action"], each["Differences"][-1].startswith("refused")) for each in records]

@@ -89,7 +89,9 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     for line in (*lacking, *later, *usual):
         status, said = typed(old, capfd, *line.split())
         if (line in lacking and old.release not in since(THIRD)) or (line in later and old.release == FIRST):
-            assert (status, "is an older Shoal" in said, "shoal upgrade" in said) == (1, True, True), said
+            assert status == 1, said
+            assert "is an older Shoal" in said, said
+            assert "shoal upgrade" in said, said
         else:
             assert is_well(status, said), f"{line}: {said}"
 
@@ -112,11 +114,15 @@ def check_the_client_deploys(old: MixedCluster, capfd: pytest.CaptureFixture[str
     (file := folder / "early.yml").write_text("services: {one: {image: busybox, deploy: {replicas: 0}}}")
     deploy = ("deploy", "-f", str(file), "-p", "early", "--yes", "--resolve-image", "never")
     status, said = typed(old, capfd, *deploy)
-    assert (status, "Stack early is deployed." in said, "Release" in said) == (0, True, False), said
+    assert status == 0, said
+    assert "Stack early is deployed." in said, said
+    assert "Release" not in said, said
     status, said = typed(old, capfd, *deploy, "one")
-    assert (status, "shoal cluster finalize" in said) == (1, True), said
+    assert status == 1, said
+    assert "shoal cluster finalize" in said, said
     status, said = typed(old, capfd, "stack", "deploy", "--wait", "--resolve-image=never", str(file), "early")
-    assert (status, "service early_one: " in said) == (0, True), said
+    assert status == 0, said
+    assert "service early_one: " in said, said
     assert typed(old, capfd, "stack", "rm", "--wait", "early")[0] == 0
 
 
@@ -130,7 +136,8 @@ def check_way_back(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     if old.release in since(FOURTH):
         (known,) = (each.labels for each in releases() if each.version == VERSIONS[old.release])
         if OPTIONS.keys() <= known:
-            assert (named, f"This goes back to Shoal {VERSIONS[old.release]}," in said) == (set(), True), said
+            assert named == set(), said
+            assert f"This goes back to Shoal {VERSIONS[old.release]}," in said, said
         else:  # these two have a label for each of today's options
             assert named <= {"service examples", "service nonsense"}, said
     elif old.release == SECOND:

@@ -182,7 +182,8 @@ async def test_an_image_comes_without_attestations_that_cannot_be_had(node: Node
     name = f"{node.registry.host}/app:1"
     await node.store.pull(name, platform="linux/amd64")
     (statement,) = await node(f"/v1.55/images/{name}/attestations", statement="1")
-    assert (statement["PredicateType"], "Statement" in statement) == (PROVENANCE, False)
+    assert statement["PredicateType"] == PROVENANCE
+    assert "Statement" not in statement
 
 
 async def test_an_image_that_was_loaded_has_no_origin(node: Node) -> None:

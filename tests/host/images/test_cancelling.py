@@ -62,5 +62,6 @@ async def test_no_piece_follows_the_cancellation(
     )
     await asyncio.wait([task])
     await store.close()
-    assert (task.cancelled(), pieces) == (True, 0)
+    assert task.cancelled()
+    assert pieces == 0
     assert [*store.root.glob("tmp/*"), *store.root.glob("l/*")] == []

@@ -204,7 +204,8 @@ def test_devices_elsewhere_are_made(root: Path) -> None:
     )
     null, disk = (root / "jail/dev/null").stat(), (root / "disk").stat()
     assert (stat.filemode(null.st_mode), null.st_uid, null.st_rdev) == ("crw-rw-rw-", 7, os.makedev(1, 3))
-    assert (stat.S_ISBLK(disk.st_mode), disk.st_rdev, disk.st_nlink) == (True, os.makedev(8, 1), 2)
+    assert stat.S_ISBLK(disk.st_mode) is True
+    assert (disk.st_rdev, disk.st_nlink) == (os.makedev(8, 1), 2)
 
 
 @pytest.mark.parametrize(

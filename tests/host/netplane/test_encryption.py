@@ -442,7 +442,8 @@ def test_a_node_that_cannot_make_the_newest_keys_keeps_none_that_are_over(cluste
     tap = Tap(host)
     cluster.epochs = (old, old + 1)
     cluster.tell()
-    assert (list(cluster.said(host).keys), bool(cluster.said(host).trouble)) == ([old], True)
+    assert list(cluster.said(host).keys) == [old]
+    assert cluster.said(host).trouble
     assert " 0% packet loss" in cluster.ping(1, 2), "by the keys that all have"
     cluster.epochs = (old + 1,)
     cluster.tell()

@@ -223,7 +223,8 @@ async def requests_count_for_the_version_that_got_them(run_dir: Path) -> None:
         return seen, (await node.proxy.trial_counts())["web"] - before
 
     seen, counted = await asked("GET")
-    assert (counted, 7 <= seen[200] <= 9) == ({"requests": 3}, True), (seen, counted)
+    assert counted == {"requests": 3}, (seen, counted)
+    assert 7 <= seen[200] <= 9, (seen, counted)
     faults = ((500, "GET", {500: 3}), (500, "POST", {500: 3}), (0, "POST", {502: 3}), (0, "GET", {}))
     for new.status, method, failures in faults:
         seen, counted = await asked(method)

@@ -126,4 +126,5 @@ async def test_an_empty_mount_point_does_not_move_in_the_place_of_its_disk(pair,
     data.rename(data.with_name("disk"))
     data.mkdir()
     report = await b.obey(MovePhase.COPYING, "a")
-    assert ("its disk is not mounted" in report.error, report.blocks) == (True, True)
+    assert "its disk is not mounted" in report.error
+    assert report.blocks is True

@@ -110,13 +110,15 @@ def a(node):
 async def test_a_volume_is_converted_there_and_back_with_its_old_data_set_aside(a, image):
     before = await a.begin(image=image)
     kept = await a.order("convert", options=TO_SYNC)
-    assert (a.node.data.is_mount(), a.record.sync.size, a.record.unfinished) == (True, 64 << 20, "")
+    assert a.node.data.is_mount()
+    assert (a.record.sync.size, a.record.unfinished) == (64 << 20, "")
     assert tree(a.node.data) == a.aside(kept) == before
     assert [each.id for each in a.node.contents.set_aside()] == [kept]
     (a.node.data / "later").write_text("later")
     later = tree(a.node.data)
     kept = await a.order("convert", options=TO_ASYNC)
-    assert (a.node.data.is_mount(), a.record.sync, a.node.contents.state.role) == (False, None, "present")
+    assert not a.node.data.is_mount()
+    assert (a.record.sync, a.node.contents.state.role) == (None, "present")
     assert tree(a.node.data) == a.aside(kept) == later
 
 
@@ -169,7 +171,9 @@ async def test_another_node_drops_its_async_copy_and_keeps_what_it_had_set_aside
     await Home(NAME, b.local, None, lambda: None, SystemClock()).leave_async(
         Order(NAME, "secondary", generation=2, redundant=True, converted_from="x")
     )
-    assert (b.local.is_sync(NAME), b.contents.storage, b.contents.is_empty()) == (True, "folder", True)
+    assert b.local.is_sync(NAME) is True
+    assert b.contents.storage == "folder"
+    assert b.contents.is_empty() is True
     assert [tree(b.contents.path_of(each.id)) for each in b.contents.set_aside()] == [before]
 
 

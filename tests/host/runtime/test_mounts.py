@@ -309,4 +309,5 @@ def test_the_mounts_of_a_dead_build_are_swept_and_no_others(layer: Path, tmp_pat
     with dead.changing([layer]) as left, living.changing([layer]) as used:
         assert os.path.ismount(left)
         node.sweep("build-1")
-        assert (os.path.ismount(left), os.path.ismount(used)) == (False, True)
+        assert os.path.ismount(left) is False
+        assert os.path.ismount(used) is True

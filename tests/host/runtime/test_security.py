@@ -201,7 +201,8 @@ async def test_users(runtime: OCIRuntime, config: MakeConfig) -> None:
     with pytest.raises(Exception, match="unable to find user mallory"):
         await runtime.start_container(made.id)
     failed = runtime.get(made.id)[1]
-    assert (failed.exit_code, "mallory" in failed.error) == (128, True)  # an inspect tells it, too
+    assert failed.exit_code == 128
+    assert "mallory" in failed.error  # an inspect tells it, too
 
 
 async def test_a_password_file_that_is_a_link_out_is_not_followed(

@@ -146,7 +146,8 @@ def test_images_leave_and_come_as_a_whole(node: Cluster, web_image: str, tmp_pat
     change = 'CMD ["sh", "-c", "cat /greeting; ls /data /etc/group"]'
     node.docker("commit", "--message", "kept", "--change", change, "changed", "spare:2")
     done = node.attempt("run", "--rm", "spare:2")
-    assert (done.stdout.split(), "/etc/group: No such file" in done.stderr) == (["hello", "/data:"], True)
+    assert done.stdout.split() == ["hello", "/data:"]
+    assert "/etc/group: No such file" in done.stderr
     layers = [node.inspect("image", name)["RootFS"]["Layers"] for name in ("busybox", "spare:2")]
     assert layers[1][:-1] == layers[0]
     node.docker("rm", "changed")

@@ -174,7 +174,8 @@ async def test_it_is_told_also_while_the_session_is_opened_anew(world: World) ->
     await world.clock.advance(SECOND)
     assert leaving.done()
     first, second = (channel for channel in world.channels if channel.address == "a")
-    assert (Leaving() in first.sent, second.sent[-1]) == (False, Leaving())
+    assert Leaving() not in first.sent
+    assert second.sent[-1] == Leaving()
     await stop(world, running)
 
 

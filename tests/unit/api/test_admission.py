@@ -214,7 +214,8 @@ async def test_a_plan_refuses_what_the_api_refuses(api: Api, kind: str, spec: Js
 )
 async def test_a_mistyped_field_of_shoal_s_own_request_is_refused(api: Api, path: str, body: Json) -> None:
     status, answer = await api("POST", path, body)
-    assert (status, "unknown field" in answer["message"]) == (400, True)
+    assert status == 400
+    assert "unknown field" in answer["message"]
 
 
 async def test_a_rollback_names_the_host_name_that_it_takes_away(api: Api) -> None:

@@ -121,7 +121,8 @@ async def test_the_domain_waits_for_the_end_of_an_upgrade(api: Api) -> None:
 )
 async def test_what_is_no_domain_is_refused(api: Api, text: str) -> None:
     status, answer = await api("POST", UPDATE, {"Domain": text})
-    assert (status, "domain" in answer["message"]) == (400, True)
+    assert status == 400
+    assert "domain" in answer["message"]
 
 
 @pytest.mark.parametrize(

@@ -122,4 +122,5 @@ async def test_keys_are_stored_and_never_shown(api: Api) -> None:
 )
 async def test_a_bad_setting_is_refused(api: Api, wanted: dict[str, Any], words: str) -> None:
     status, answer = await api("POST", "/shoal/ingress/update", wanted)
-    assert (status, words in answer["message"]) == (400, True), answer
+    assert status == 400, answer
+    assert words in answer["message"], answer

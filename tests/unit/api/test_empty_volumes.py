@@ -148,7 +148,8 @@ async def test_a_replicated_volume_s_name_is_checked_at_once(api: Api) -> None:
     }
     spec = {"Name": "db", "TaskTemplate": {"ContainerSpec": {"Image": "x", "Mounts": [mount]}}}
     status, said = await api("POST", "/services/create", spec)
-    assert (status, "volume name" in said["message"]) == (400, True)
+    assert status == 400
+    assert "volume name" in said["message"]
 
 
 @pytest.mark.parametrize("drained", [False, True])

@@ -237,7 +237,8 @@ async def test_filters_that_say_nothing(filled: Api, path: str, filters: str) ->
 )
 async def test_filters_that_make_no_sense(filled: Api, path: str, filters: str, words: str) -> None:
     status, problem = await filled("GET", f"/{path}?filters={filters}")
-    assert (status, words in problem["message"]) == (400, True), problem
+    assert status == 400, problem
+    assert words in problem["message"], problem
 
 
 @pytest.mark.parametrize(
@@ -258,7 +259,8 @@ async def test_words_that_a_filter_does_not_know(
     filled: Api, path: str, filters: dict[str, Any], words: str
 ) -> None:
     status, problem = await filled("GET", f"/{path}?filters={quote(json.dumps(filters))}")
-    assert (status, words in problem["message"]) == (400, True), problem
+    assert status == 400, problem
+    assert words in problem["message"], problem
 
 
 @pytest.mark.timeout(20)  # the pattern keeps a matcher that backtracks busy for years
@@ -364,7 +366,8 @@ async def test_flags_that_are_none(filled: Api, path: str, words: str) -> None:
     index = (await filled.ok("GET", "/swarm"))["Version"]["Index"]
     method = "POST" if "update" in path else "GET"
     status, problem = await filled(method, path.format(index), {} if method == "POST" else None)
-    assert (status, words in problem["message"]) == (400, True)
+    assert status == 400
+    assert words in problem["message"]
 
 
 @pytest.mark.parametrize("version", ["", "x", "-1", "1.5", "9" * 30, "0x10"])
@@ -380,7 +383,8 @@ async def test_flags_that_are_none(filled: Api, path: str, words: str) -> None:
 )
 async def test_versions_that_are_none(filled: Api, path: str, kind: str, version: str) -> None:
     status, problem = await filled("POST", f"/{path}/update?version={version}", {})
-    assert (status, f"invalid {kind} version" in problem["message"]) == (400, True), problem
+    assert status == 400, problem
+    assert f"invalid {kind} version" in problem["message"], problem
 
 
 @pytest.mark.parametrize("version", ["0", "12345", "18446744073709551615"])
@@ -392,5 +396,6 @@ async def test_stale_versions_are_out_of_sequence(filled: Api, path: str, versio
     }.get(path, {})
     before = filled.index
     status, problem = await filled("POST", f"/{path}/update?version={version}", spec)
-    assert (status, "update out of sequence" in problem["message"]) == (400, True), problem
+    assert status == 400, problem
+    assert "update out of sequence" in problem["message"], problem
     assert filled.index == before

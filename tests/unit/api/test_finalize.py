@@ -109,7 +109,8 @@ async def test_no_write_ends_the_way_back_to_the_first_release(api: Api) -> None
         ("POST", "/shoal/rollback", {"To": "1", "All": True}),
     ):
         status, said = await api(*request)
-        assert (status, "shoal cluster finalize" in said["message"]) == (400, True), (request, said)
+        assert status == 400, (request, said)
+        assert "shoal cluster finalize" in said["message"], (request, said)
     assert not any(api.manager.store.view().table(kind).objects for kind in LATER_KINDS)
     assert "shoal cluster finalize" in (await api.ok("GET", "/shoal/overview"))["Note"]
 
@@ -157,7 +158,8 @@ async def test_a_cluster_of_the_third_release_stores_no_deployment_until_it_is_f
     before = api.index
     for request in (("POST", path, wanted), ("GET", path), ("POST", "/shoal/stacks/shop/rollback", {})):
         status, refusal = await api(*request)
-        assert (status, "shoal cluster finalize" in refusal["message"]) == (400, True), request
+        assert status == 400, request
+        assert "shoal cluster finalize" in refusal["message"], request
     assert api.index == before
     frames = {msgspec.msgpack.decode(frame[4:])[0] for frame in api.manager.store.snapshot()}
     assert "node" in frames
@@ -243,7 +245,8 @@ async def test_a_stored_privilege_counts_only_once_it_is_confirmed(api: Api) -> 
     assert "privileged has no effect" in said["Warnings"][0]
 
     status, said = await api("POST", FINALIZE)
-    assert (status, "web: shoal.container.privileged" in said["message"]) == (400, True)
+    assert status == 400
+    assert "web: shoal.container.privileged" in said["message"]
     await api.ok("POST", f"{FINALIZE}?allowPrivileges=true")
     assert labels_sent(api, "founder") == PRIVILEGED
 
@@ -264,7 +267,8 @@ async def test_affinity_groups_wait_for_the_upgrade_and_a_stored_one_blocks_no_u
     await api.ok("POST", f"/services/web/update?version={web['Version']['Index']}", web["Spec"])
     new = {**web["Spec"], "Name": "db"}
     status, said = await api("POST", "/services/create", new)
-    assert (status, "affinity groups can't be used before" in said["message"]) == (400, True)
+    assert status == 400
+    assert "affinity groups can't be used before" in said["message"]
     await api.ok("POST", "/services/create", {**new, "Name": "free", "Labels": {"shoal.affinity": "off"}})
     await api.ok("POST", FINALIZE)
     await api.ok("POST", "/services/create", new)

@@ -535,7 +535,8 @@ async def test_a_rollback_says_what_it_does_with_steps(history: Api) -> None:
     there = history.index
     await update(history, "migrate", "nginx:2")
     done = await back(history, there, "all")
-    assert ("without waiting" in done["Steps"][0], done["FailedSteps"]) == (True, [])
+    assert "without waiting" in done["Steps"][0]
+    assert done["FailedSteps"] == []
 
     def fail(tx: Transaction) -> None:
         step = tx.by_name(Service, "migrate")

@@ -40,7 +40,8 @@ async def test_the_next_one_must_be_for_the_services_names(api: Api) -> None:
     await api.ok("POST", "/services/create", WEB)
     other = secret(certificate("other.test", time.time_ns()))
     status, said = await api("POST", "/shoal/secrets/tls/versions", other)
-    assert (status, "it is not for a.test" in said["message"]) == (400, True)
+    assert status == 400
+    assert "it is not for a.test" in said["message"]
     assert "a secret of another name" in said["message"]
 
 
@@ -56,6 +57,7 @@ async def test_one_that_is_not_valid_now_replaces_no_valid_one(api: Api) -> None
     await api.ok("POST", "/shoal/secrets/tls/versions", beginning_in(0))
     for seconds, words in ((3600, "it is not valid before 2"), (-2 * 86400, "it expired 2")):
         status, said = await api("POST", "/shoal/secrets/tls/versions", beginning_in(seconds))
-        assert (status, words in said["message"]) == (400, True)
+        assert status == 400
+        assert words in said["message"]
     await api.ok("POST", "/shoal/secrets/tls/versions", beginning_in(30))
     assert [each["State"] for each in await api.ok("GET", "/shoal/certificates")] == ["valid"]

@@ -62,16 +62,19 @@ async def test_only_admins_change_it(api: Api) -> None:
 )
 async def test_wrong_settings_are_refused(api: Api, wanted: dict[str, Any], why: str) -> None:
     status, said = await api("POST", UPDATE, wanted)
-    assert (status, why in said["message"]) == (400, True), said
+    assert status == 400, said
+    assert why in said["message"], said
 
 
 async def test_a_service_and_the_ingress_take_no_port_of_each_other(api: Api) -> None:
     await api.ok("POST", "/services/create", publishing(443, PublishMode="host"))
     status, said = await api("POST", UPDATE, {"Enabled": True})
-    assert (status, "in use by service 'web'" in said["message"]) == (400, True)
+    assert status == 400
+    assert "in use by service 'web'" in said["message"]
     await api.ok("POST", UPDATE, {"Enabled": True, "HttpsPort": 8443})
     status, said = await api("POST", "/services/create", publishing(80) | {"Name": "other"})
-    assert (status, "the HTTP ingress has it" in said["message"]) == (400, True)
+    assert status == 400
+    assert "the HTTP ingress has it" in said["message"]
     await api.ok("POST", "/services/create", publishing(80, Protocol="udp") | {"Name": "quic"})
     await api.node("n", "n", description=replace(NEW, hostname="n", shoal_ports=(("tcp", 2377),)))
     assert "Shoal itself needs it" in (await api("POST", UPDATE, {"HttpPort": 2377}))[1]["message"]

@@ -40,7 +40,8 @@ async def test_a_task_takes_its_place_on_the_chosen_node(running: Api) -> None:
     assert new is not None
     assert (new.moves, new.node_id, new.slot, new.desired_state) == ("t1", "b", 1, TaskState.RUNNING)
     status, said = await running("POST", "/shoal/tasks/t1/move", {"Node": "host-b"})
-    assert (status, "another task is taking its place" in said["message"]) == (400, True)
+    assert status == 400
+    assert "another task is taking its place" in said["message"]
 
 
 async def test_a_task_that_failed_to_take_the_place_does_not_count(running: Api) -> None:
@@ -64,7 +65,8 @@ async def test_a_task_that_failed_to_take_the_place_does_not_count(running: Api)
 )
 async def test_why_it_can_not_move(running: Api, node: str, status: int, why: str) -> None:
     found, said = await running("POST", "/shoal/tasks/web.1/move", {"Node": node})
-    assert (found, why in said["message"]) == (status, True), said
+    assert found == status, said
+    assert why in said["message"], said
     assert running.manager.store.view().count(Task) == 1
 
 
@@ -74,4 +76,5 @@ async def test_a_node_that_the_constraints_rule_out_is_refused(running: Api) -> 
     pinned = replace(task.spec, placement=Placement(constraints=["node.hostname==host-a"]))
     await store.update(lambda tx: tx.update(replace(task, spec=pinned)))
     status, said = await running("POST", "/shoal/tasks/web.1/move", {"Node": "host-b"})
-    assert (status, "does not satisfy node.hostname" in said["message"]) == (400, True), said
+    assert status == 400, said
+    assert "does not satisfy node.hostname" in said["message"], said

@@ -79,7 +79,8 @@ async def test_a_host_name_is_one_stack_s_with_all_below_it(
     assert await create(teams, service("b_web", route("shop.b.test,*.apps.b.test,b.all.test")), BOB) == ""
     assert await create(teams, service("b_part", route("all.test", "/b")), BOB) == ""
     said = await create(teams, service("a_x", route(host, path)), ANN)
-    assert ("is taken" in said, bool(said), "b_" in said) == (taken, taken, False), said
+    assert ("is taken" in said, bool(said)) == (taken, taken), said
+    assert "b_" not in said, said
 
 
 async def test_an_administrator_gives_a_team_a_name_below_another_s(teams: Api) -> None:
@@ -139,7 +140,8 @@ async def test_a_port_of_either_mode_is_one_stack_s(teams: Api, theirs: str, our
 
     assert await create(teams, service("b_web", ports=port(theirs)), BOB) == ""
     said = await create(teams, service("a_x", ports=port(ours)), ANN)
-    assert ("port '8070' is already in use" in said, "b_web" in said) == (True, False)
+    assert "port '8070' is already in use" in said
+    assert "b_web" not in said
 
 
 @pytest.mark.parametrize("kind", ["networks", "secrets", "configs"])
@@ -163,14 +165,16 @@ async def test_what_is_in_use_does_not_name_its_user(teams: Api) -> None:
     await create(teams, service("b_web", task=attached, Secrets=[secret("a_pw")]), ADMIN)
     for path in ("/secrets/a_pw", "/networks/proxy"):
         status, said = await teams("DELETE", path, **ANN)
-        assert (status in (400, 403), "b_web" in said["message"]) == (True, False)
+        assert status in (400, 403)
+        assert "b_web" not in said["message"]
 
 
 async def test_a_subnet_is_taken_without_a_name(teams: Api) -> None:
     subnet = {"IPAM": {"Config": [{"Subnet": "10.9.0.0/24"}]}}
     await create(teams, payload("b_net", "b") | subnet, BOB, "networks")
     said = await create(teams, payload("a_net", "a") | subnet, ANN, "networks")
-    assert ("is taken" in said, "b_net" in said) == (True, False)
+    assert "is taken" in said
+    assert "b_net" not in said
 
 
 async def test_a_team_plans_its_own_changes(teams: Api) -> None:
@@ -217,7 +221,8 @@ async def test_a_certificate_by_acme_is_not_removed_while_a_route_serves_it(api:
     await create(api, payload("acme.shop.test", ""), ADMIN, "secrets")
     await create(api, service("a_web", {**route("www.test,shop.test"), "shoal.http.tls": "acme"}), ADMIN)
     status, said = await api("DELETE", "/secrets/acme.shop.test")
-    assert (status, "in use by the following service: a_web" in said["message"]) == (400, True)
+    assert status == 400
+    assert "in use by the following service: a_web" in said["message"]
     await api.ok("DELETE", "/services/a_web")
     await api.ok("DELETE", "/secrets/acme.shop.test")
 

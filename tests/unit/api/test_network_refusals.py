@@ -106,6 +106,7 @@ async def test_a_subnet_with_a_nodes_own_address_is_refused(api: Api) -> None:
 async def test_a_macvlan_of_the_swarm_names_the_nodes_settings(api: Api) -> None:
     wanted: dict[str, Any] = {"Name": "lan", "Driver": "macvlan", "Scope": "swarm"}
     code, problem = await api("POST", "/networks/create", wanted)
-    assert (code, "name it with --config-from" in problem["message"]) == (400, True)
+    assert code == 400
+    assert "name it with --config-from" in problem["message"]
     wanted["ConfigFrom"] = {"Network": "wires"}
     assert (await api("POST", "/networks/create", wanted))[0] == 201

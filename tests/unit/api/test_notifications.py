@@ -134,7 +134,8 @@ async def test_a_failing_channel_is_told_of_on_the_others_until_a_test_gets_thro
     assert heard == ([], ["began no-writes", "began channel/a"])
     assert await told.after(60) == ([], ["ended no-writes"])
     status, said = await api("POST", f"{PATH}/a/test")
-    assert (status, "HTTP status 500" in str(said)) == (409, True)
+    assert status == 409
+    assert "HTTP status 500" in str(said)
     assert (await api("POST", f"{PATH}/c/test"))[0] == 404
     told.broken.clear()
     await api.ok("POST", f"{PATH}/a/test")

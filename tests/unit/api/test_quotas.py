@@ -88,7 +88,8 @@ async def test_an_admin_sets_quotas_and_users_see_their_own(api: Api) -> None:
 )
 async def test_a_quota_that_can_t_be_is_refused(api: Api, wanted: Json, words: str) -> None:
     status, said = await api("POST", "/shoal/quotas/shop", wanted)
-    assert (status, words in said["message"]) == (400, True), said
+    assert status == 400, said
+    assert words in said["message"], said
 
 
 @pytest.mark.parametrize(
@@ -143,7 +144,8 @@ async def test_own_networks_count_by_their_subnets_and_not_by_their_addresses(ap
     )
     assert not await refusal(api, service("shop_web", task={"Networks": [{"Target": "shop_a"}]}))
     status, said = await api("POST", "/networks/create", {"Name": "shop_c", **own}, **ANN)
-    assert (status, "subnets: 1 more needed, 0 of 5 left" in said["message"]) == (403, True)
+    assert status == 403
+    assert "subnets: 1 more needed, 0 of 5 left" in said["message"]
 
 
 async def test_only_what_raises_the_use_is_refused(api: Api) -> None:
@@ -220,7 +222,8 @@ async def test_default_limits_reach_tasks_count_and_change_no_service(api: Api) 
         made = view.by_name(Service, name)
         assert made is not None
         task = TaskFactory(random.Random(1)).of(view.cluster()).new_task(made, 0, slot=1)
-        assert (task_limits(task), dirty(made, replace(task, spec_version=0), None)) == (limits, False)
+        assert task_limits(task) == limits
+        assert dirty(made, replace(task, spec_version=0), None) is False
         plan = await api.ok("POST", "/shoal/plan", {"Services": [service(name, 1, given)]})
         assert plan["Services"][0]["Action"] == "keep"
     assert (await used(api))["MemoryBytes"] == 200 * MIB
@@ -239,7 +242,8 @@ async def test_a_plan_says_what_is_left_and_its_check_refuses(api: Api) -> None:
     said = (await api.ok("POST", "/shoal/plan", large))["Sentences"][-1]
     assert said == "Stack shop would exceed its quota, so this would be refused: tasks 6 of 5."
     (refused,) = (await api.ok("POST", "/shoal/plan?check=true", large, **ANN))["Refusals"]
-    assert (refused["Name"], "2 more needed, 1 of 5 left" in refused["Message"]) == ("shop_cache", True)
+    assert refused["Name"] == "shop_cache"
+    assert "2 more needed, 1 of 5 left" in refused["Message"]
     assert (await api.ok("POST", "/shoal/plan", {"Services": [service("blog_web")]}))["Quotas"] == []
 
 
@@ -253,7 +257,8 @@ async def test_a_rollback_counts_as_one_write(api: Api) -> None:
     await bound(api, Tasks=3)
     for path in ("/shoal/rollback/plan", "/shoal/rollback"):
         status, said = await api("POST", path, {"To": versions[0], "Stack": "shop"}, **ANN)
-        assert (status, "4 more needed, 0 of 3 left" in said["message"]) == (403, True)
+        assert status == 403
+        assert "4 more needed, 0 of 3 left" in said["message"]
     await api.ok("POST", "/shoal/rollback", {"To": versions[1], "Stack": "shop"}, **ANN)
     assert (await api.ok("GET", "/services/shop_web"))["Spec"]["Mode"]["Replicated"]["Replicas"] == 5
 
@@ -295,7 +300,8 @@ async def test_a_cluster_volume_needs_room_for_its_capacity(api: Api) -> None:
     await api.ok("POST", "/volumes/create", volume("shop_a"))
     await api.ok("POST", "/volumes/create", volume("blog_a"))
     status, said = await api("POST", "/volumes/create", volume("shop_b"))
-    assert (status, "volume size: 6MiB more needed, 4MiB of 10MiB left" in said["message"]) == (403, True)
+    assert status == 403
+    assert "volume size: 6MiB more needed, 4MiB of 10MiB left" in said["message"]
 
 
 def urgent(replicas: int = 2, task: Json | None = None, priority: int = 10, **more: Any) -> Json:
@@ -320,7 +326,8 @@ def urgent(replicas: int = 2, task: Json | None = None, priority: int = 10, **mo
 async def test_more_room_at_a_priority_takes_an_operator_or_a_grant(api: Api, spec: Json, words: str) -> None:
     assert not await refusal(api, urgent(), OLGA)
     said = await refusal(api, spec)
-    assert (words in said, "takes the role operator" in said) == (True, True), said
+    assert words in said, said
+    assert "takes the role operator" in said, said
     await api.ok("POST", "/shoal/quotas/shop", {"Priority": 9})
     assert words in await refusal(api, spec)
     await api.ok("POST", "/shoal/quotas/shop", {"Priority": 10})

@@ -418,7 +418,8 @@ async def test_the_tail_of_a_log(api: Api, tail: str, lines: int | None) -> None
     await make_tasks(api)
     status, problem = await api("GET", f"/services/web/logs?stdout=1&tail={tail}")
     if lines is None:
-        assert (status, problem["message"].endswith("'ten'")) == (400, True)
+        assert status == 400
+        assert problem["message"].endswith("'ten'")
     else:
         assert [query.tail for query in api.manager.log_requests] == [lines]
 

@@ -107,8 +107,10 @@ async def test_a_refusal_is_that_of_the_single_request_and_ends_the_batch(api: A
 async def test_warnings_and_refused_fields_are_those_of_single_requests(api: Api) -> None:
     odd = service("a_odd", {"shoal.priorty": "5"}, Colour="red")
     first, second = await batch(api, [{"Spec": odd}, {"Spec": service("a_safe", Privileges={"Jail": True})}])
-    assert ["shoal.priorty" in first["Warnings"][0], "Colour" in first["Warnings"][-1]] == [True, True]
-    assert (second["Result"], "Jail" in second["Message"]) == ("refused", True)
+    assert "shoal.priorty" in first["Warnings"][0]
+    assert "Colour" in first["Warnings"][-1]
+    assert second["Result"] == "refused"
+    assert "Jail" in second["Message"]
 
 
 async def test_a_team_does_not_reach_another_one_s_service(api: Api) -> None:

@@ -208,7 +208,8 @@ async def test_tasks_of_services_are_containers(api: Api) -> None:
     """As with dockerd, a service can't be an attachment of a container that is no task's."""
     template = {"Runtime": "attachment", "NetworkAttachmentSpec": {"ContainerID": "c"}}
     status, problem = await api("POST", "/services/create", service_body(TaskTemplate=template))
-    assert (status, "'attachment' is not supported" in problem["message"]) == (501, True)
+    assert status == 501
+    assert "'attachment' is not supported" in problem["message"]
 
 
 async def test_published_ports_are_exclusive(api: Api) -> None:

@@ -56,7 +56,8 @@ async def test_a_pattern_has_its_stacks_and_no_others(previews: Api) -> None:
     assert "belongs to no stack of shop-pr-*" in await create(previews, service("shop_db"), CI)
     assert "as in shop-pr-1_NAME" in await create(previews, service("shop_db", stack="shop-pr-1"), CI)
     status, refusal = await previews("GET", "/shoal/stacks/shop-pr-a_b/addresses", **CI)
-    assert (status, "letters, digits or hyphens" in refusal["message"]) == (403, True)
+    assert status == 403
+    assert "letters, digits or hyphens" in refusal["message"]
 
 
 @pytest.mark.parametrize(
@@ -81,7 +82,8 @@ async def test_an_odd_pattern_is_refused_with_its_cause(api: Api, pattern: str, 
         await api("POST", "/shoal/users/ann/update", {"Role": "deployer", "Stacks": [pattern]}),
         await api("POST", f"/shoal/quotas/{pattern.replace('?', '%3F')}", {}),
     ):
-        assert (status, cause in refusal["message"]) == (400, True), refusal
+        assert status == 400, refusal
+        assert cause in refusal["message"], refusal
 
 
 async def test_what_an_earlier_release_stored_matches_nothing_until_it_is_granted_again(api: Api) -> None:
@@ -113,8 +115,10 @@ def test_a_stream_ends_when_its_pattern_narrows() -> None:
         return Caller("ci", UserRole.DEPLOYER, patterns, patterns=patterns)
 
     named = Caller("ci", UserRole.DEPLOYER, ("shop-pr-1", PATTERN))
-    assert (of("shop-*").covers(of(PATTERN)), of(PATTERN).covers(named)) == (True, True)
-    assert (of(PATTERN).covers(of("shop-*")), named.covers(of(PATTERN))) == (False, False)
+    assert of("shop-*").covers(of(PATTERN)) is True
+    assert of(PATTERN).covers(named) is True
+    assert of(PATTERN).covers(of("shop-*")) is False
+    assert named.covers(of(PATTERN)) is False
 
 
 async def test_patterns_wait_for_the_upgrade_of_the_cluster_and_its_nodes(api: Api) -> None:

@@ -141,7 +141,8 @@ async def test_a_label_that_means_nothing_hides_no_power(api: Api) -> None:
     status, said = await api(
         "POST", path, found["Spec"], **{CALLER: Caller("ann", UserRole.DEPLOYER).header()}
     )
-    assert (status, "privileged mode" in said["message"]) == (403, True)
+    assert status == 403
+    assert "privileged mode" in said["message"]
 
 
 async def test_a_leader_runs_services_with_nonsense_in_every_family_and_the_others() -> None:

@@ -35,7 +35,8 @@ async def test_a_volume_grows_and_never_shrinks(api: Api) -> None:
     assert await api.ok("POST", RESIZE, {"Size": "3g"}, **OLGA) == {"Size": 3 * GIB}
     assert await last_record(api) == ("olga", ["size: 2g → 3g"])
     status, said = await api("POST", RESIZE, {"Size": "2g"})
-    assert (status, "can't shrink" in said["message"]) == (400, True)
+    assert status == 400
+    assert "can't shrink" in said["message"]
 
 
 async def test_a_size_that_a_node_had_no_room_for_may_be_taken_back(api: Api) -> None:
@@ -69,7 +70,8 @@ async def test_a_repair_sets_the_secondary_aside(api: Api) -> None:
     assert (await api("POST", REPAIR, **ANN))[0] == 403
     assert await api.ok("POST", REPAIR, **OLGA) == {"Secondary": node("b").description.hostname}
     user, differences = await last_record(api)
-    assert (user, "differing copy aside" in differences[-1]) == ("olga", True)
+    assert user == "olga"
+    assert "differing copy aside" in differences[-1]
 
 
 async def test_equal_copies_are_not_repaired(api: Api) -> None:
@@ -82,22 +84,26 @@ async def test_an_async_volume_gets_a_size_that_holds_its_data_and_only_grows(ap
     await knowing(api)
     await api.put(ReplicatedVolume(id="db", node_id="a", size=2 * GIB, storage="image"))
     status, said = await api("POST", RESIZE, {"Size": "1g"})
-    assert (status, "holds 2g" in said["message"]) == (400, True)
+    assert status == 400
+    assert "holds 2g" in said["message"]
     await api.ok("POST", RESIZE, {"Size": "3g"}, **OLGA)
     assert await last_record(api) == ("olga", ["size: none → 3g"])
     assert (await api.ok("GET", "/shoal/volumes/db"))["Capacity"] == 3 * GIB
     status, said = await api("POST", RESIZE, {"Size": "2g"})
-    assert (status, "can't shrink" in said["message"]) == (400, True)
+    assert status == 400
+    assert "can't shrink" in said["message"]
 
 
 async def test_a_folder_gets_no_size(api: Api) -> None:
     await api.put(ReplicatedVolume(id="db", node_id="a", storage="folder"))
     status, said = await api("POST", RESIZE, {"Size": "1g"})
-    assert (status, "shoal volume convert db" in said["message"]) == (409, True)
+    assert status == 409
+    assert "shoal volume convert db" in said["message"]
 
 
 async def test_an_async_volume_is_not_verified(api: Api) -> None:
     await api.put(ReplicatedVolume(id="db", node_id="a"))
     for path in (VERIFY, REPAIR):
         status, said = await api("POST", path, {"Size": "1g"})
-        assert (status, "has replication=async" in said["message"]) == (409, True)
+        assert status == 409
+        assert "has replication=async" in said["message"]

@@ -125,7 +125,8 @@ async def test_no_route_tells_others_of_a_one_offs_arguments_or_output(api: Api)
 async def test_every_way_in_is_judged_by_the_tasks_own_secrets(api: Api) -> None:
     task = await crashed(api)
     status, answer = await api("POST", "/shoal/services/a_web/run", {}, **{CALLER: TEAM.header()})
-    assert (status, UNSEEN in answer["message"]) == (403, True)
+    assert status == 403
+    assert UNSEEN in answer["message"]
 
     def dump_for_secret(spec: dict[str, Any]) -> None:
         spec["TaskTemplate"]["ContainerSpec"]["Secrets"] = []

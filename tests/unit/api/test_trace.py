@@ -38,7 +38,8 @@ async def test_the_node_of_a_service_or_task_is_asked(api: Api, source: str, nod
 async def test_what_a_node_can_not_tell(api: Api, report: NodeReport | None, status: int, words: str) -> None:
     api.manager.report = report
     found, answer = await api("GET", "/shoal/network/trace?from=web&to=db")
-    assert (found, words in answer["message"]) == (status, True)
+    assert found == status
+    assert words in answer["message"]
 
 
 async def test_who_runs_nowhere_is_not_found(api: Api) -> None:

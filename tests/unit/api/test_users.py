@@ -93,7 +93,9 @@ async def test_no_write_passes_without_its_role(
     if role >= needed:
         assert status < 300, said
     else:
-        assert (status, needed.word in said["message"], api.index) == (403, True, before)
+        assert status == 403
+        assert needed.word in said["message"]
+        assert api.index == before
 
 
 async def test_others_stacks_are_invisible(api: Api) -> None:
@@ -191,7 +193,8 @@ async def test_a_stack_s_user_can_t_own_the_secret_of_a_certificate(api: Api, na
     """The leader would put another team's key into it."""
     secret = {"Name": name, "Data": "eA==", **SHOP}
     status, said = await api("POST", "/secrets/create", secret, **ANN)
-    assert (status, f"may not use the name {name}" in said.get("message", "")) == (403, True), said
+    assert status == 403, said
+    assert f"may not use the name {name}" in said.get("message", ""), said
     assert (await api("POST", "/shoal/plan", {"Secrets": [secret]}, **ANN))[0] == 403
     await api.ok("POST", "/secrets/create", secret)
 
@@ -257,7 +260,8 @@ async def test_labels_give_power_over_nodes_to_nobody_else(api: Api, option: str
     name, _, value = option.partition("=")
     strong = {**service_body("strong"), "Labels": {f"shoal.container.{name}": value}}
     status, message = await create(api, strong, as_(UserRole.DEPLOYER))
-    assert (status, f"may not give service strong {power}: " in message) == (403, True), message
+    assert status == 403, message
+    assert f"may not give service strong {power}: " in message, message
     assert (await create(api, strong, as_(UserRole.ADMIN)))[0] == 201
     found = await api.ok("GET", "/services/strong")
     path = f"/services/strong/update?version={found['Version']['Index']}"
@@ -305,7 +309,8 @@ async def test_the_host_s_network_and_its_sockets_are_root_s(api: Api) -> None:
     )
     for body, words in ((on_host, "the network host"), (logging, "the log option syslog-address")):
         status, message = await create(api, body, as_(UserRole.OPERATOR))
-        assert (status, words in message) == (403, True)
+        assert status == 403
+        assert words in message
 
 
 async def test_an_operator_drains_a_node_and_promotes_none(api: Api) -> None:

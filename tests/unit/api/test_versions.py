@@ -68,7 +68,8 @@ def test_a_version_drops_what_it_did_not_have(version: tuple[int, int]) -> None:
 @pytest.mark.parametrize("mode", [{"ReplicatedJob": {}}, {"GlobalJob": {}}])
 async def test_jobs_before_1_41_are_refused_and_not_made_services_of(api: Api, mode: dict[str, Any]) -> None:
     status, problem = await api("POST", "/v1.40/services/create", service_body(Mode=mode))
-    assert (status, "1.41" in problem["message"]) == (400, True)
+    assert status == 400
+    assert "1.41" in problem["message"]
     await api.ok("POST", "/v1.41/services/create", service_body(Mode=mode))
 
 

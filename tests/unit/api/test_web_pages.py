@@ -82,7 +82,8 @@ async def test_only_tcp_is_open_to_browsers(tmp_path) -> None:
         ClientSession() as browser,
         browser.get(f"http://127.0.0.1:{port}/_ping", headers=page) as answer,
     ):
-        assert (answer.status, "web pages" in await answer.text()) == (403, True)
+        assert answer.status == 403
+        assert "web pages" in await answer.text()
     local = ClientSession(connector=UnixConnector(path))
     async with local as client, client.get("http://docker/_ping", headers=page) as answer:
         assert answer.status == 200

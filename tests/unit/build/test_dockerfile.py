@@ -63,7 +63,8 @@ def test_flags_stand_before_the_rest() -> None:
     found = only("COPY --chown=1:2 --exclude='a b' --exclude=c --link --parents=false -- --x /y")
     assert found.text == "--x /y"
     assert (found.flag("chown"), found.values("exclude")) == ("1:2", ("a b", "c"))
-    assert (found.switched("link"), found.switched("parents", default=True)) == (True, False)
+    assert found.switched("link") is True
+    assert found.switched("parents", default=True) is False
     with pytest.raises(InvalidArgument, match="expecting boolean value for flag link, not: yes"):
         only("COPY --link=yes a b").switched("link")
 

@@ -28,7 +28,8 @@ def test_a_request_without_an_answer_leaves_both_possible() -> None:
 def test_a_container_holds_only_the_tag_that_it_was_created_by() -> None:
     used, other = (Thing("image", name, Fact(True), content="same") for name in ("a:1", "b:1"))
     known = Known("c1", [Container("container", "web", Fact(True), image=used)], [used, other])
-    assert (known.held(used), known.held(other)) == (True, False)
+    assert known.held(used) is True
+    assert known.held(other) is False
 
 
 @pytest.mark.parametrize("running", [True, False])

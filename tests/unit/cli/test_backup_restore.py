@@ -67,10 +67,12 @@ def test_an_earlier_spelling_does_the_same_and_only_todays_is_offered(
 
 def test_the_wrong_kind_of_backup_names_the_command_that_reads_it(run: Run, tmp_path: Path) -> None:
     done = run("restore", "cluster", __file__)
-    assert (done.status, "`shoal restore managers` reads" in done.err) == (2, True)
+    assert done.status == 2
+    assert "`shoal restore managers` reads" in done.err
     for repository in (str(tmp_path), "s3:example.com/backups"):
         done = run("restore", "managers", repository)
-        assert (done.status, "`shoal restore cluster` reads" in done.err) == (2, True)
+        assert done.status == 2
+        assert "`shoal restore cluster` reads" in done.err
 
 
 def test_a_restore_that_lacks_a_part_offers_the_command_that_can_finish(engine: FakeEngine, run: Run) -> None:

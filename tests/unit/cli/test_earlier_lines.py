@@ -57,7 +57,9 @@ def test_a_line_is_taken(
     furnish(engine)
     monkeypatch.setenv("MINE", "mine")
     done = run(*shlex.split(line))
-    assert (done.status, warning in done.err, bool(done.err)) == (0, True, bool(warning)), done.err
+    assert done.status == 0, done.err
+    assert warning in done.err, done.err
+    assert bool(done.err) == bool(warning), done.err
     assert sent in json.dumps(engine.calls[-1].body)
 
 

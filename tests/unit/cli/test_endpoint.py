@@ -50,9 +50,11 @@ def test_precedence(
 def test_a_node_stays_with_its_own_engine_and_says_so(tmp_path: Path) -> None:
     environ = configured(tmp_path, "prod", "ssh://saved")
     chosen = choose(None, None, environ, node=True)
-    assert (chosen.hosts, "--context prod" in chosen.remark) == ((DEFAULT_HOST,), True)
+    assert chosen.hosts == (DEFAULT_HOST,)
+    assert "--context prod" in chosen.remark
     chosen = choose(None, None, environ | {"DOCKER_CONTEXT": "prod"}, node=True)
-    assert (chosen.hosts, "DOCKER_CONTEXT" in chosen.remark) == (("ssh://prod",), True)
+    assert chosen.hosts == ("ssh://prod",)
+    assert "DOCKER_CONTEXT" in chosen.remark
 
 
 @pytest.mark.parametrize("current", ["", "default", "desktop"])

@@ -115,7 +115,8 @@ def test_a_search_that_breaks_off_says_so_after_its_lines(logs: FakeEngine, run:
     line = msgspec.json.encode(FoundLine(1, 1, "a.1.x", "n", b"one\n"))
     logs.on("GET", "/shoal/logs", line + b"\n" + line[:-5])
     result = run("service", "logs", "--raw", "plain")
-    assert (result.out, "broke off" in result.err) == ("one\n", True)
+    assert result.out == "one\n"
+    assert "broke off" in result.err
 
 
 def test_a_removed_service_whose_logs_are_withheld_is_not_called_unknown(logs: FakeEngine, run: Run) -> None:

@@ -54,7 +54,9 @@ def test_without_a_terminal_the_flag_is_needed(
     paths = files(tmp_path, base, more)
     deploy(engine, run, paths[:1])  # what the first release made of both files
     refused = run("stack", "deploy", *paths, "s")
-    assert (refused.status, words in refused.err, FLAG in refused.err) == (1, True, True), refused.err
+    assert refused.status == 1, refused.err
+    assert words in refused.err, refused.err
+    assert FLAG in refused.err, refused.err
     assert not engine.asked(*UPDATE)
     engine.on("POST", "/shoal/plan", {"Sentences": []})
     assert words in run("plan", "stack", *paths, "s").out

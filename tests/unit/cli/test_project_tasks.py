@@ -64,7 +64,8 @@ def test_requests(line: str, asked: dict[str, object], shop: Shop, run: Run) -> 
 )
 def test_refusals(line: str, status: int, sentence: str, shop: Shop, run: Run) -> None:
     result = run("compose", *shlex.split(line))
-    assert (result.status, sentence in result.err) == (status, True), result.err
+    assert result.status == status, result.err
+    assert sentence in result.err, result.err
     assert not [call for call in shop.engine.calls if call.method != "GET"]
 
 
@@ -76,7 +77,8 @@ def test_a_one_off_needs_its_dependencies_running(shop: Shop, run: Run) -> None:
         service("migrate", running=0, mode="ReplicatedJob"),
     ]
     result = run("compose", "run", "web")
-    assert (result.status, "web depends on what is not running: db, gone." in result.err) == (1, True)
+    assert result.status == 1
+    assert "web depends on what is not running: db, gone." in result.err
     assert not shop.engine.asked("POST", RUN)
     assert run("compose", "run", "--no-deps", "web").err == "shoal: enough\n"
 

@@ -76,7 +76,8 @@ def test_history(shop: Shop, run: Run) -> None:
 
 def test_a_command_that_destroys_only_names_the_service(shop: Shop, run: Run) -> None:
     result = run("service", "rm", "web")
-    assert (result.status, "write `shoal service rm shop_web`" in result.err) == (1, True)
+    assert result.status == 1
+    assert "write `shoal service rm shop_web`" in result.err
     assert [call.path for call in shop.engine.calls if call.method != "GET"] == ["/services/web"]
 
 
@@ -114,11 +115,13 @@ def test_no_environment_is_guessed(shop: Shop, run: Run) -> None:
         "compose run -e a web",
     ):
         result = run(*line.split())
-        assert (result.status, "Name an environment before the command" in result.err) == (2, True)
+        assert result.status == 2
+        assert "Name an environment before the command" in result.err
     assert not [call for call in shop.engine.calls if call.method != "GET"]
     Path("compose.yaml").write_text(COMPOSE + "x-shoal: {environments: {production: {}}}\n")
     hint, error = run("exec", "web").err.splitlines()
-    assert ("say which environment" in hint, error) == (True, "shoal: none")
+    assert "say which environment" in hint
+    assert error == "shoal: none"
 
 
 def test_ps_hints_at_compose_on_a_terminal(shop: Shop, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -146,7 +146,8 @@ def test_config_warns_of_what_could_not_be_deployed(run: Run, tmp_path: Path) ->
     file = tmp_path / "a.yml"
     file.write_text("services: {web: {image: nginx, networks: [front]}}")
     done = run("stack", "config", str(file))
-    assert (done.status, "front: null" in done.out) == (0, True)
+    assert done.status == 0
+    assert "front: null" in done.out
     assert f"warning: {file}:1: services.web.networks: undefined network 'front'" in done.err
     assert run("stack", "config", "--quiet", str(file)).status == 2
 

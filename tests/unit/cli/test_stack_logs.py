@@ -105,7 +105,8 @@ def test_a_project_that_is_down_has_its_kept_logs(shop: Shop, run: Run) -> None:
 )
 def test_mistakes(line: str, status: int, sentence: str, shop: Shop, run: Run) -> None:
     result = run(*line.split())
-    assert (result.status, result.out, sentence in result.err) == (status, "", True), result.err
+    assert (result.status, result.out) == (status, ""), result.err
+    assert sentence in result.err, result.err
 
 
 def test_what_is_left_out_is_told_once_after_the_lines(shop: Shop, run: Run) -> None:

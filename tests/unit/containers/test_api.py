@@ -140,5 +140,6 @@ async def test_an_exec_that_the_runtime_is_too_old_for_says_so_in_its_output(
     await call(client, "POST", "/containers/box/start")
     id = (await call(client, "POST", "/containers/box/exec", {"Cmd": ["id"], "AttachStdout": True}))[1]["Id"]
     async with client.post(f"/exec/{id}/start", json={}) as answer:
-        assert (answer.status, b"crun 0.17 is too old" in await answer.read()) == (200, True)
+        assert answer.status == 200
+        assert b"crun 0.17 is too old" in await answer.read()
     assert (await call(client, "GET", f"/exec/{id}/json"))[1]["ExitCode"] == 126

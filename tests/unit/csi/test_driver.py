@@ -131,7 +131,8 @@ async def test_refusals_and_failures_are_told_apart(node: Node) -> None:
         (node.storage.root / "fail" / "CreateVolume").unlink()
         huge = replace(SPEC.cluster, capacity_range=CapacityRange(1 << 50))
         refused = await node.volumes.carry_out(replace(order, spec=replace(SPEC, cluster_volume_spec=huge)))
-        assert (refused.refused, "no such disk" in refused.error) == (True, True)
+        assert refused.refused is True
+        assert "no such disk" in refused.error
 
 
 async def test_a_driver_that_hangs_is_not_waited_for_for_ever(
@@ -243,7 +244,8 @@ async def test_a_volume_that_is_there_is_named_by_its_id_and_never_deleted(node:
     order = Order(verb=Verb.CREATE, id="v", spec=replace(SPEC, driver_opts=options))
     async with node.up():
         missing = await node.volumes.carry_out(order)
-        assert (missing.refused, f"there is no volume {id}" in missing.error) == (True, True)
+        assert missing.refused is True
+        assert f"there is no volume {id}" in missing.error
         empty = replace(order, spec=replace(SPEC, driver_opts={"shoal.volume-handle": ""}))
         assert "shoal.volume-handle is empty" in (await node.volumes.carry_out(empty)).error
         (node.storage.root / "volumes" / id).mkdir()

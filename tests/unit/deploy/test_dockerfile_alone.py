@@ -126,7 +126,8 @@ def test_an_environment_has_its_own_values_and_override(dockerfile: Path) -> Non
     (service,) = project.stack({"web": "built"}).services
     container = service.spec.task_template.container_spec
     assert (service.spec.name, container.env, container.user) == ("shop-staging_web", ["KEY=two"], "ann")
-    assert (service.spec.labels["shoal.http.port"], "shoal.http.host" in service.spec.labels) == ("80", False)
+    assert service.spec.labels["shoal.http.port"] == "80"
+    assert "shoal.http.host" not in service.spec.labels
 
 
 def test_a_name_that_the_dns_lacks_gets_a_warning(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -47,7 +47,8 @@ def test_only_an_autoscaled_service_may_have_another_replica_count() -> None:
 def test_a_plan_with_moving_tasks_does_not_say_that_nothing_would_change() -> None:
     assert unchanged_plan([], [{"Moves": []}]) == ["Nothing would change."]
     first, second = unchanged_plan(["It would move."], [{"Moves": [{"Slot": 1}]}])
-    assert (first.startswith("The files change nothing."), second) == (True, "It would move.")
+    assert first.startswith("The files change nothing.")
+    assert second == "It would move."
 
 
 def test_advice_on_the_update_order_names_the_key_of_the_file() -> None:

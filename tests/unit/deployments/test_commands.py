@@ -188,7 +188,8 @@ async def test_stack_deploy_keeps_its_lines_and_codes(shoal: Shell, live: Live) 
     assert (await shoal(STACK_DEPLOY, WEB="crash")).code == 0
     assert (await shoal(f"{STACK_DEPLOY} --wait", WORKER="crash")).code == 1
     failed = await shoal(STACK_DEPLOY, MIGRATE="crash")
-    assert (failed.code, "A task of shop_migrate failed" in failed.err) == (1, True)
+    assert failed.code == 1
+    assert "A task of shop_migrate failed" in failed.err
 
 
 async def test_a_stack_beyond_one_request_is_deployed_by_the_client(shoal: Shell, live: Live) -> None:
@@ -197,7 +198,8 @@ async def test_a_stack_beyond_one_request_is_deployed_by_the_client(shoal: Shell
     secrets = ", ".join(f"s{number}: {{file: large}}" for number in range(8))
     write(f"services: {{web: {{image: v1:1}}}}\nsecrets: {{{secrets}}}")
     ended = await shoal(STACK_DEPLOY)
-    assert (ended.code, "too large for a release" in ended.err) == (0, True)
+    assert ended.code == 0
+    assert "too large for a release" in ended.err
     assert [len(list(live.view.all(kind))) for kind in (Secret, Service, Deployment)] == [8, 1, 0]
 
 

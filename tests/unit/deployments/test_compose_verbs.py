@@ -109,7 +109,8 @@ async def test_a_service_starts_with_its_dependencies_and_after_them(shoal: Shel
         replace(status, state=TaskState.STARTING) if status.state is TaskState.RUNNING else status
     )
     late = await shoal("compose start --wait-timeout 0 web")
-    assert (late.code, "The cluster goes on with it" in late.err) == (1, True)
+    assert late.code == 1
+    assert "The cluster goes on with it" in late.err
     await live.run(10)
     assert (starts(live)["db"], starts(live)["web"]) == (2, 2)
     live.amend = lambda _, status: status
@@ -268,7 +269,8 @@ async def test_a_refused_line_changes_nothing(
     )
     before = list(live.view.all(Service))
     ended = await shoal(f"compose {line}")
-    assert (ended.code, words in ended.err) == (code, True), ended.err
+    assert ended.code == code, ended.err
+    assert words in ended.err, ended.err
     assert list(live.view.all(Service)) == before
 
 
@@ -276,7 +278,8 @@ async def test_stop_waits_for_a_deployment_and_for_the_end_of_an_upgrade(live: L
     release = await live.post(service("web", "slow", port=80))
     await live.run(2)
     status, answer = await live.api("POST", "/shoal/services/shop_web/stop")
-    assert (status, "shoal cancel --stack shop" in answer["message"]) == (409, True)
+    assert status == 409
+    assert "shoal cancel --stack shop" in answer["message"]
     await live.ended(release)
     cluster = live.view.cluster()
     assert cluster is not None
@@ -319,7 +322,8 @@ async def test_another_project_of_the_same_name_is_left_alone(shoal: Shell, live
         "run web true",
     ):
         ended = await shoal(line)
-        assert (ended.code, "seems to be another project" in ended.err) == (1, True), line
+        assert ended.code == 1, line
+        assert "seems to be another project" in ended.err, line
     assert running(live) == ALL
     await ok(shoal, "compose -p shop stop")
     assert running(live) == {}
@@ -403,18 +407,21 @@ async def test_a_service_without_replicas_is_not_called_started(shoal: Shell) ->
     await ok(shoal, f"{UP} --scale web=0")
     for verb in ("start", "restart"):
         ended = await shoal(f"compose -p shop {verb} web")
-        assert (ended.code, "`shoal compose -p shop scale web=1` starts it" in ended.err) == (1, True)
+        assert ended.code == 1
+        assert "`shoal compose -p shop scale web=1` starts it" in ended.err
         assert "Started" not in ended.err
         assert "is not stopped" not in ended.err
     ended = await shoal("compose restart")
-    assert (ended.code, "shop_web Started" in ended.err) == (0, False)
+    assert ended.code == 0
+    assert "shop_web Started" not in ended.err
 
 
 async def test_scale_gives_guarded_data_no_second_writer(shoal: Shell, live: Live) -> None:
     await ok(shoal, UP)
     for line in ("compose scale web=3 db=2", f"{UP} --scale db=2"):
         ended = await shoal(line)
-        assert (ended.code, "would all write volume shop_data" in ended.err) == (2, True), line
+        assert ended.code == 2, line
+        assert "would all write volume shop_data" in ended.err, line
         assert running(live) == ALL
     await ok(shoal, "compose scale db=0")
     assert (await shoal("compose scale db=2")).code == 2
@@ -469,7 +476,8 @@ async def test_start_tells_of_no_earlier_failure(shoal: Shell, live: Live) -> No
     await live.run(5)
     live.silent = {"host1", "host2"}
     told = (await shoal("compose start --wait-timeout 0 web")).err
-    assert ("0 out of 2 tasks" in told, "a task failed" in told) == (True, False), told
+    assert "0 out of 2 tasks" in told, told
+    assert "a task failed" not in told, told
 
 
 async def test_ps_cuts_nothing_in_json_and_logs_names_the_way_to_several(shoal: Shell) -> None:
@@ -478,7 +486,8 @@ async def test_ps_cuts_nothing_in_json_and_logs_names_the_way_to_several(shoal: 
     assert row["ID"] == (await ok(shoal, "compose ps -q db")).strip()
     for line in ("logs", "logs web db"):
         ended = await shoal(line)
-        assert (ended.code, "`shoal compose logs`" in ended.err) == (2, True)
+        assert ended.code == 2
+        assert "`shoal compose logs`" in ended.err
 
 
 def test_each_verb_has_its_command() -> None:
@@ -494,6 +503,7 @@ async def test_down_deletes_no_unused_volume_that_the_files_lack(shoal: Shell, m
     left = [StackVolume(name, "n1", "local", "shop") for name in ("shop_pg", "shop_db.tmp.1", "shop_pg2")]
     monkeypatch.setattr("shoal.commands.stacks.volumes._look_up", lambda *_: left)
     ended = await shoal("compose down -v -y")
-    assert (ended.code, "don't declare: volume shop_pg2 on n1. " in ended.err) == (1, True), ended.err
+    assert ended.code == 1, ended.err
+    assert "don't declare: volume shop_pg2 on n1. " in ended.err, ended.err
     left.pop()
     assert "volume shop_pg on n1 will be deleted" in (await shoal("compose down -v -y")).err

@@ -60,9 +60,12 @@ async def assert_refused(live: Live, wanted: Json, text: str) -> None:
     assert text in plan["EmptyVolumes"][0]["Message"]
     deployed = await live.api("POST", PATH, {"Services": [wanted], "AsDocker": True})
     for status, answer in (deployed, await update(live, wanted)):
-        assert (status, text in answer["message"], FLAG in answer["message"]) == (409, True, True)
+        assert status == 409
+        assert text in answer["message"]
+        assert FLAG in answer["message"]
     status, answer = await update(live, wanted, **{HEADER: ALLOW})
-    assert (status, text in str(answer["Warnings"])) == (200, True)
+    assert status == 200
+    assert text in str(answer["Warnings"])
 
 
 NFS = {"DriverConfig": {"Name": "local", "Options": {"type": "nfs", "device": ":/x", "o": "addr=192.0.2.1"}}}
@@ -98,7 +101,8 @@ async def test_without_the_guard_it_is_a_warning(
 ) -> None:
     await live.deploy(db(*old, labels={}), Defaults="plain")
     status, answer = await update(live, db(*new, labels={}))
-    assert (status, text in str(answer["Warnings"])) == (200, True)
+    assert status == 200
+    assert text in str(answer["Warnings"])
 
 
 @pytest.mark.parametrize(
@@ -121,7 +125,8 @@ async def test_another_volume_with_data_passes_with_a_warning(live: Live) -> Non
     await fill(live, "shop_restored")
     await live.deploy(db(volume()), Defaults="plain")
     status, answer = await update(live, db(volume("shop_restored")))
-    assert (status, "stays in volume shop_data" in answer["Warnings"][0]) == (200, True)
+    assert status == 200
+    assert "stays in volume shop_data" in answer["Warnings"][0]
 
 
 async def test_a_folder_holds_its_service_against_a_constraint(live: Live) -> None:
@@ -143,7 +148,8 @@ async def test_a_rollback_is_judged_unless_it_is_automatic(live: Live) -> None:
     assert (failed["Status"], live.images()) == ("rolled-back", {"db": {"v1"}})
     await live.deploy(db(volume(), volume("shop_more", "/e"), image="v2"))
     status, answer = await update(live, db(), "&rollback=previous")
-    assert (status, "volume shop_more" in answer["message"]) == (409, True)
+    assert status == 409
+    assert "volume shop_more" in answer["message"]
 
 
 @pytest.mark.parametrize(
@@ -192,7 +198,8 @@ async def test_a_renamed_service_would_lack_the_volumes_with_its_name(
     reports(live, image_volumes=("shop_db.pg.1",) * by_node)
     await live.deploy(named("db"))
     status, answer = await live.api("POST", PATH, {"Services": [named("pg")], "Prune": prune})
-    assert (status, "volume shop_db.pg.1 on host1" in answer["message"]) == (409, True)
+    assert status == 409
+    assert "volume shop_db.pg.1 on host1" in answer["message"]
     kept = db(volume("shop_db.pg.1", "/pg"), name="pg")
     for services in ([named("db"), named("second")], [named("other", "redis")], [kept]):
         preview = await live.api.ok("POST", f"{PATH}?dry-run=true", {"Services": services, "Prune": True})
@@ -205,7 +212,8 @@ async def test_so_would_one_that_docker_creates_after_its_prune(live: Live) -> N
     await live.api("DELETE", "/services/shop_db")
     renamed = db({"Type": "volume", "Target": "/pg"}, name="pg")["Spec"]
     status, answer = await live.api("POST", "/services/create", renamed)
-    assert (status, "without the data of service shop_db" in answer["message"]) == (409, True)
+    assert status == 409
+    assert "without the data of service shop_db" in answer["message"]
 
 
 @pytest.mark.parametrize(("filled", "defaults", "kept"), [(0, "safe", 0), (1, "safe", 1), (0, "plain", 1)])

@@ -173,7 +173,8 @@ async def test_a_plan_is_for_the_stack_as_it_was(live: Live) -> None:
     }
     await live.deploy(*shop("v3"))
     status, answer = await live.api("POST", PATH, {"Services": shop("v2"), "Revision": preview["Revision"]})
-    assert (status, "has changed since this plan" in answer["message"]) == (409, True)
+    assert status == 409
+    assert "has changed since this plan" in answer["message"]
 
 
 async def test_cancelling_goes_back_and_lets_a_migration_end(live: Live) -> None:
@@ -223,7 +224,8 @@ async def test_a_rollback_whose_secret_is_gone_changes_nothing(live: Live) -> No
         await live.deploy(with_secret("web"), **secret(each))
     await live.run(40)
     status, answer = await live.api("POST", "/shoal/stacks/shop/rollback", {"Release": 1})
-    assert (status, "that release's is gone" in answer["message"]) == (400, True)
+    assert status == 400
+    assert "that release's is gone" in answer["message"]
     assert (content(live, "web"), live.view.count(Secret)) == (b"four", 2)
 
 
@@ -318,7 +320,8 @@ async def test_a_deployer_writes_with_its_own_rights(live: Live) -> None:
     ann = {"X-Shoal-Caller": '{"name": "ann", "role": 2, "stacks": ["shop"]}'}
     root = service("web", Container={"Mounts": [{"Type": "bind", "Source": "/", "Target": "/host"}]})
     status, answer = await live.api("POST", PATH, {"Services": [root]}, **ann)
-    assert (status, "ann may not give service shop_web" in answer["message"]) == (400, True)
+    assert status == 400
+    assert "ann may not give service shop_web" in answer["message"]
     assert (await live.api("GET", "/shoal/stacks/blog/deployments", **ann))[0] == 403
     release = await live.ended(await live.api.ok("POST", PATH, {"Services": [service("web")]}, **ann))
     assert (release["Status"], release["User"]) == ("deployed", "ann")
@@ -332,7 +335,8 @@ async def test_old_releases_are_trimmed(live: Live) -> None:
     assert live.view.count(Deployment) == 50
     assert len({step.deployment_id for step in live.view.all(DeploymentStep)}) == 10
     status, answer = await live.api("POST", "/shoal/stacks/shop/rollback", {"Release": 5})
-    assert (status, "too old" in answer["message"]) == (400, True)
+    assert status == 400
+    assert "too old" in answer["message"]
 
 
 async def test_a_thousand_services(live: Live) -> None:

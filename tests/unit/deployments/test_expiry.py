@@ -187,7 +187,8 @@ async def test_status_shows_it_and_down_without_volumes_keeps_the_variables(type
         await typed(line)
     assert "Expires " in (await typed("status -e pr-1")).out
     ended = await typed("compose -e pr-1 down --yes")
-    assert (ended.code, lives(typed.live)) == (0, False), ended.err
+    assert ended.code == 0, ended.err
+    assert lives(typed.live) is False, ended.err
     assert typed.live.view.count(Variables) == 2
 
 
@@ -209,7 +210,8 @@ async def test_a_preview_s_volumes_expire_also_after_down(typed: Shell) -> None:
 async def test_the_preview_s_file_does_not_make_production_expire(typed: Shell) -> None:
     await typed(DEPLOY)
     refused = await typed(f"{DEPLOY} -f compose.yaml -f compose.pr.yaml")
-    assert (refused.code, "add --allow-expiry" in refused.err) == (1, True)
+    assert refused.code == 1
+    assert "add --allow-expiry" in refused.err
     assert "but for its volumes" in (await typed(f"{DEPLOY} --expires 7d --allow-expiry")).out
     assert "Stack shop no longer expires." in (await typed(DEPLOY)).out
     assert (await typed("stack rm shop")).out.startswith("service shop_web: removed\n")
@@ -220,5 +222,6 @@ async def test_the_preview_s_file_does_not_make_production_expire(typed: Shell) 
 async def test_a_mistake_is_told_with_its_place(typed: Shell, value: str) -> None:
     Path("compose.pr.yaml").write_text(f"x-shoal:\n  expires: {value}\n")
     refused = await typed(f"{DEPLOY} -e pr-1")
-    assert (refused.code, "compose.pr.yaml:2" in refused.err) == (2, True), refused.err
+    assert refused.code == 2, refused.err
+    assert "compose.pr.yaml:2" in refused.err, refused.err
     assert (await typed(f"{DEPLOY} --expires 0")).code == 2

@@ -18,7 +18,8 @@ ROUTED = {"Labels": {"shoal.http.port": "80"}}
 
 async def test_the_name_is_given_once_and_comes_back_with_its_release(live: Live) -> None:
     status, refusal = await live.api("POST", PATH, {"Services": [service("web", Spec=ROUTED)]})
-    assert (status, "service shop_web: " in refusal["message"]) == (400, True)
+    assert status == 400
+    assert "service shop_web: " in refusal["message"]
     await live.api.ok("POST", "/shoal/ingress/update", {"Enabled": True, "Domain": "one.test"})
     assert (await live.deploy(service("web", Spec=ROUTED)))["Status"] == "deployed"
     assert [step["Action"] for step in (await preview(live, service("web", Spec=ROUTED)))["Steps"]] == [

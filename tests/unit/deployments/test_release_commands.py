@@ -60,12 +60,15 @@ async def test_a_bare_rollback_shows_its_plan_asks_and_is_listed(live: Live, sho
     subject = "\x1b[2J\tA subject that is far too long for one short row"
     await live.deploy(service("web", "v2", Container=DATA), migration("v2", Migration=True), Subject=subject)
     status, out, _ = await shoal("rollback --dry-run")
-    assert (status, out.startswith("Stack shop goes back to release 1 (")) == (0, True)
+    assert status == 0
+    assert out.startswith("Stack shop goes back to release 1 (")
     assert "image: v2 → v1" in out
     assert "Not undone: job shop_migrate has run in release 2" in out
     assert "Not undone: the data in volumes stays" in out
     status, _, err = await shoal("rollback")
-    assert (status, "say --yes" in err, live.view.count(Deployment)) == (2, True, 2)
+    assert status == 2
+    assert "say --yes" in err
+    assert live.view.count(Deployment) == 2
 
     status, out, _ = await shoal("rollback --yes", ticking=True)
     assert (status, out.splitlines()[-1]) == (0, "Stack shop is back at release 1, as release 3.")
@@ -73,11 +76,14 @@ async def test_a_bare_rollback_shows_its_plan_asks_and_is_listed(live: Live, sho
     head, third, second, first = (await shoal("releases")).out.splitlines()
     assert head.split() == ["RELEASE", "TIME", "USER", "COMMIT", "SUBJECT", "RESULT"]
     assert third.endswith("deployed, rollback to 1")
-    assert ("…" in second, "\x1b" in second, " aaaaaaa " in first) == (True, False, True)
+    assert "…" in second
+    assert "\x1b" not in second
+    assert " aaaaaaa " in first
     assert json.loads((await shoal("releases --json")).out)[1]["Subject"] == subject
     assert (await shoal("releases -p shop --format {{.Release}}")).out.split() == ["3", "2", "1"]
     status, _, err = await shoal("rollback --yes")
-    assert (status, "has no good release before that" in err) == (1, True)
+    assert status == 1
+    assert "has no good release before that" in err
     assert "`shoal rollback --stack shop --to VERSION`" in err
     assert (await shoal("rollback --stack shop --release 2 --yes", ticking=True)).status == 0
     assert live.images() == {"web": {"v2"}}
@@ -93,21 +99,25 @@ async def test_after_a_release_that_was_rolled_back_the_last_good_one_runs(live:
         "",
     )
     out = (await shoal("releases 3")).out
-    assert ("non-zero exit (1)" in out, "undone" in out.splitlines()[-1]) == (True, True)
+    assert "non-zero exit (1)" in out
+    assert "undone" in out.splitlines()[-1]
     assert json.loads((await shoal("releases 3 --json")).out)["Steps"][-1]["Name"] == "shop_web"
     status, _, err = await shoal("rollback --release 3 --yes")
-    assert (status, "never ran as a whole" in err) == (1, True)
+    assert status == 1
+    assert "never ran as a whole" in err
 
 
 async def test_a_stack_without_releases_is_pointed_to_its_versions(live: Live, shoal: Shoal) -> None:
     for command in ("rollback", "releases"):
         status, _, err = await shoal(command)
-        assert (status, "there is no stack shop" in err) == (1, True)
+        assert status == 1
+        assert "there is no stack shop" in err
     spec = service("web", Spec={"Labels": {"com.docker.stack.namespace": "shop"}})["Spec"]
     await live.api.ok("POST", "/services/create", spec)
     for command, code in (("rollback", 1), ("releases", 0)):
         status, _, err = await shoal(command)
-        assert (status, "`shoal rollback --stack shop --to VERSION`" in err) == (code, True)
+        assert status == code
+        assert "`shoal rollback --stack shop --to VERSION`" in err
     assert "`shoal releases --stack shop`" in (await shoal("history --stack shop")).err
 
 
@@ -133,7 +143,9 @@ async def test_a_rollback_whose_image_is_gone_leaves_what_ran(live: Live, shoal:
 
     live._status = without_v1
     status, _, err = await shoal("rollback --yes", ticking=True)
-    assert (status in (1, 3), "no such image" in err, "The site is up" in err) == (True, True, True)
+    assert status in (1, 3)
+    assert "no such image" in err
+    assert "The site is up" in err
     assert (live.images(), live.starts["web", "v2"]) == ({"web": {"v2"}}, 1)
 
 
@@ -148,7 +160,9 @@ async def test_a_rollback_whose_secret_is_gone_is_refused_before_the_question(
     await live.api.ok("DELETE", "/secrets/key")
     steps = live.view.count(DeploymentStep)
     status, _, err = await shoal("rollback")
-    assert (status, "key" in err, err.splitlines()[-1].strip()) == (1, True, "Nothing was changed")
+    assert status == 1
+    assert "key" in err
+    assert err.splitlines()[-1].strip() == "Nothing was changed"
     assert (live.images(), live.view.count(DeploymentStep)) == ({"web": {"v2"}}, steps)
 
 
@@ -157,7 +171,8 @@ async def test_a_second_rollback_does_not_undo_the_first(live: Live, shoal: Shoa
     await two_releases(live, Defaults=defaults)
     first = await live.api.ok("POST", "/shoal/stacks/shop/rollback", {})
     status, _, err = await shoal("rollback --yes")
-    assert (status, "is being rolled back, as release 3" in err) == (1, True)
+    assert status == 1
+    assert "is being rolled back, as release 3" in err
     assert (await live.api.ok("POST", "/shoal/stacks/shop/rollback", {}))["Number"] == 3
     assert ((await live.ended(first))["Status"], live.images()) == ("deployed", {"web": {"v1"}})
 
@@ -169,12 +184,15 @@ async def test_during_a_deployment_a_rollback_points_to_cancel_which_goes_back(
     await live.post(service("web", "deaf", port=80), Timeout=86400)
     await live.run(5)
     status, _, err = await shoal("rollback --yes")
-    assert (status, "`shoal cancel --stack shop`" in err) == (1, True)
+    assert status == 1
+    assert "`shoal cancel --stack shop`" in err
     status, out, _ = await shoal("cancel", ticking=True)
-    assert (status, "Release 3 is cancelled: the services are as before." in out) == (0, True)
+    assert status == 0
+    assert "Release 3 is cancelled: the services are as before." in out
     assert live.images() == {"web": {"v2"}}
     status, _, err = await shoal("cancel")
-    assert (status, "is not being deployed" in err) == (1, True)
+    assert status == 1
+    assert "is not being deployed" in err
 
 
 async def test_a_rollback_ends_a_plain_stacks_deployment_and_returns_to_what_ran(
@@ -184,7 +202,8 @@ async def test_a_rollback_ends_a_plain_stacks_deployment_and_returns_to_what_ran
     await live.post(service("web", "v3", port=80, Spec={"UpdateConfig": {"Monitor": 10**14}}), Timeout=86400)
     await live.run(5)
     status, out, _ = await shoal("rollback --yes", ticking=True)
-    assert (status, "Release 3 is still being deployed" in out) == (0, True)
+    assert status == 0
+    assert "Release 3 is still being deployed" in out
     assert live.images() == {"web": {"v2"}}
 
 
@@ -192,4 +211,5 @@ async def test_cancel_names_the_abort_of_a_waiting_canary(live: Live, shoal: Sho
     for image in ("v1", "v2"):
         await live.deploy(service("web", image, replicas=3, Spec={"Labels": {"shoal.release.canary": "1"}}))
     status, _, err = await shoal("cancel")
-    assert (status, "`shoal release abort shop_web`" in err) == (1, True)
+    assert status == 1
+    assert "`shoal release abort shop_web`" in err

@@ -125,7 +125,8 @@ async def test_a_rollback_by_version_does_not_fight_with_a_deployment(live: Live
     release = await live.post(service("web", "slow", port=80))
     await live.run(5)
     status, answer = await revert(live, version)
-    assert (status, "shoal cancel --stack shop" in answer["message"]) == (409, True)
+    assert status == 409
+    assert "shoal cancel --stack shop" in answer["message"]
     assert (await live.ended(release))["Status"] == "deployed"
 
 
@@ -137,7 +138,8 @@ async def test_a_rollback_by_version_ends_the_deployment_of_a_plain_stack(live: 
     assert (await revert(live, version))[0] == 200
     await live.run(20)
     reverted, ended, _ = (await listed(live))[0]
-    assert (reverted, ended in ("superseded", "failed")) == ("reverted", True)  # it may see the change first
+    assert reverted == "reverted"
+    assert ended in ("superseded", "failed")  # it may see the change first
     assert live.images() == {"web": {"v1"}}
 
 

@@ -219,7 +219,8 @@ async def test_a_removal_cancels_a_deployment_and_holds_off_the_next(live: Live)
     await live.depose()
     await live.api.ok("POST", REMOVAL, {})
     status, answer = await live.api("POST", PATH, {"Services": [service("web")]})
-    assert (status, "is being removed" in answer["message"]) == (409, True)
+    assert status == 409
+    assert "is being removed" in answer["message"]
     await live.elect()
     await live.run(3)
     assert not live.view.count(Service)

@@ -40,7 +40,8 @@ async def test_a_second_canary_that_fails_is_nobody_else_s_change(live: Live) ->
     await live.deploy(*tried("v1", "v1"))
     await live.deploy(*tried("v2", "v1"))
     release = await live.deploy(*tried("crash", "v1"))
-    assert (release["Status"], "somebody else" in release["Message"]) == ("rolled-back", False)
+    assert release["Status"] == "rolled-back"
+    assert "somebody else" not in release["Message"]
 
 
 async def statuses(live: Live) -> list[str]:
@@ -114,9 +115,11 @@ async def test_a_waiting_canary_is_neither_left_out_nor_released_twice(live: Liv
         status, answer = await live.api(
             "POST", PATH, {"Services": [service("worker", "v3")], "Partial": partial}
         )
-        assert (status, "`shoal release abort shop_web`" in answer["message"]) == (400, True)
+        assert status == 400
+        assert "`shoal release abort shop_web`" in answer["message"]
     again = await live.post(*tried("v2", "v2"))
-    assert (again["Number"], again["Status"], bool(again.get("Unchanged"))) == (2, "canary", False)
+    assert (again["Number"], again["Status"]) == (2, "canary")
+    assert not again.get("Unchanged")
     assert [step["Name"] for step in again["Steps"] if step["Progress"] == "canary"] == ["shop_web"]
 
 

@@ -85,7 +85,8 @@ async def test_a_volume_in_use_stays(api: Api) -> None:
 async def test_volumes_of_the_cluster_need_a_manager(api: Api) -> None:
     await create(api, "data")
     status, answer = await api("PUT", "/volumes/data", {"Spec": {}}, version="1")
-    assert (status, "cluster volumes" in answer["message"]) == (503, True)
+    assert status == 503
+    assert "cluster volumes" in answer["message"]
     status, _ = await api("POST", "/volumes/create", {"Name": "c", "ClusterVolumeSpec": {"Group": "g"}})
     assert status == 503
 

@@ -155,7 +155,8 @@ async def test_no_change_starts_a_successor_beside_it(cluster: Cluster, change: 
     assert cluster.running() == []
     await (cluster.up("a") if returns else cluster.wait(10))
     (new,) = cluster.running()
-    assert (new.id != old.id, new.node_id) == (True, "a" if returns else "b")
+    assert new.id != old.id
+    assert new.node_id == ("a" if returns else "b")
 
 
 async def test_scaling_down_removes_the_awaited_task_first(cluster: Cluster) -> None:

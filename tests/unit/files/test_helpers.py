@@ -35,7 +35,8 @@ async def test_a_race_names_its_winner_or_raises_its_error_and_ends_the_others()
     assert await race(slow, asyncio.sleep(0)) == 1
     with pytest.raises(KeyError):
         await race(slower, fail())
-    assert (slow.cancelled(), slower.cancelled()) == (True, True)
+    assert slow.cancelled()
+    assert slower.cancelled()
 
 
 async def test_a_pipe_is_ready_once_it_has_data_and_then_no_longer_watched() -> None:

@@ -282,7 +282,8 @@ async def test_progress_for_a_client_that_does_not_read() -> None:
     app.router.add_get("/", handler)
     async with TestClient(TestServer(app)) as client:
         lines = (await (await client.get("/")).text()).splitlines()
-    assert (len(lines), "done" in lines[-1]) == (256 + 1, True)
+    assert len(lines) == 256 + 1
+    assert "done" in lines[-1]
 
 
 async def test_a_stream_waits_for_a_client_that_does_not_read(server: Server) -> None:

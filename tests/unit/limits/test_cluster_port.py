@@ -193,7 +193,8 @@ async def test_writes_under_way(tmp_path: Path, limits: RaftLimits) -> None:
         *taken, refused = await asyncio.gather(
             *(raft.propose(bytes(10)) for _ in range(4)), return_exceptions=True
         )
-        assert (taken, type(refused), "too many writes" in str(refused)) == ([1, 2, 3], Overloaded, True)
+        assert (taken, type(refused)) == ([1, 2, 3], Overloaded)
+        assert "too many writes" in str(refused)
         assert await raft.propose(b"later") == 4
     finally:
         await cluster.stop()
@@ -224,7 +225,8 @@ async def test_the_command_of_a_one_off(api: Api, field: str, letter: str) -> No
     await api.service()
     await api.ok("POST", "/shoal/services/web/run", body((256 << 10) - 8))
     status, answer = await api("POST", "/shoal/services/web/run", body(256 << 10))
-    assert (status, "longer than 256 KiB" in answer["message"]) == (400, True)
+    assert status == 400
+    assert "longer than 256 KiB" in answer["message"]
     assert api.manager.store.view().count(Task) == 1
 
 

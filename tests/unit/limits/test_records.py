@@ -84,7 +84,8 @@ async def test_the_differences_of_one_change(api: Api) -> None:
 async def test_the_value_of_a_difference(api: Api) -> None:
     await api.service()
     whole, cut = (await relabel(api, {"a": "x" * 120, "b": "y" * 121})).differences
-    assert (whole.count("x"), "…" in whole) == (120, False)
+    assert whole.count("x") == 120
+    assert "…" not in whole
     assert "y" * 120 + "…" in cut
 
 

@@ -115,7 +115,8 @@ async def test_a_change_of_a_large_stored_service(api: Api, size: int, status: i
 async def test_the_name_of_a_stack_on_other_objects(api: Api, kind: str) -> None:
     body = {"Name": "a"} | ({} if kind == "networks" else {"Data": "YQ=="})
     status, answer = await api("POST", f"/{kind}/create", body | {"Labels": {STACK: "s" * 256}})
-    assert (status, "the limit is 255" in answer["message"]) == (400, True)
+    assert status == 400
+    assert "the limit is 255" in answer["message"]
     await api.ok("POST", f"/{kind}/create", body | {"Labels": {STACK: "s" * 255}})
 
 
@@ -137,11 +138,13 @@ async def test_the_data_of_secrets_and_configs(api: Api, kind: str, limit: int) 
         return {"Name": "a", "Data": base64.b64encode(b"x" * size).decode()}
 
     status, answer = await api("POST", f"/{kind}/create", body(limit))
-    assert (status, f"less than {limit} bytes" in answer["message"]) == (400, True)
+    assert status == 400
+    assert f"less than {limit} bytes" in answer["message"]
     await api.ok("POST", f"/{kind}/create", body(limit - 1))
     for path in ("/shoal/versions", DEPLOY):
         status, answer = await api("POST", path, {kind.capitalize(): [body(limit)]})
-        assert (status, f"less than {limit} bytes" in answer["message"]) == (400, True)
+        assert status == 400
+        assert f"less than {limit} bytes" in answer["message"]
 
 
 SETTINGS: dict[str, tuple[int, Callable[[int], object]]] = {
@@ -157,7 +160,8 @@ async def test_settings_of_the_ingress(api: Api, name: str) -> None:
     limit, value = SETTINGS[name]
     await api.ok("POST", "/shoal/ingress/update", {name: value(limit)})
     status, answer = await api("POST", "/shoal/ingress/update", {name: value(limit + 1)})
-    assert (status, f" {limit} " in answer["message"]) == (400, True)
+    assert status == 400
+    assert f" {limit} " in answer["message"]
 
 
 def test_attempts_at_certificates() -> None:
@@ -171,7 +175,8 @@ def test_attempts_at_certificates() -> None:
 async def test_the_requests_that_ingress_logs_shows(api: Api) -> None:
     await api.ok("GET", "/shoal/ingress/logs?tail=1000")
     status, answer = await api("GET", "/shoal/ingress/logs?tail=1001")
-    assert (status, "1 to 1000" in answer["message"]) == (400, True)
+    assert status == 400
+    assert "1 to 1000" in answer["message"]
 
 
 async def test_floating_addresses(api: Api) -> None:
@@ -196,7 +201,8 @@ async def test_a_batch(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
     removals = [{"ID": f"s{number}", "Remove": True} for number in range(1001)]
     assert len(await api.ok("POST", "/shoal/services/batch", {"Writes": removals[:1000]})) == 1000
     status, answer = await api("POST", "/shoal/services/batch", {"Writes": removals})
-    assert (status, "1000 writes at most" in answer["message"]) == (400, True)
+    assert status == 400
+    assert "1000 writes at most" in answer["message"]
     creations = [{"Spec": service_body(f"s{number}")} for number in range(65)]
     await api.ok("POST", "/shoal/services/batch", {"Writes": creations})
     versions = Counter(each["Version"] for each in await api.ok("GET", "/shoal/history"))

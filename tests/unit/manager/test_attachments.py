@@ -98,7 +98,8 @@ async def test_places_are_given_back(managers: Managers) -> None:
     await managers.post("/attachments/n1/keep", places=[("c3", place["network_id"])])
     assert managers.places() == [("c3", place["address"])]
     async with managers.client.delete("/api/networks/open") as refused:
-        assert (refused.status, "is in use by container" in await refused.text()) == (400, True)
+        assert refused.status == 400
+        assert "is in use by container" in await refused.text()
     await managers.post("/attachments/n1/keep", places=[])
     async with managers.client.delete("/api/networks/open") as removed:
         assert removed.status == 204
@@ -106,7 +107,8 @@ async def test_places_are_given_back(managers: Managers) -> None:
 
 async def test_what_is_refused(managers: Managers) -> None:
     status, answer = await managers.post("/attachments/n1/find", network="closed")
-    assert (status, "not manually attachable" in answer["message"]) == (403, True)
+    assert status == 403
+    assert "not manually attachable" in answer["message"]
     assert (await managers.post("/attachments/n1/find", network="ingress"))[0] == 403
     assert (await managers.post("/attachments/n1", network="nosuch", container_id="c"))[0] == 404
     assert (await managers.post("/attachments/n9", network="open", container_id="c"))[0] == 404

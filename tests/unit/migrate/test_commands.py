@@ -57,7 +57,8 @@ def test_what_differs_is_shown_and_left(run: Run, folder: str, secrets: str, new
     line = 'service web: TaskTemplate.ContainerSpec.Image: "busybox:latest" there, "nginx" in Shoal\n'
     assert f"differs, left alone: {line}" in run("write", folder).out
     compared = run("diff")
-    assert (compared.status, compared.out.startswith(line)) == (1, True)
+    assert compared.status == 1
+    assert compared.out.startswith(line)
     assert new.spec("web")["TaskTemplate"]["ContainerSpec"]["Image"] == "nginx"
 
 

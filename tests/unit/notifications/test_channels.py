@@ -71,7 +71,8 @@ async def test_a_test_that_fails_is_sent_once_and_its_reason_is_listed(api):
 async def test_a_server_that_may_echo_output_is_quoted_to_no_other_channel(api):
     await store(api, Channel(name="a", type="webhook", url=URL, error="400: SECRET", include_output=True))
     (problem,) = channel_problems(api.manager.store.view())
-    assert ("SECRET" in problem.text, problem.plain) == (True, "Notification channel a keeps failing.")
+    assert "SECRET" in problem.text
+    assert problem.plain == "Notification channel a keeps failing."
 
 
 def test_the_commands_show_type_and_state_and_resume_what_is_paused(engine, run):

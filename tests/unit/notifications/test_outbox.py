@@ -118,7 +118,8 @@ async def test_a_reason_is_one_short_line_without_secrets(chats, echo):
     url = chats.url.replace("//", "//ann:p%40ss@") + "/webhook/hush-hush/t0p?sig=a%2Bsesame%3D"
     _, (delivery,) = await run(chats, "webhook", [news("a")], 3, url)
     assert "no such hook" in delivery.error
-    assert (delivery.error.isprintable(), len(delivery.error) < 250) == (True, True)
+    assert delivery.error.isprintable() is True
+    assert len(delivery.error) < 250
     assert not [
         each for each in ("ush", "t0p", "sesame", "ann", "p@ss", "yw5u") if each in delivery.error.lower()
     ]

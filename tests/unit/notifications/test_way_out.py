@@ -108,11 +108,9 @@ async def test_mail_and_earlier_channels_go_on_without_a_proxy_that_refuses(worl
     world.use_proxy("wrong-hush")
     error = await send(world.channel(scheme, proxy_only=proxy_only), "c1", NO_CHANGE)
     if proxy_only and scheme.startswith("http"):
-        assert (error.startswith("through the proxy: "), "407" in error, "hush" in error) == (
-            True,
-            True,
-            False,
-        )
+        assert error.startswith("through the proxy: ")
+        assert "407" in error
+        assert "hush" not in error
         assert world.arrived == []
     else:
         assert (error, len(world.arrived)) == ("", 1)

@@ -145,7 +145,9 @@ async def test_a_manager_answers_for_its_dispatcher_and_its_board() -> None:
     core.board.reasons[AUTOSCALER]["web"], core.board.reasons[CERTIFICATES]["a.example"] = "load", "refused"
     assert (core.scaled_because("web"), core.certificate_trouble("a.example")) == ("load", "refused")
     assert core.observed().trouble == core.trouble() == "disk full"
-    assert (core.connected_agents, core.has_left("n1"), core.key_keeper) == (set(), False, core.key_store)
+    assert core.connected_agents == set()
+    assert core.has_left("n1") is False
+    assert core.key_keeper == core.key_store
     core.agents.diagnose = AsyncMock(return_value="well")
     assert await core.diagnose("n1") == "well"
 
@@ -226,4 +228,5 @@ async def test_reasons_that_were_callbacks_reach_the_board() -> None:
 def test_filters_on_labels() -> None:
     filters = Filters({"label": ["a="], "node.label": ["b=1"]})
     assert filters.labels({"b": "1"}, "node.label")
-    assert (filters.exact_labels({"a": ""}), filters.exact_labels({"a": "1"})) == (True, False)
+    assert filters.exact_labels({"a": ""}) is True
+    assert filters.exact_labels({"a": "1"}) is False

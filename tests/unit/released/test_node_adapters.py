@@ -272,7 +272,9 @@ async def test_a_builds_progress_counts_the_steps_of_a_stage() -> None:
         each.step(stage.begins)
         each.pulling({"id": "layer1", "progressDetail": {"current": 1, "total": 2}})
     said = repr(progress.said)
-    assert ("load metadata" in said, "1/2] FROM" in said, "layer1" in said) == (True, True, True)
+    assert "load metadata" in said
+    assert "1/2] FROM" in said
+    assert "layer1" in said
 
 
 async def test_containers_are_looked_at_as_before(tmp_path: Path) -> None:

@@ -35,4 +35,5 @@ def test_what_is_no_plain_pair_of_files_is_left_to_rsync(folders, tmp_path, trou
     if trouble == "symbolic link":
         source.symlink_to(tmp_path / "elsewhere")
     prepare(*folders, {b"file": 1}, {b"file": 2})
-    assert (copy.read_bytes()[:1], copy.stat().st_mtime_ns < time) == (b"a", True)
+    assert copy.read_bytes()[:1] == b"a"
+    assert copy.stat().st_mtime_ns < time

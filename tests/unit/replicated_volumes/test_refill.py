@@ -117,10 +117,8 @@ def test_half_a_volume_is_a_problem_and_is_not_copied():
     half = replace(COPIED, unfinished="x", receivers=("b",), folders=("a", "b"))
     for volume in (half, replace(MIRRORED, unfinished="x")):
         worst = volume_problems(view_of(*PAIR), [volume], NOW)[0]
-        assert (short_name(worst.kind), "shoal restore set-aside data x" in worst.text) == (
-            "unavailable",
-            True,
-        )
+        assert short_name(worst.kind) == "unavailable"
+        assert "shoal restore set-aside data x" in worst.text
     assert decide.assignment(view_of(*PAIR), half, "b") is None
 
 

@@ -126,7 +126,8 @@ async def test_a_copy_whose_image_is_gone_is_made_anew(tmp_path: Path) -> None:
     contents = await Node(tmp_path).has(State("copy", 1))
     (contents.data.parent / "disk").mkdir()
     contents.open(idle=True)
-    assert (contents.state.role, (contents.data.parent / "disk").exists()) == ("blank", False)
+    assert contents.state.role == "blank"
+    assert not (contents.data.parent / "disk").exists()
 
 
 async def test_newer_data_stays_in_place_for_a_time_and_is_then_set_aside(tmp_path: Path) -> None:
@@ -137,7 +138,8 @@ async def test_newer_data_stays_in_place_for_a_time_and_is_then_set_aside(tmp_pa
     assert (contents.data / "row").exists()
     await node.clock.advance(120 * SECOND)
     await node.taking.make_way("data", 1)
-    assert (contents.is_empty(), len(contents.set_aside())) == (True, 1)
+    assert contents.is_empty() is True
+    assert len(contents.set_aside()) == 1
 
 
 async def test_data_that_a_cancelled_duty_has_set_aside_is_reported(tmp_path, monkeypatch, caplog) -> None:

@@ -190,7 +190,8 @@ def test_a_32_bit_python_on_a_64_bit_kernel_is_refused(monkeypatch: pytest.Monke
     assert host_support.unfit_python() == ""
     monkeypatch.setattr(sys, "maxsize", (1 << 31) - 1)
     result = CliRunner().invoke(main, ["--validate"])
-    assert (result.exit_code, "this Python has 32 bits" in result.output) == (1, True)
+    assert result.exit_code == 1
+    assert "this Python has 32 bits" in result.output
     findings = tools(Machine(python=host_support.unfit_python()))
     assert [each.subject for each in findings if each.level is Level.MISSING] == ["Python"]
     monkeypatch.setattr("platform.machine", lambda: "armv7l")

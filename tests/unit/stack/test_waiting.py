@@ -58,7 +58,8 @@ def test_the_wait_of_a_rollback_times_out() -> None:
 
 def test_a_repeated_rollback_names_the_failed_step() -> None:
     told = roll_back(FailedSteps=["migrate has failed"])
-    assert (told.exit_code, "migrate has failed" in told.output) == (0, True)
+    assert told.exit_code == 0
+    assert "migrate has failed" in told.output
     assert "migrate has failed" in str(roll_back("--wait", FailedSteps=["migrate has failed"]).exception)
 
 
@@ -75,4 +76,5 @@ def test_a_rollback_shows_no_internal_labels() -> None:
     differences = ["label io.shoal.stack.revision: 2 -> 1", "image: b -> a"]
     change = {"Action": "update", "Kind": "service", "Name": "migrate", "Differences": differences}
     shown = roll_back("--dry-run", Changes=[change]).output
-    assert ("io.shoal" in shown, "image: b -> a" in shown) == (False, True)
+    assert "io.shoal" not in shown
+    assert "image: b -> a" in shown

@@ -96,7 +96,8 @@ async def test_a_secondary_that_cannot_grow_is_given_up_only_once_for_a_node_wit
 async def test_a_task_on_a_node_without_room_does_not_take_the_secondarys_place(m):
     await m.task("next", "c")
     said = await m.use("next", spare=GIB // 2)
-    assert ("needs 1GiB" in said.wait, said.pending, m.pair) == (True, False, ("a", "b", True))
+    assert "needs 1GiB" in said.wait
+    assert (said.pending, m.pair) == (False, ("a", "b", True))
     assert (await m.use("next", spare=2 * GIB)).pending
     assert (await m.use("next", spare=0)).pending  # its files have taken the room
     await m.report("c", **FULL)

@@ -310,7 +310,9 @@ def test_a_repair_keeps_the_secondarys_copy_and_makes_another(run):
         await until(lambda: b.kernel.aside)
         await world.settle()
         ((record, kept),) = b.kernel.aside[NAME].items()
-        assert (record.reason, kept is former, world.secondary) == ("repair", True, b)
+        assert record.reason == "repair"
+        assert kept is former
+        assert world.secondary == b
 
     run(scenario)
 
@@ -355,7 +357,8 @@ def test_a_left_behind_copy_that_has_rebooted_is_looked_at_before_it_is_offered(
         await until(lambda: world.volume.left_behind)
         b.start()
         await asyncio.sleep(20)
-        assert (device(b), NAME in b.kernel.files) == (None, True)
+        assert device(b) is None
+        assert NAME in b.kernel.files
         with nullcontext() if whole else pytest.raises(FailedPrecondition, match="no whole copy"):
             assert by_hand(world.view(), world.volume, "", "user", 1, force=True)[0].node_id == "b"
 

@@ -45,7 +45,8 @@ def test_new_metadata_leaves_the_data(tmp_path: Path) -> None:
     files.data.write_bytes(b"mine")
     assert not files.whole()
     files.blank_metadata()
-    assert (files.whole(), files.data.read_bytes()) == (True, b"mine")
+    assert files.whole() is True
+    assert files.data.read_bytes() == b"mine"
 
 
 def test_deleted_files_are_given_up_only_when_the_twin_has_their_data() -> None:
@@ -66,7 +67,8 @@ def test_a_disk_rests_between_tries() -> None:
     health = Health()
     assert not health.resting(5)
     health.tried(5)
-    assert (health.resting(4 + REST), health.resting(5 + REST)) == (True, False)
+    assert health.resting(4 + REST) is True
+    assert health.resting(5 + REST) is False
 
 
 def resyncing(left: int) -> Observed:
@@ -92,7 +94,8 @@ def test_a_failed_disk_is_reported_until_a_try_gets_further(better: Observed) ->
     for now in (Observed(disk="inconsistent", up=True), resyncing(9), resyncing(9)):
         assert not health.stalled(now, 2 * RESYNC_TIMEOUT)
         assert "disk has failed" in health.setback
-    assert (health.stalled(better, 2 * RESYNC_TIMEOUT), health.setback) == (False, "")
+    assert health.stalled(better, 2 * RESYNC_TIMEOUT) is False
+    assert health.setback == ""
 
 
 def test_faults_are_told_and_a_resync_is_none() -> None:

@@ -76,7 +76,8 @@ async def test_a_removed_volume_that_a_node_brings_back_can_be_taken_or_removed(
     assert "c has brought a copy" in blocked(m.store.view().by_id(Node), m.volume)
     await (force(m) if wanted else m.put(decide.removed(m.volume)))
     order = await m.report("c", **said)
-    assert (order.role, order.epoch > said["epoch"]) == ("primary" if wanted else "none", True)
+    assert order.role == ("primary" if wanted else "none")
+    assert order.epoch > said["epoch"]
     if not wanted:
         await m.report("c", disk="missing")
         assert m.volume is None

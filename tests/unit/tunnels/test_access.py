@@ -115,7 +115,8 @@ async def test_only_admins_enter_a_task_with_power_though_its_service_has_none(
 
 def test_no_role_below_admin_has_a_right_by_itself() -> None:
     assert [role for role in UserRole if Caller(role=role).has_right("exec")] == [UserRole.ADMIN]
-    assert (ANN.has_right("exec"), ANN.has_right("cp")) == (True, False)
+    assert ANN.has_right("exec") is True
+    assert ANN.has_right("cp") is False
     assert not replace(ANN, role=UserRole.NONE).has_right("exec")
     assert not replace(ANN, allow=("cp",)).covers(ANN)
     assert rights_named([" CP", "exec", "cp"]) == ("exec", "cp")
