@@ -4,6 +4,7 @@ import io
 import os
 import random
 import socket
+import threading
 from pathlib import Path
 
 import pytest
@@ -106,10 +107,11 @@ def test_what_was_restored_takes_its_place_durably(tmp_path: Path, monkeypatch: 
     membership = stage(contents, WHERE, store.restored, SystemClock(), random.Random(2))
     store.save(replace(membership, node_id="former"))
     synced: list[Path] = []
-    fsync = os.fsync
+    fsync, own_thread = os.fsync, threading.get_ident()
 
     def noting(descriptor: int) -> None:
-        if (store.root / "raft").exists():
+        # Another thread may still be syncing the spare copies of the files that were written above.
+        if threading.get_ident() == own_thread and (store.root / "raft").exists():
             synced.append(Path(os.readlink(f"/proc/self/fd/{descriptor}")))
         fsync(descriptor)
 
