@@ -19,6 +19,7 @@ from shoal.tools.playground.boxes import default_daemon
 from shoal.tools.playground.formation import wait_ready
 from shoal.tools.playground.layout import CLIENT, Settings
 from shoal.tools.playground.playground import Playground
+from tests.support.conditions import explain
 
 T = TypeVar("T")
 Json = dict[str, Any]
@@ -26,11 +27,7 @@ Json = dict[str, Any]
 DEFAULT_SECONDS = 40.0
 """How long anything may take that takes a second or two on an idle machine."""
 
-OUT_OF_SEQUENCE = "update out of sequence"
-"""The docker command reads an object and writes it back; this says that a manager changed it in between."""
-
 _MAX_PAUSE_SECONDS = 0.5
-_ATTEMPTS = 5
 
 
 class CommandFailed(AssertionError):
@@ -62,7 +59,8 @@ def eventually(
         except _RETRIED as error:
             value = error
         if (waited := time.monotonic() - begun) > seconds:
-            raise AssertionError(f"{what}: not within {seconds:.0f} s; at last {value!r}")
+            seen = "" if isinstance(value, Exception) else explain(condition)
+            raise AssertionError(f"{what}: not within {seconds:.0f} s; at last {value!r}{seen}")
         time.sleep(max(pause, min(waited / 10, _MAX_PAUSE_SECONDS)))
 
 
@@ -103,14 +101,8 @@ class Cluster:
     def docker(
         self, *words: str, host: str = "host1", timeout: float = 60.0, stdin: str | None = None
     ) -> str:
-        """Run the docker CLI against a host and return its output, stripped. Raises CommandFailed.
-
-        An update that was out of sequence has changed nothing, and is repeated as a user would.
-        """
-        for _ in range(_ATTEMPTS):
-            done = self.attempt(*words, host=host, timeout=timeout, stdin=stdin)
-            if not done.returncode or OUT_OF_SEQUENCE not in done.stderr:
-                break
+        """Run the docker CLI against a host and return its output, stripped. Raises CommandFailed."""
+        done = self.attempt(*words, host=host, timeout=timeout, stdin=stdin)
         if done.returncode:
             raise CommandFailed(f"docker {' '.join(words)}: {done.stderr or done.stdout}")
         return done.stdout.strip()
