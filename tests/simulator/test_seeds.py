@@ -9,13 +9,19 @@ from pathlib import Path
 import pytest
 
 from tests.simulator.__main__ import HASH_SEED, captured
-from tests.simulator.parts import SHARES, parts_of
+from tests.simulator.parts import FIRST_SEED, SHARES, parts_of
 from tests.simulator.planted import PLANTS
 
 ROOT = Path(__file__).parents[2]
 MAX_SEEDS = 60
 """A planted bug must be seen within so many seeds."""
 SEEDS, ROLE_CHANGE_SEEDS = range(1, 11), range(81, 83)
+FURTHER_SEEDS = (
+    *range(11, 81),
+    *range(83, 101),
+    # Only seeds above 100 mix deployments and sync volumes with the other parts.
+    *(seed for seed in range(101, 221) if parts_of(seed) & FIRST_SEED.keys()),
+)
 Run = Callable[..., str]
 
 
@@ -50,10 +56,15 @@ def test_the_first_seeds_have_every_part_that_has_no_test_of_its_own() -> None:
     assert SHARES.keys() - covered == {"sync", "deployments"}
 
 
-@pytest.mark.parametrize("seed", [*range(11, 81), *range(83, 101)])
+def test_the_further_seeds_are_spread_over_all_parts() -> None:
+    counts = {part: sum(part in parts_of(seed) for seed in FURTHER_SEEDS) for part in SHARES}
+    assert min(counts.values()) >= 15, counts
+
+
+@pytest.mark.parametrize("seed", FURTHER_SEEDS)
 def test_a_further_seed_keeps_every_promise(run: Run, seed: int) -> None:
     """Only `make test-all` runs these."""
-    assert "1 seeds, 0 failed" in run(f"--list={seed}", *["--role-changes"] * (seed > 80))
+    assert "1 seeds, 0 failed" in run(f"--list={seed}", *["--role-changes"] * (80 < seed <= 100))
 
 
 @pytest.mark.parametrize("seed", range(1, 4))
@@ -61,14 +72,8 @@ def test_a_seed_keeps_every_promise_with_sync_volumes(run: Run, seed: int) -> No
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=sync")
 
 
-@pytest.mark.parametrize("seed", range(1, 4))
+@pytest.mark.parametrize("seed", range(1, 6))
 def test_a_seed_keeps_every_promise_with_deployments(run: Run, seed: int) -> None:
-    assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=deployments")
-
-
-@pytest.mark.parametrize("seed", range(4, 6))
-def test_a_further_seed_keeps_every_promise_with_deployments(run: Run, seed: int) -> None:
-    """These are in the second tier."""
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=deployments")
 
 
