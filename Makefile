@@ -6,10 +6,10 @@
 # make unit       the pure unit tests; needs neither root nor system packages
 # make unit-pythons  the same on the oldest and the newest Python; or PYTHONS=3.13
 # make unit-pythons-quick  of those, only the tests that depend most on the version of Python
-# sudo make test   installs what the tests need too; unit and kernel tests, the simulator, a story of each stable feature
-#                  or some of all that CI runs, as by pytest's -k: SHOAL_TESTS=secrets; or with test-rest in one pass: TIERS="1 2"
+# sudo make test   the quick tests, and first what they need; or any of CI's tests, as by pytest's -k: SHOAL_TESTS=secrets
 # sudo make test-rest  the other tests that CI runs (tests/tiers.toml)
-# sudo make test-all   all three tiers; then live migration, other Pythons, minimal systems and machines, if their tools work here
+# sudo make test-all   the sweep before a release; resumes where it stopped. Some parts: PARTS="seeds drbd-*"; also passed ones: AGAIN=1
+# make sweep-status  which parts of the sweep have passed, failed or not run
 # sudo make test-criu  live migration and checkpoints, with this machine's CRIU or that of Debian's testing
 # sudo make test-apps  PostgreSQL, Redis and SQLite under faults, held against what they acknowledged
 # sudo make test-long  the other tests that are marked `long`
@@ -38,11 +38,10 @@ UNIT_TESTS = tests/unit
 # These depend most on the version of Python: asyncio, TLS, processes, imports, archives and the command line.
 VERSION_SENSITIVE := ca children client daemon files images manager tunnels released/test_names.py released/test_state.py \
   cli/test_client.py cli/test_commands.py cli/test_start.py
-TIERS = 1
 # The oldest and the newest Python, but for that of .venv, on which `make unit` and `make test` run.
 PYTHONS ?= $(filter-out $(shell $(BIN)/python -c 'import sys; print("%d.%d" % sys.version_info[:2])'),3.11 3.14)
 
-.PHONY: install deb docker-cli setup tools demo tutorial unit pythons unit-pythons unit-pythons-quick test test-rest test-all test-criu test-apps test-long test-roots test-machines check lint types client-types audit docs screenshots fuzz chaos chaos-engine simulate bench clean
+.PHONY: install deb docker-cli setup tools demo tutorial unit pythons unit-pythons unit-pythons-quick test test-rest test-all sweep-status test-criu test-apps test-long test-roots test-machines check lint types client-types audit docs screenshots fuzz chaos chaos-engine simulate bench clean
 
 demo:
 	@echo "Shoal's demo: a cluster of three hosts on this machine"
@@ -89,18 +88,16 @@ unit-pythons-quick: UNIT_TESTS = $(VERSION_SENSITIVE:%=tests/unit/%)
 unit-pythons-quick: unit-pythons
 
 test: setup
-	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run $(if $(SHOAL_TESTS),-k "$(SHOAL_TESTS)",$(TIERS:%=--tier %)) --beside "$(BESIDE)"
+	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run $(if $(SHOAL_TESTS),-k "$(SHOAL_TESTS)",--tier 1)
 
 test-rest: setup
 	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run --tier 2 --beside "$(BESIDE)"
 
 test-all: setup
-	@$(OWNED) ./setup/tests || exit; failed=0; \
-	  $(BIN)/python -m tests.run --tier 1 --tier 2 --tier 3 || failed=1; \
-	  make test-criu || failed=1; \
-	  for each in micromamba:unit-pythons debootstrap:test-roots debootstrap:test-machines; do \
-	    if command -v $${each%:*} >/dev/null; then make $${each#*:} || failed=1; \
-	    else echo "Not run: make $${each#*:}, which needs $${each%:*}."; fi; done; exit $$failed
+	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.sweep $(if $(filter-out 0,$(AGAIN)),--again) "$(PARTS)"
+
+sweep-status: tools
+	@$(BIN)/python -m tests.sweep --status
 
 # The playground's nodes find CRIU in .venv/bin. It does not stay there, as other tests need it to be absent.
 test-criu: setup

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.telemetry.stalls import VARIABLE as STALLS_VARIABLE
-from tests.suite import durations, lists, stalls, tiers
+from tests.suite import cpu_budget, durations, failures, lists, stalls, tiers
 from tests.suite.background import IDLE, in_background
 from tests.suite.lists import Entry
 from tests.suite.outcomes import Outcomes
@@ -31,7 +31,7 @@ from tests.suite.tiers import Group, Kind, Tiers
 from tests.support.leftovers import Leftovers
 
 BESIDE = 5
-"""The niceness of pure tests beside real ones: they yield, but don't stand still as their timeouts run."""
+"""The niceness of a command beside a stage: it yields, but does not stand still as its timeouts run."""
 FAILED = 1  # pytest's exit statuses
 NO_TESTS = 5
 SLOWEST = 10
@@ -52,7 +52,7 @@ class Stage(NamedTuple):
     @property
     def real(self) -> bool:
         """Tell whether it runs on the machine's own clock, kernel and processes."""
-        return not self.niceness
+        return not self.niceness and not any(group.kind == Kind.PURE for group in self.groups)
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -82,44 +82,60 @@ def modules_at_once(count: int) -> tuple[str, ...]:
 
 BOTH_PROCESSORS = ("-n", "2", "--dist", "worksteal")
 STAGES = (
-    Stage("quick tests on this kernel", groups(Kind.KERNEL, 1), modules_at_once(3)),
     Stage(
         "pure tests",
-        groups(Kind.PURE, 1),
+        (*groups(Kind.PURE, 1, 2), Group(1, Kind.SIMULATOR)),
         # Else a later stage waits while pytest deletes thousands of temporary folders.
         (*BOTH_PROCESSORS, "-o", "tmp_path_retention_policy=failed"),
-        BESIDE,
     ),
     Stage("tests that run alone", groups(Kind.ALONE, 1, 2)),
     Stage(
         "the simulator",
-        groups(Kind.SIMULATOR, 1, 2, 3),
+        groups(Kind.SIMULATOR, 2, 3),
         (*BOTH_PROCESSORS, "--timeout=3600"),  # a test may wait for the whole stage before it
         IDLE,
     ),
-    Stage("tests on hosts", (*groups(Kind.PLAYGROUND, 1, 2), Group(2, Kind.KERNEL)), modules_at_once(4)),
+    Stage("tests on hosts", (*groups(Kind.PLAYGROUND, 1, 2), *groups(Kind.KERNEL, 1, 2)), modules_at_once(4)),
     Stage(
-        "tests outside of CI", tuple(Group(3, kind) for kind in (Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE))
+        "tests outside of CI",
+        tuple(Group(3, kind) for kind in (Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE, Kind.MACHINES)),
+        ("-vv",),  # each of these takes minutes
     ),
 )
-"""Tiers share their stages, so that a module with tests in two tiers starts its cluster once."""
+"""Deterministic tests come first."""
+LEVELS = {(1,): "make test", (2,): "make test-rest"}
+"""The runs that have a CPU budget, by their tiers."""
+CHOICES = ("SHOAL_MACHINES_DEBIAN", "SHOAL_TEST_FAST_PATH", "SEED", "FAULTS")
+"""Variables that change what a test does, and so belong to the command that repeats it."""
 
 
 def plan(wanted: Sequence[int], possible: set[Group], beside: str = "") -> list[Stage]:
-    """Return the stages of some tiers that may have tests; `beside` is a command to run beside tier 2's."""
+    """Return the stages of some tiers that may have tests; `beside` is a command to run beside the first."""
     stages = []
     for stage in STAGES:
         if chosen := tuple(group for group in stage.groups if group.tier in wanted and group in possible):
             stages.append(stage._replace(groups=chosen))
-            if beside and Group(2, Kind.PLAYGROUND) in chosen:
-                stages.append(Stage(beside, (), niceness=BESIDE, command=tuple(shlex.split(beside))))
+    if beside:
+        stages.insert(1, Stage(beside, (), niceness=BESIDE, command=tuple(shlex.split(beside))))
     return stages
 
 
 def pytest_command(*arguments: str) -> str:
     """Return a shell line that runs pytest as a stage does: with setup/tests' tools, and `long` tests too."""
     folder = shlex.quote(str(Path(sys.executable).parent))
-    return f'PATH={folder}:"$PATH" python -m pytest -m "" {shlex.join(arguments)}'
+    choices = [f"{name}={os.environ[name]}" for name in CHOICES if name in os.environ]
+    command = shlex.join([*choices, "python", "-m", "pytest", "-m", "", *arguments])
+    return f'{"sudo " if "SUDO_USER" in os.environ else ""}env PATH={folder}:"$PATH" {command}'
+
+
+def call(command: Sequence[str]) -> int:
+    """Run a command. After Ctrl-C, let it remove its playgrounds: `subprocess.call` would kill it."""
+    process = subprocess.Popen(command)
+    try:
+        return process.wait()
+    except KeyboardInterrupt:
+        process.wait()
+        raise
 
 
 @contextmanager
@@ -136,7 +152,7 @@ def started(stage: Stage, more: Sequence[str] = ()) -> Iterator[Callable[[], tup
         )
         if not stage.real:  # a pure test may call a daemon's main() itself
             command = ("env", f"--unset={STALLS_VARIABLE}", *command)
-        in_turn = nullcontext(partial(subprocess.call, command))
+        in_turn = nullcontext(partial(call, command))
         with in_background(command, stage.niceness) if stage.niceness else in_turn as finish:
             yield lambda: (finish(), Outcomes.read(path))
 
@@ -176,7 +192,8 @@ def report(stage: Stage, outcomes: Outcomes) -> None:
         path = durations.MEASURED / f"{'+'.join(map(str, stage.groups))}.txt"
         durations.write(measured, path)
         wall, used = map(sum, zip(*measured.values(), strict=True))
-        print(f"== the modules took {wall:.0f} s, and {used:.0f} s of processor time; the first of {path}:")
+        print(f"== the modules took {wall:.0f} s, and {used:.0f} s of processor time; all are in {path}")
+        print("The slowest, with seconds, processor seconds and tier:")
         print(durations.table(measured, SLOWEST), end="")
 
 
@@ -190,13 +207,13 @@ def run(
         for number, stage in enumerate(stages):
             begun, idle = time.monotonic(), idle_seconds()
             print(f"== {stage.title}", flush=True)
-            for each in (stage, *takewhile(lambda each: not each.real, stages[number + 1 :])):
+            for each in (stage, *takewhile(lambda each: each.niceness, stages[number + 1 :])):
                 if each not in ends:
                     ends[each] = stack.enter_context(started(each, more))
             status, outcomes = ends[stage]()
             result = judge(stage, status, outcomes, flaky, skips)
             report(stage, outcomes)
-            took = f"{time.monotonic() - begun:.0f} s{'' if stage.real else ' more'}"
+            took = f"{time.monotonic() - begun:.0f} s{' more' if stage.niceness else ''}"
             unused = f"{idle_seconds() - idle:.0f} s of processor time unused"
             print(f"== {stage.title}: {took}, {unused}, exit status {result.status}", flush=True)
             results.append(result)
@@ -209,15 +226,20 @@ def main() -> int:
     parser.add_argument(
         "--tier", type=int, choices=(1, 2, 3), action="append", help="default: 1 and 2, as in CI"
     )
-    parser.add_argument("--beside", default="", metavar="COMMAND", help="pure tests to run beside tier 2")
+    parser.add_argument("--beside", default="", metavar="COMMAND", help="to run beside the pure tests")
     parser.add_argument("--record-durations", action="store_true", help="renew tests/durations.txt")
     options, more = parser.parse_known_args()
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # several processes import each test: it is compiled once
     for package in ("cluster", "manager"):  # a confined manager can't keep what it compiles
         compileall.compile_dir(package, quiet=1)
     flaky, skips = lists.parse(lists.FLAKY.read_text()), lists.parse(lists.SKIPS.read_text())
-    possible = set().union(*tiers.modules(Path.cwd(), Tiers.read().listed()).values())
-    before, begun = Leftovers.find(), time.monotonic()
+    collected_in = os.environ.pop(failures.VARIABLE, None)  # not for the runs that tests start
+    modules = tiers.modules(Path.cwd(), Tiers.read().listed())
+    named = {argument.partition("::")[0] for argument in more}
+    if named and named <= modules.keys():
+        modules = {module: modules[module] for module in named}
+    possible = set().union(*modules.values())
+    before, begun, busy = Leftovers.find(), time.monotonic(), cpu_budget.busy_seconds()
     with stalls.reported() as reports:
         results = run(plan(options.tier or (1, 2), possible, options.beside), more, flaky, skips)
         held = stalls.read(reports)
@@ -231,13 +253,20 @@ def main() -> int:
         print(f"left over: {what}", flush=True)
     print(f"== left-overs: {len(new)}", flush=True)
     print(f"== all stages: {time.monotonic() - begun:.0f} s", flush=True)
+    if not more and (level := LEVELS.get(tuple(options.tier or ()))):
+        print(cpu_budget.usage(level, cpu_budget.busy_seconds() - busy, cpu_budget.BUDGET_SECONDS[level]))
     failed = [each for each in results if each.status and not (each.status == NO_TESTS and more)]
-    failures = [command for each in failed for command in each.repeat]
-    failures += [f"# stall: {each}" for each in held if each.fails]
-    failures += [f"# left over: {what}" for what in new]
-    print(f"== failures: {len(failures)}", *failures, sep="\n", flush=True)
-    return next((each.status for each in failed), FAILED if failures else 0)
+    listed = [command for each in failed for command in each.repeat]
+    listed += [f"# stall: {each}" for each in held if each.fails]
+    listed += [f"# left over: {what}" for what in new]
+    if all(each.status == NO_TESTS for each in results):
+        listed.append(f"# no test matches: {shlex.join(sys.argv[1:])}")
+    failures.report(listed, collected_in)
+    return next((each.status for each in failed), FAILED if listed else 0)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(130)

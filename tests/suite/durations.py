@@ -65,10 +65,15 @@ def write(durations: Durations, path: Path) -> None:
 
 def renew(measured: Path = MEASURED, path: Path = DURATIONS) -> None:
     """Record the real tests' last durations. Modules that did not run keep theirs, unless they are gone."""
-    durations = read(path)
+    latest = {}
     for stage in sorted(measured.glob("*.txt"), key=lambda each: each.stat().st_mtime):
         if "kernel" in stage.name or "playground" in stage.name:
-            durations |= read(stage)
+            latest |= read(stage)
+    ran = {module for _, module in latest}
+    tiers = {tier for tier, _ in latest}
+    # A module that has changed its tier loses its old row.
+    durations = {key: each for key, each in read(path).items() if key[0] not in tiers or key[1] not in ran}
+    durations |= latest
     write({key: each for key, each in durations.items() if (path.parents[1] / key[1]).exists()}, path)
 
 

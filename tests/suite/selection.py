@@ -11,10 +11,12 @@ from tests.suite.tiers import Group, Tiers
 class Selection:
     """Keeps pytest from the modules and tests of other groups."""
 
-    def __init__(self, root: Path, groups: set[Group]) -> None:
+    def __init__(self, root: Path, groups: set[Group], shard: str) -> None:
         self._groups, self._listed = groups, Tiers.read(root / "tests/tiers.toml").listed()
         self._modules = tiers.modules(root, self._listed)
         wanted = [root / module for module, possible in self._modules.items() if possible & groups]
+        number, count = map(int, shard.split("/"))
+        wanted = sorted(wanted)[number - 1 :: count]
         self._paths = {*wanted, *(folder for path in wanted for folder in path.parents)}
 
     def pytest_ignore_collect(self, collection_path: Path) -> bool | None:
@@ -36,8 +38,12 @@ class Selection:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--groups", help="run only these groups of tests, with commas between them")
+    parser.addoption(
+        "--shard", default="1/1", help="of their modules, run only a share: 2/3 is the second third"
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
     if groups := config.getoption("groups"):
-        config.pluginmanager.register(Selection(config.rootpath, set(map(Group.parse, groups.split(",")))))
+        chosen = set(map(Group.parse, groups.split(",")))
+        config.pluginmanager.register(Selection(config.rootpath, chosen, config.getoption("shard")))

@@ -56,6 +56,7 @@ class Group(NamedTuple):
 class Tiers(msgspec.Struct, forbid_unknown_fields=True):
     """The contents of tests/tiers.toml."""
 
+    quick: list[str] = []
     later: list[str] = []
     repeats: list[str] = []
     outside_ci: dict[str, list[str]] = {}
@@ -68,12 +69,16 @@ class Tiers(msgspec.Struct, forbid_unknown_fields=True):
         return msgspec.toml.decode(path.read_bytes(), type=cls)
 
     def listed(self) -> dict[str, int]:
-        """Return the tier of each module and function that the file names."""
+        """Return the tier of each module and function that is not in its kind's usual tier."""
         return (
-            dict.fromkeys(chain(self.later, *self.systems.values()), 2)
+            dict.fromkeys(self.quick, 1)
+            | dict.fromkeys(self.later, 2)
             | dict.fromkeys(chain(self.repeats, *self.outside_ci.values()), 3)
-            | dict.fromkeys(chain(*self.features.values(), *self.guarantees.values()), 1)
         )
+
+    def stories(self) -> list[str]:
+        """Return the tests that stand for a stable feature, a stable system or a guarantee."""
+        return list(chain(*self.features.values(), *self.systems.values(), *self.guarantees.values()))
 
 
 def group_of(test: str, markers: Collection[str], listed: Mapping[str, int]) -> Group:
@@ -81,7 +86,7 @@ def group_of(test: str, markers: Collection[str], listed: Mapping[str, int]) -> 
     module = test.partition("::")[0]
     unmarked = Kind.SIMULATOR if module.startswith("tests/simulator/") else Kind.PURE
     kind = next((kind for marker, kind in _KINDS.items() if marker in markers), unmarked)
-    usual = 2 if "playground" in markers or "long" in markers else 1
+    usual = {Kind.PURE: 1, Kind.MACHINES: 3}.get(kind, 2)
     names = (test, test.partition("[")[0], module)
     return Group(next((listed[name] for name in names if name in listed), usual), kind)
 

@@ -45,6 +45,7 @@ SKIPS_ALL = 'import pytest\npytest.skip("no tool", allow_module_level=True)'
 def own_suite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "pytest.ini").touch()
     monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("SUDO_USER", raising=False)
     monkeypatch.setenv("PYTHONPATH", str(TESTS.parent))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
 
@@ -120,6 +121,18 @@ def test_a_stage_runs_its_groups_only_and_records_their_processor_time() -> None
     ((key, duration),) = durations.read(Path("build/durations/2-playground.txt")).items()
     assert key == (2, "tests/unit/test_a.py")
     assert duration.processor_seconds >= 1
+
+
+def test_shards_together_run_each_module_once() -> None:
+    Path("tests").mkdir()
+    Path("tests/tiers.toml").touch()
+    for name in "abc":
+        Path(f"tests/test_{name}.py").write_text("def test_it(): pass")
+    shards = []
+    for shard in ("1/2", "2/2"):
+        assert run([Stage("tried", (Group(1, Kind.PURE),))], [f"--shard={shard}"], [], []) == [Result(0)]
+        shards.append({module for _, module in durations.read(Path("build/durations/1-pure.txt"))})
+    assert shards == [{"tests/test_a.py", "tests/test_c.py"}, {"tests/test_b.py"}]
 
 
 def test_a_test_that_no_stage_would_collect_fails_the_run(capfd: pytest.CaptureFixture[str]) -> None:

@@ -1,4 +1,4 @@
-"""tests/tiers.toml: each promise has a story in `make test`, and every test has one stage."""
+"""tests/tiers.toml: each promise has a story in CI, and every test has one stage."""
 
 import re
 import subprocess
@@ -29,15 +29,16 @@ def groups_of(name: str) -> set[Group]:
 
 def is_story(name: str) -> bool:
     return any(
-        group.tier == 1 and group.kind in (Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE)
+        group.tier < 3 and group.kind in (Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE)
         for group in groups_of(name)
     )
 
 
 def test_every_name_is_a_test() -> None:
-    gone = [name for name in LISTED if not (ROOT / name.partition("::")[0]).is_file() or not named(name)]
+    names = sorted({*LISTED, *TIERS.stories()})
+    gone = [name for name in names if not (ROOT / name.partition("::")[0]).is_file() or not named(name)]
     assert gone == [], "rename them in tests/tiers.toml"
-    if with_parameters := [name for name in LISTED if "[" in name]:
+    if with_parameters := [name for name in names if "[" in name]:
         subprocess.run([sys.executable, "-m", "pytest", "-m", "", "--co", *with_parameters], check=True)
 
 
@@ -91,26 +92,26 @@ def test_no_steps_of_one_story_are_in_two_tiers() -> None:
 def test_every_module_has_a_stage_and_no_group_has_two() -> None:
     staged = Counter(group for stage in STAGES for group in stage.groups)
     assert set(staged.values()) == {1}
-    first = set()
     for module, groups in tiers.modules(ROOT, LISTED).items():
         assert groups, f"{module} has no marker"
-        if not module.startswith("tests/machines/"):
-            actual = groups if groups <= staged.keys() else groups_of(module)
-            assert actual <= staged.keys(), module
-        if Group(1, Kind.KERNEL) in groups:
-            first.add((ROOT / module).parent)
-    late = {(ROOT / name.partition("::")[0]).parent for name in TIERS.later if name.startswith("tests/host/")}
-    assert late <= first, "each subject keeps kernel tests in tier 1"
+        actual = groups if groups <= staged.keys() else groups_of(module)
+        assert actual <= staged.keys(), module
+
+
+def test_the_quick_tests_have_each_kind_that_shares_the_machine() -> None:
+    kinds = {group.kind for name in TIERS.quick for group in groups_of(name)}
+    assert kinds - {Kind.PURE} == {Kind.SIMULATOR, Kind.KERNEL, Kind.PLAYGROUND}
 
 
 @pytest.mark.parametrize(
     ("test", "markers", "group"),
     [
         ("tests/unit/test_a.py::test_a", "", "1-pure"),
-        ("tests/unit/test_a.py::test_a", "realtime", "1-alone"),
+        ("tests/unit/test_a.py::test_a", "realtime", "2-alone"),
         ("tests/unit/test_a.py::test_a", "long", "2-kernel"),
-        ("tests/simulator/test_a.py::test_a[1]", "", "1-simulator"),
-        ("tests/host/test_a.py::test_a", "host", "1-kernel"),
+        ("tests/simulator/test_a.py::test_a[1]", "", "2-simulator"),
+        ("tests/unit/test_slow.py::test_a", "", "2-pure"),
+        ("tests/machines/test_a.py::test_a", "machines", "3-machines"),
         ("tests/host/test_slow.py::test_a", "host", "2-kernel"),
         ("tests/host/test_slow.py::test_story[a::b]", "host", "1-kernel"),
         ("tests/playground/test_a.py::test_a[1]", "playground", "1-playground"),
@@ -122,9 +123,9 @@ def test_every_module_has_a_stage_and_no_group_has_two() -> None:
 )
 def test_a_group_follows_from_markers_and_the_list(test: str, markers: str, group: str) -> None:
     listed = Tiers(
-        later=["tests/host/test_slow.py"],
+        later=["tests/unit/test_slow.py"],
         outside_ci={"new": ["tests/playground/test_a.py::test_new"]},
-        features={"old": ["tests/host/test_slow.py::test_story", "tests/playground/test_a.py::test_a[1]"]},
+        quick=["tests/host/test_slow.py::test_story", "tests/playground/test_a.py::test_a[1]"],
     ).listed()
     assert group_of(test, markers.split(), listed) == Group.parse(group)
     assert Group.parse(group) in tiers.possible_groups(test.partition("::")[0], markers.split(), listed)
@@ -137,7 +138,7 @@ def test_nothing_but_the_simulator_runs_beside_tests_that_run_alone() -> None:
         if any(group.kind == Kind.ALONE for group in stage.groups):
             assert stage.real
             assert "-n" not in stage.options
-            for beside in takewhile(lambda each: not each.real, stages[number + 1 :]):
+            for beside in takewhile(lambda each: each.niceness, stages[number + 1 :]):
                 assert {group.kind for group in beside.groups} == {Kind.SIMULATOR}
                 assert beside.niceness == IDLE
 
@@ -148,6 +149,7 @@ def test_a_plan_has_all_groups_of_its_tiers_and_one_stage_of_playgrounds(wanted:
     planned = {group: stage for stage in plan(wanted, possible) for group in stage.groups}
     assert planned.keys() == {group for group in possible if group.tier in wanted}
     assert len({planned[Group(tier, Kind.PLAYGROUND)] for tier in wanted}) == 1
+    assert next(iter(planned)).kind == Kind.PURE, "deterministic tests come first"
 
 
 def test_ci_upgrades_from_the_oldest_and_the_newest_release() -> None:

@@ -1,0 +1,111 @@
+"""The parts of the sweep. Each takes at most 30 minutes on two cores, after its set-up."""
+
+from typing import NamedTuple
+
+BUDGET_MINUTES = 30
+BUDGET_CPU_SECONDS = 3000
+
+
+class Need(NamedTuple):
+    """Something that the machine must have for a part."""
+
+    name: str
+    probe: str
+    """A shell command that succeeds if the machine has it."""
+
+
+class Part(NamedTuple):
+    """Tests that pass or fail together. Commands are shell lines, run in the clone."""
+
+    name: str
+    command: str
+    needs: tuple[Need, ...] = ()
+    setup: str = ""
+    """Fills caches. Its time does not count against the budget."""
+
+
+def _program(name: str, package: str = "") -> Need:
+    return Need(f"the package {package or name}", f"command -v {name}")
+
+
+DEBOOTSTRAP = _program("debootstrap")
+QEMU_ARM = _program("qemu-system-aarch64", "qemu-system-arm")
+MICROMAMBA = Need("micromamba", "command -v micromamba")
+CRIU = Need("a CRIU that passes `criu check`", 'test -n "$(./setup/criu)"')
+RUN = ".venv/bin/python -m tests.run"
+
+
+def _tier_3(folder: str, *tests: str) -> str:
+    return f"{RUN} --tier 3 " + " ".join(f"{folder}/{test}" for test in tests)
+
+
+def _apps(name: str, *subjects: str) -> Part:
+    return Part(name, _tier_3("tests/apps", *(f"test_{subject}.py" for subject in subjects)))
+
+
+def _machines(debian: str) -> list[Part]:
+    """Return the parts that run on machines of one Debian release."""
+    release = f"SHOAL_MACHINES_DEBIAN={debian}"
+
+    def part(subject: str, *tests: str, variables: tuple[str, ...] = ()) -> Part:
+        name = f"{subject}-debian{debian}"
+        records = f"SHOAL_MACHINES_RECORDS=build/machines/{name}"
+        command = " ".join((release, records, *variables, _tier_3("tests/machines", *tests)))
+        return Part(name, command, (DEBOOTSTRAP,), f"{release} .venv/bin/python -m tests.machines.image")
+
+    random_faults = "test_sync_faults.py::test_random_faults_lose_no_acknowledged_row"
+    resync = "test_sync_faults.py::test_a_node_that_was_away_for_a_minute_gets_only_what_has_changed"
+    return [
+        part("systemd", "test_machines.py"),
+        part("cloud", "test_cloud.py", "test_shutdown.py"),
+        part("manual", "test_manual.py"),
+        part("tutorial", "test_tutorial.py"),
+        part("drbd-life", "test_sync_life.py"),
+        part("drbd-disks", "test_sync_disks.py"),
+        part("drbd-resync", "test_trio.py", resync),
+        *(
+            part(f"drbd-faults{seed}", random_faults, variables=(f"SEED={seed}", "FAULTS=15"))
+            for seed in (1, 2)
+        ),
+    ]
+
+
+PARTS = (
+    Part("quick", f"{RUN} --tier 1"),
+    Part("pythons", "make unit-pythons", (MICROMAMBA,), "make pythons"),
+    Part("seeds", _tier_3("tests/simulator", "test_seeds.py::test_a_further_seed_keeps_every_promise")),
+    Part("planted-bugs", _tier_3("tests/simulator", "test_seeds.py::test_a_planted_bug_is_seen")),
+    *(Part(f"rest{shard}", f"{RUN} --tier 2 --shard={shard}/2") for shard in (1, 2)),
+    Part("upgrades", _tier_3("tests/playground", "test_upgrade.py")),
+    Part(
+        "long-faults",
+        _tier_3(
+            "tests",
+            "host/backup/test_full_store.py",
+            "playground/test_scheduled_backups.py",
+            "playground/test_disk_space.py",
+            "playground/test_failures.py",
+        ),
+    ),
+    _apps("apps-copies", "convert_faults", "copy_faults", "import_faults", "plain_folder"),
+    _apps("apps-failover", "failover", "lone_manager", "operations"),
+    _apps("apps-outages", "outages", "postgres_ha"),
+    _apps("apps-restores", "restore", "dump_restore"),
+    Part("criu", "make test-criu", (CRIU,)),
+    *(
+        Part(
+            f"minimal-debian{debian}",
+            f".venv/bin/python -m tests.roots {suite} --output build/sweep/minimal-debian{debian}.txt",
+            (DEBOOTSTRAP,),
+        )
+        for debian, suite in (("13", "trixie"), ("12", "bookworm"))
+    ),
+    *_machines("13"),
+    *_machines("12"),
+    Part(
+        "arm64",
+        _tier_3("tests/machines", "test_arm.py"),
+        (DEBOOTSTRAP, QEMU_ARM),
+        ".venv/bin/python -m tests.machines.image arm",
+    ),
+)

@@ -1,0 +1,87 @@
+"""The sweep's results: one file for each part, so that those of several machines can be combined."""
+
+import json
+import os
+import subprocess
+import tempfile
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.sweep.parts import BUDGET_CPU_SECONDS, BUDGET_MINUTES
+
+FOLDER = Path("build/sweep")
+
+
+class State(StrEnum):
+    PASSED = "passed"
+    FAILED = "failed"
+    NOT_RUN = "not run"
+
+
+class Result(NamedTuple):
+    """How a part ended. It holds only for the files that `tree` identifies."""
+
+    tree: str
+    state: State
+    note: str = ""
+    seconds: float = 0.0
+    cpu_seconds: float = 0.0
+    failures: Sequence[str] = ()
+    lacks_tools: bool = False
+
+
+def current_tree() -> str:
+    """Return git's id of the clone's files as they are now, committed or not."""
+    with tempfile.TemporaryDirectory() as folder:
+        # With an index and a store of its own, root writes nothing into the user's repository.
+        environment = os.environ | {"GIT_INDEX_FILE": f"{folder}/index", "GIT_OBJECT_DIRECTORY": folder}
+        git = ("git", "-c", "core.compression=0")
+        subprocess.run([*git, "add", "--all"], env=environment, check=True)
+        return subprocess.check_output([*git, "write-tree"], env=environment, text=True).strip()
+
+
+def log_of(name: str) -> Path:
+    return FOLDER / f"{name}.log"
+
+
+def save(name: str, result: Result) -> None:
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    (FOLDER / f"{name}.json").write_text(json.dumps(result._asdict()))
+
+
+def load(name: str, tree: str) -> Result:
+    """Return a part's result for these files."""
+    path = FOLDER / f"{name}.json"
+    try:
+        fields = json.loads(path.read_bytes())
+        result = Result(**fields | {"state": State(fields["state"])})
+    except FileNotFoundError:
+        return Result(tree, State.NOT_RUN)
+    except (ValueError, TypeError, KeyError):
+        return Result(tree, State.NOT_RUN, f"{path} is damaged")
+    if result.tree != tree and result.state != State.NOT_RUN:
+        return Result(tree, State.NOT_RUN, f"{result.state} before the files changed")
+    return result
+
+
+def table(results: Mapping[str, Result]) -> str:
+    """Return a row for each part, and the totals."""
+    width = max(map(len, ("part", *results)))
+    rows = [("part", "result", "minutes", "CPU seconds", "")]
+    for name, result in results.items():
+        minutes, cpu, notes = "", "", [result.note]
+        if result.seconds:
+            minutes = f"{result.seconds / 60:.1f} of {BUDGET_MINUTES}"
+            cpu = f"{result.cpu_seconds:.0f} of {BUDGET_CPU_SECONDS}"
+        if result.seconds > BUDGET_MINUTES * 60 or result.cpu_seconds > BUDGET_CPU_SECONDS:
+            notes.append("OVER BUDGET")
+        rows.append((name, result.state, minutes, cpu, "; ".join(filter(None, notes))))
+    lines = [
+        f"{name:{width}}  {state:7}  {minutes:>10}  {cpu:>12}  {note}".rstrip()
+        for name, state, minutes, cpu, note in rows
+    ]
+    counts = Counter(result.state for result in results.values())
+    return "\n".join([*lines, "== " + ", ".join(f"{counts[state]} {state}" for state in State)])
