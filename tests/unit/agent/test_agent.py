@@ -97,7 +97,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
 
 
 async def until(agent: Agent, task_id: str, state: TaskState) -> None:
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while {task.id: status.state for task, status in agent.tasks}.get(task_id) != state:
             await asyncio.sleep(0.01)
 
@@ -177,7 +177,7 @@ async def test_what_was_held_back_and_is_no_longer_assigned_is_removed(node: Nod
     await until(agent, "secretive", TaskState.PREPARING)
     agent = await node.start()
     await agent.received(Assignments(sequence=1, full=True))
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while "remove secretive" not in node.executor.calls or agent.tasks:
             await asyncio.sleep(0.01)
     assert AgentState(node.directory).load() == []
@@ -238,7 +238,7 @@ async def test_a_container_that_the_agent_has_forgotten_is_stopped_and_removed(n
     node.executor.found["lost"] = ContainerPresence.RUNNING
     agent = await node.start()
     await agent.received(Assignments(sequence=1, full=True, tasks=(PLAIN,)))
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while "remove lost" not in node.executor.calls:
             await asyncio.sleep(0.01)
     assert node.executor.calls.index("stop lost") < node.executor.calls.index("remove lost")

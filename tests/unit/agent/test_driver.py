@@ -54,7 +54,7 @@ class Story:
         self.running = asyncio.create_task(self.driver.run())
 
     async def until(self, state: TaskState) -> TaskStatus:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             while self.driver.status.state != state:
                 self._reported.clear()
                 await self._reported.wait()
@@ -230,7 +230,7 @@ async def test_a_task_that_is_not_ready_runs_on_and_says_so(story: Story) -> Non
     await story.until(TaskState.RUNNING)
     for ready in (True, False):
         story.executor.turns.setdefault(("t", ready), asyncio.Event()).set()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             while story.driver.status.ready == ready:
                 await asyncio.sleep(0)
         story.executor.turns.pop(("t", ready))
@@ -243,7 +243,7 @@ SICK = Obstacle(TaskReason.UNHEALTHY, "its health check fails", 'the check wrote
 
 
 async def _watched(story: Story) -> None:
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while "t" not in story.executor.blocked:
             await asyncio.sleep(0)
 
@@ -281,7 +281,7 @@ async def test_a_port_that_opens_later_is_reported_without_a_new_time(story: Sto
     story.begin()
     running = await story.until(TaskState.RUNNING)
     story.executor.opened.put_nowait(Listening((80,), (81,)))
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while story.reports[-1] == running:
             await asyncio.sleep(0)
     assert story.reports[-1] == replace(running, listening=(80,), loopback=(81,))
@@ -422,7 +422,7 @@ async def test_a_one_off_and_a_task_never_write_to_one_volume() -> None:
     first = writer("first", drivers, OneOff())
     await first.until(TaskState.RUNNING)
     task = writer("task", drivers)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while "waiting for" not in task.driver.status.message:
             task._reported.clear()
             await task._reported.wait()

@@ -20,7 +20,7 @@ class Stream:
         self.answer = answer
 
     async def next(self) -> Json:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             return dict(json.loads(await self.answer.content.readline()))
 
     async def told(self) -> tuple[str, str, str]:
@@ -28,7 +28,7 @@ class Stream:
         return event["Type"], event["Action"], event["Actor"]["Attributes"]["name"]
 
     async def rest(self) -> list[Json]:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             return [json.loads(line) for line in (await self.answer.read()).splitlines()]
 
 

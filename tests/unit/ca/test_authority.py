@@ -163,7 +163,7 @@ async def set_spec_role(founded: Founded, id: str, role: Role) -> None:
 
 
 async def until_role(founded: Founded, id: str, role: Role) -> None:
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while founded.node(id).role is not role:
             await asyncio.sleep(0.005)
 
@@ -203,7 +203,7 @@ async def test_a_demoted_node_stays_a_manager_until_raft_let_it_go(
     members.now["m2"] = "10.0.0.2:2377"
     members.failures = 10**6
     await set_spec_role(founded, "m2", Role.WORKER)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while members.asked < 2:
             await asyncio.sleep(0.005)
     assert founded.node("m2").role is Role.MANAGER

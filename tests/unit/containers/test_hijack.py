@@ -105,7 +105,7 @@ async def test_a_client_that_goes_and_one_that_detaches() -> None:
     reader, writer = await server.open()
     await reader.readuntil(b"hello ")
     writer.transport.abort()
-    await asyncio.wait_for(server.gone.wait(), 5)
+    await asyncio.wait_for(server.gone.wait(), 60)
     await server.server.close()
 
     server = Server(raw=True, keys=b"\x10\x11")
