@@ -24,7 +24,16 @@ _DOCKER_FLAG = re.compile(r"^ {2,6}(?:(-\w), )?(--[\w-]+)(?: (\S+))?", re.MULTIL
 
 UNITS = {"shoald", "docker.socket", "docker.service", "nftables", "docker"}
 TASKS = {"start", "stop", "restart", "reload", "status", "enable", "disable", "edit"}
-PACKAGES = {"runc", "make", "git", "debootstrap", "python3.11", "python3.11-venv", "./dist/shoal_*.deb"}
+PACKAGES = {
+    "runc",
+    "make",
+    "git",
+    "debootstrap",
+    "qemu-system-arm",
+    "python3.11",
+    "python3.11-venv",
+    "./dist/shoal_*.deb",
+}
 """What pages have users install beside `shoal/needs.txt`."""
 OTHERS = {
     "firewall-cmd": {
