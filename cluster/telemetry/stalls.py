@@ -20,6 +20,8 @@ from typing import Any
 VARIABLE = "SHOAL_STALLS"
 LIMIT_SECONDS = 0.1
 _SAMPLE_SECONDS = 0.025
+_IDLE_SECONDS = 0.06
+"""Between steps the sampler wakes less often, but still within any step that exceeds the limit."""
 _SIGNAL = signal.SIGURG  # which is ignored by default
 _PACKAGES = ("cluster", "netplane", "worker", "manager", "shoal")
 
@@ -37,6 +39,8 @@ class _Watch:
         self._sampler = threading.Thread(target=self._sample, name="stalls", daemon=True)
         self._step: list[list[str]] | None = None
         """The step that runs has been seen at these places."""
+        self._unseen_since = 0.0
+        """At this processor time the step began, or last had to note its place."""
         self._excused = self._excused_since = 0.0
         self._excuses = 0
         self._main: object = None
@@ -72,7 +76,8 @@ class _Watch:
             self._sampler.start()
         if task is self._main:
             return run(handle)
-        begun = time.thread_time() - self._excused
+        self._unseen_since = now = time.thread_time()
+        begun = now - self._excused
         stacks = self._step = []
         run(handle)
         self._step = None
@@ -84,14 +89,13 @@ class _Watch:
     def _sample(self) -> None:
         """Have a step that keeps computing note its own place. Reading its frames from this thread can crash
         Python 3.11."""
-        clock, step, seen_at = time.pthread_getcpuclockid(self._thread), None, 0.0
+        clock = time.pthread_getcpuclockid(self._thread)
         while True:
-            time.sleep(_SAMPLE_SECONDS)
-            used = time.clock_gettime(clock)
-            if self._step is not step:
-                step, seen_at = self._step, used
-            elif step is not None and not self._excuses and used - seen_at > _SAMPLE_SECONDS / 2:
-                seen_at = used
+            time.sleep(_IDLE_SECONDS if self._step is None else _SAMPLE_SECONDS)
+            if self._step is None or self._excuses:
+                continue
+            if (used := time.clock_gettime(clock)) - self._unseen_since > _SAMPLE_SECONDS / 2:
+                self._unseen_since = used
                 signal.pthread_kill(self._thread, _SIGNAL)
 
     def _note(self, _: int, frame: FrameType | None) -> None:
