@@ -24,11 +24,23 @@ pytestmark = [
 ]
 
 
+@pytest.fixture(scope="module")
+def chromium() -> Iterator[Chrome]:
+    with browser() as driver:
+        yield driver
+
+
 @pytest.fixture
-def page(cluster: Cluster) -> Iterator[tuple[Chrome, str]]:
-    """A browser, and the page's address."""
-    with at_loopback(cluster.playground.host("host1").socket) as port, browser() as driver:
-        yield driver, f"http://127.0.0.1:{port}/ui/"
+def page(cluster: Cluster, chromium: Chrome) -> Iterator[tuple[Chrome, str]]:
+    """The module's browser in a new tab, which has an empty session storage; and the page's address."""
+    first_tab, size = chromium.current_window_handle, chromium.get_window_size()
+    chromium.switch_to.new_window("tab")
+    chromium.get_log("browser")  # reading empties the log
+    with at_loopback(cluster.playground.host("host1").socket) as port:
+        yield chromium, f"http://127.0.0.1:{port}/ui/"
+        chromium.close()
+    chromium.switch_to.window(first_tab)
+    chromium.set_window_size(size["width"], size["height"])
 
 
 def text(driver: Chrome, selector: str = "body") -> str:

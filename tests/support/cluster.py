@@ -2,11 +2,13 @@
 
 import json
 import shutil
+import socket
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -129,17 +131,19 @@ class Cluster:
     def curl(self, host: str, method: str, path: str, body: object = None) -> tuple[int, Any]:
         """A raw API request through the host's socket: its status, and its JSON (or text)."""
         limit = 2 * HUNG_SECONDS if "/diagnosis" in path else 60  # as long as `shoal doctor` waits
-        command = ["curl", "-sS", "-m", str(limit), "-X", method, "-w", "\n%{http_code}"]
-        command += ["--unix-socket", str(self.playground.host(host).socket)]
-        if body is not None:
-            text = body if isinstance(body, str) else json.dumps(body)
-            command += ["-H", "Content-Type: application/json", "--data-binary", text]
-        done = subprocess.run([*command, f"http://docker{path}"], capture_output=True, text=True, check=True)
-        content, _, status = done.stdout.rpartition("\n")
+        text = body if body is None or isinstance(body, str) else json.dumps(body)
+        headers = {"Accept": "*/*"} | ({} if text is None else {"Content-Type": "application/json"})
+        with closing(HTTPConnection("docker")) as connection:
+            connection.sock = socket.socket(socket.AF_UNIX)
+            connection.sock.settimeout(limit)
+            connection.sock.connect(str(self.playground.host(host).socket))
+            connection.request(method, path, text and text.encode(), headers)
+            with connection.getresponse() as answer:
+                content = answer.read().decode()
         try:
-            return int(status), json.loads(content)
+            return answer.status, json.loads(content)
         except json.JSONDecodeError:
-            return int(status), content
+            return answer.status, content
 
     # --- services and their tasks -------------------------------------------------------------------------
 

@@ -59,18 +59,18 @@ def alive(pid: int) -> bool:
 def find(directory: Path) -> list[Supervisor]:
     """Return the living supervisors of the playground in `directory`."""
     supervisors = []
-    for entry in Path("/proc").iterdir():
-        if not entry.name.isdigit():
-            continue
+    for pid in filter(str.isdigit, os.listdir("/proc")):
         try:
-            named = parse_command_line((entry / "cmdline").read_bytes())
+            # Every command in a host begins with this search, and pathlib would double its cost.
+            with open(f"/proc/{pid}/cmdline", "rb", buffering=0) as file:
+                named = parse_command_line(file.read())
             if named is None or named[0] != str(directory):
                 continue
-            status = (entry / "status").read_text()
+            status = Path(f"/proc/{pid}/status").read_text()
         except (FileNotFoundError, ProcessLookupError):
             continue  # it ended while we looked
         if _alive(status):
-            supervisors.append(Supervisor(int(entry.name), named[1], _is_init(status)))
+            supervisors.append(Supervisor(int(pid), named[1], _is_init(status)))
     return supervisors
 
 
