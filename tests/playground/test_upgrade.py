@@ -295,16 +295,16 @@ def counter(cluster: Cluster) -> Json:
     return cluster.running("counter", 1)[0]
 
 
-def move(cluster: Cluster) -> Json:
+def move(cluster: MixedCluster) -> Json:
     """Drain the counter's node; the next task has every number, and that node a copy again."""
     task = counter(cluster)
     count, host = len(cluster.enter(task, "cat /data/log").split()), cluster.host_of(task)
-    cluster.docker("node", "update", "--availability", "drain", host)
+    cluster.update_node(host, "--availability", "drain")
     task = cluster.replaced("counter", task)
     numbers = [int(each) for each in cluster.enter(task, "cat /data/log").split()]
     assert numbers == list(range(1, len(numbers) + 1))
     assert len(numbers) > count
-    cluster.docker("node", "update", "--availability", "active", host)
+    cluster.update_node(host, "--availability", "active")
     await_copy(cluster, host)
     return task
 
@@ -340,7 +340,7 @@ def move_between_old_and_new_nodes_and_go_back(operator: Operator) -> None:
 
 def upgrade_every_machine_in_turn_while_containers_run(operator: Operator) -> None:
     cluster = operator.cluster
-    cluster.docker("node", "promote", "host2")
+    cluster.update_node("host2", "--role", "manager")
     cluster.wait_ready(2)
     before = {task["ID"] for task in (*cluster.run("web", replicas=3), counter(cluster))}
     eventually("all are well", lambda: operator.upgrade("new", "--dry-run")[1].count(" well\n") == 3, 90)

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,7 +13,7 @@ from typing import Any
 
 from cluster.objects.formats import Format
 from shoal.tools.install.collisions import PACKAGES
-from tests.support.cluster import Cluster, playground
+from tests.support.cluster import Cluster, eventually, playground
 
 RELEASES = ("d44a6e9", "4b1d2732", "d3b3c1fd", "54f37b9a")
 """The releases' commits, the oldest first. Each release has its own format, which names its version."""
@@ -88,6 +89,22 @@ class MixedCluster(Cluster):
         self.close()
         self.wait_ready(self.playground.settings().managers)
 
+    def await_settled(self, path: str) -> None:
+        """Wait until the object at an API path keeps its version for a second. Earlier releases refuse an
+        update as out of sequence even if only the managers have written to the object since it was read."""
+
+        def unchanged() -> bool:
+            before = self.curl("host1", "GET", path)[1].get("Version")
+            time.sleep(1)
+            return before is not None and self.curl("host1", "GET", path)[1].get("Version") == before
+
+        eventually(f"{path} is settled", unchanged)
+
+    def update_node(self, host: str, *options: str) -> None:
+        """Run `docker node update`, whichever release leads."""
+        self.await_settled(f"/nodes/{host}")
+        self.docker("node", "update", *options, host)
+
     def old_shoal(self, *words: str) -> str:
         """Run the release's own `shoal` command against host1, and return its output."""
         host = self.playground.host("host1").docker_host
@@ -110,6 +127,7 @@ def released_playground(release: str, path: str = "", **settings: Any) -> Iterat
         with playground(daemon=command, **settings) as plain:
             cluster = MixedCluster(plain, release, folder)
             try:
+                cluster.await_settled("/swarm")
                 # These releases replace the tasks of a node that is silent for three periods.
                 cluster.docker("swarm", "update", "--dispatcher-heartbeat", "60s")
                 yield cluster
