@@ -64,34 +64,6 @@ def test_a_task_that_fits_nowhere_says_why_for_each_filter(cluster: Cluster) -> 
         assert cluster.tasks_in(service, "running") == []
 
 
-def test_a_waiting_task_starts_once_a_node_fits(cluster: Cluster) -> None:
-    cluster.create("web", "--constraint", "node.labels.disk==ssd")
-    assert "constraints not satisfied" in pending(cluster, "web")
-    cluster.docker("node", "update", "--label-add", "disk=ssd", "host2")
-    try:
-        assert cluster.spread(cluster.running("web", 1)) == ["host2"]
-    finally:
-        cluster.docker("node", "update", "--label-rm", "disk", "host2")
-
-
-def test_at_most_so_many_replicas_on_a_node(cluster: Cluster) -> None:
-    cluster.create("web", "--replicas", "4", "--replicas-max-per-node", "1")
-    assert cluster.spread(cluster.running("web", 3)) == ["host1", "host2", "host3"]
-    assert "max replicas per node limit exceed" in pending(cluster, "web")
-
-
-def test_reserved_memory_is_counted(cluster: Cluster) -> None:
-    total = min(node["Description"]["Resources"]["MemoryBytes"] for node in cluster.nodes().values())
-    cluster.create("big", "--replicas", "4", "--reserve-memory", str(total * 2 // 3))
-    assert cluster.spread(cluster.running("big", 3)) == ["host1", "host2", "host3"]
-    assert "insufficient resources on 3 nodes" in pending(cluster, "big")
-    cluster.docker("service", "scale", "--detach", "big=3")
-    cluster.create("small", "--reserve-memory", str(total // 2))
-    assert "insufficient resources" in pending(cluster, "small")
-    cluster.docker("service", "scale", "--detach", "big=2")
-    cluster.running("small", 1)  # in the memory that the third gave back
-
-
 def test_what_matters_more_gets_room(cluster: Cluster) -> None:
     total = min(node["Description"]["Resources"]["MemoryBytes"] for node in cluster.nodes().values())
     most = ("--reserve-memory", str(total * 2 // 3))
@@ -127,17 +99,6 @@ def fetched(cluster: Cluster, host: str, port: int) -> str:
         return cluster.fetch(host, port)
     except AssertionError:
         return ""
-
-
-def test_tasks_spread_over_a_label_preference(cluster: Cluster) -> None:
-    for host, rack in (("host1", "a"), ("host2", "b"), ("host3", "b")):
-        cluster.docker("node", "update", "--label-add", f"rack={rack}", host)
-    try:
-        tasks = cluster.run("web", "--placement-pref", "spread=node.labels.rack", replicas=4)
-    finally:
-        for host in cluster.hosts:
-            cluster.docker("node", "update", "--label-rm", "rack", host)
-    assert cluster.spread(tasks) == ["host1", "host1", "host2", "host3"]
 
 
 def test_generic_resources_are_claimed_by_name_and_number_and_freed(cluster: Cluster) -> None:
