@@ -250,13 +250,18 @@ async def test_followers_answer_by_themselves_when_asked_also_without_a_quorum(t
         leader = await managers.found()
         follower, third = await managers.add(), await managers.add()
         assert (await leader.create_service("web"))[0] == 201
+        written = time.monotonic()
         status, word, fields, _ = await read(follower)
         assert (status, word, fields["leader"]) == (200, "confirmed", leader.node_id)
-        await asyncio.sleep(1)  # in which every manager has asked at least once
         for manager in (leader, follower, third):
-            status, word, fields, services = await read(manager, **STALE_READ)
+            async with asyncio.timeout(60):  # until its age says that it has asked since the write
+                while True:
+                    passed = time.monotonic() - written
+                    status, word, fields, services = await read(manager, **STALE_READ)
+                    if fields["age"] != "unknown" and float(fields["age"].rstrip("s")) < min(passed, 5):
+                        break
+                    await asyncio.sleep(0.1)
             assert (status, word) == (200, "leader" if manager is leader else "follower")
-            assert float(fields["age"].rstrip("s")) < 5
             assert len(services) == 1
         assert (await leader.create_service("last"))[0] == 201
         await leader.kill()

@@ -4,9 +4,9 @@ import json
 import re
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -53,19 +53,22 @@ def lossless(cluster: Cluster, source: Json, address: str) -> Iterator[None]:
     pid = str(cluster.container(source)["State"]["Pid"])
     script = f"ping -n -i 0.005 {address} & read line; kill -INT $!; wait"
     command = ["nsenter", "-t", pid, "-n", "sh", "-c", script]
-    with tempfile.TemporaryFile("w+") as said:
+    with tempfile.NamedTemporaryFile("w") as said:
+
+        def answers() -> set[int]:
+            return {int(number) for number in re.findall(r"icmp_seq=(\d+) ", Path(said.name).read_text())}
+
         process = cluster.playground.popen(
             cluster.host_of(source), command, stdin=subprocess.PIPE, stdout=said
         )
         try:
             yield
-            time.sleep(0.5)
+            so_far = len(answers())
+            eventually("100 more pings are answered", lambda: len(answers()) > so_far + 100)
             process.communicate("enough\n", timeout=30)
         finally:
             process.kill()
-        said.seek(0)
-        answered = {int(number) for number in re.findall(r"icmp_seq=(\d+) ", said.read())}
-    assert len(answered) > 100
+        answered = answers()
     # What was sent last may be on its way yet.
     assert not set(range(1, max(answered))) - answered
 

@@ -29,13 +29,13 @@ def test_what_happened_as_the_docker_cli_prints_it(cluster: Cluster) -> None:
 
 
 def test_a_stream_that_is_open_tells_at_once(cluster: Cluster) -> None:
-    api = cluster.client("host3").api
+    api, begun = cluster.client("host3").api, int(time.time())
     with closing(api.events(decode=True, filters={"type": ["secret"], "event": ["create"]})) as events:
         secret = cluster.client("host1").api.create_secret("seen", b"x")
         event = next(events)
     assert (event["Type"], event["Action"], event["Actor"]["ID"]) == ("secret", "create", secret["ID"])
     assert event["scope"] == "swarm"
-    assert abs(event["time"] - time.time()) < 60
+    assert begun <= event["time"] <= time.time()
 
 
 def test_a_node_s_changes(cluster: Cluster) -> None:

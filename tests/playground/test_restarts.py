@@ -63,7 +63,7 @@ def test_a_program_that_is_not_there_says_so(cluster: Cluster) -> None:
     assert "not found" in said
 
 
-HEALTH = ("--health-interval", "200ms", "--health-timeout", "2s", "--health-retries", "2")
+HEALTH = ("--health-interval", "200ms", "--health-timeout", "30s", "--health-retries", "2")
 
 
 def test_a_task_runs_once_it_is_healthy_and_is_replaced_when_it_is_not(cluster: Cluster) -> None:

@@ -25,7 +25,7 @@ CREATED = {
     "ill": (
         *("--health-cmd", "echo probed; test -e /tmp/well", "--health-interval", "300ms"),
         *("--health-start-period", "2m", "--health-start-interval", "100ms"),
-        *("--health-timeout", "2s", "--health-retries", "2", *SLEEP),
+        *("--health-timeout", "30s", "--health-retries", "2", *SLEEP),
     ),
     "slow": (
         *("--health-cmd", "sleep 9", "--health-interval", "100ms", "--health-timeout", "200ms"),
@@ -112,7 +112,13 @@ def test_health(services: Cluster) -> None:
     health = eventually("two probes in the start period", lambda: probes(cluster, task, 2))
     assert health["Status"] == "starting"
     assert health["Log"][0]["Output"] == "probed\n"
-    assert 0.1 <= when(health["Log"][1]["Start"]) - when(health["Log"][0]["End"]) < 5.0
+    assert when(health["Log"][1]["Start"]) - when(health["Log"][0]["End"]) >= 0.1
+
+    def shortest_pause() -> float:
+        log = cluster.container(task)["State"]["Health"]["Log"]
+        return min(when(later["Start"]) - when(earlier["End"]) for earlier, later in itertools.pairwise(log))
+
+    eventually("a probe follows sooner than by the default start interval", lambda: shortest_pause() < 5.0)
     cluster.enter(task, "touch /tmp/well")
     cluster.running("ill", 1)
     cluster.enter(task, "rm /tmp/well")

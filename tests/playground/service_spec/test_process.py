@@ -64,14 +64,13 @@ def test_the_stop_signal_and_its_grace(cluster: Cluster) -> None:
 
 
 def test_one_that_does_not_listen_is_killed_after_its_grace(cluster: Cluster) -> None:
-    (task,) = cluster.run(
-        "deaf", "--stop-grace-period", "300ms", "--", "sh", "-c", "trap '' TERM; sleep infinity"
-    )
-    cluster.docker("service", "scale", "--detach", "deaf=0")
-    host = cluster.host_of(task)
-    eventually(
-        "it is gone", lambda: not cluster.docker("ps", "--quiet", host=host), seconds=9
-    )  # by default, 10
+    """Within the default grace of 10 s, the container would end by itself, with code 0."""
+    script = "trap 'sleep 9; exit 0' TERM; echo ready; sleep infinity & wait"
+    (task,) = cluster.run("deaf", "--stop-grace-period", "300ms", "--", "sh", "-c", script)
+    cluster.eventual_logs("deaf", "ready")
+    cluster.update("deaf", "--force")
+    eventually("it has ended", lambda: not cluster.container(task)["State"]["Running"])
+    assert cluster.container(task)["State"]["ExitCode"] == 137
 
 
 @pytest.mark.parametrize(("code", "state"), [(0, "complete"), (3, "failed")])
