@@ -22,7 +22,8 @@ def test_pull_and_list(cluster: Cluster, tmp_path: Path) -> None:
     image = f"{OPEN}/test/tool:1"
     push(
         cluster.playground,
-        build_image(tmp_path, image, config=ImageConfig(cmd=("sh",), stop_signal="SIGQUIT")),
+        # The file makes a layer that no earlier test has left on the host.
+        build_image(tmp_path, image, {"name": image}, ImageConfig(cmd=("sh",), stop_signal="SIGQUIT")),
         image,
     )
     said = cluster.docker("pull", image, host="host2")
