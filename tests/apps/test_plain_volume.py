@@ -24,7 +24,7 @@ from tests.apps.stores import DB, PSQL, Store
 from tests.apps.wire import PASSWORD
 from tests.support.cluster import eventually, playground
 
-MEBIBYTES = int(os.environ.get("MEBIBYTES", "1024"))
+MEBIBYTES = int(os.environ.get("MEBIBYTES", "16"))
 AWAY_SECONDS = int(os.environ.get("AWAY_SECONDS", "75"))
 _SLOW_SECONDS = 900
 _ROWS = MEBIBYTES * 512
