@@ -6,6 +6,7 @@ import pytest
 
 from tests.playground.conftest import archive, docker_command, pytest_runtest_makereport
 from tests.support.cluster import Cluster
+from tests.support.shapes import THREE_HOSTS
 from tests.support.shared_clusters import SharedClusters, shared_clusters
 
 __all__ = ["archive", "docker_command", "pytest_runtest_makereport", "shared_clusters"]
@@ -14,7 +15,7 @@ __all__ = ["archive", "docker_command", "pytest_runtest_makereport", "shared_clu
 @pytest.fixture(scope="module")
 def promising(shared_clusters: SharedClusters) -> Iterator[Cluster]:
     """The cluster, as it was left."""
-    with shared_clusters.borrow(managers=1, log_level="debug") as cluster:
+    with shared_clusters.borrow(**THREE_HOSTS, log_level="debug") as cluster:
         yield cluster
 
 

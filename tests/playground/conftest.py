@@ -7,8 +7,8 @@ import pytest
 
 from tests.support.cluster import Cluster, docker_cli, playground
 from tests.support.images import build_image
-from tests.support.quick_timers import QUICK_DAEMON
 from tests.support.registries import LOCKED, OPEN, push_web, start
+from tests.support.shapes import THREE_MANAGERS
 from tests.support.shared_clusters import SharedClusters, shared_clusters
 from tests.support.story import earlier_steps
 
@@ -54,7 +54,9 @@ def session_cluster(shared_clusters: SharedClusters) -> Iterator[Cluster]:
     devices = [f"--node-generic-resource={each}" for each in ("gpu=one", "gpu=two", "ssd=3")]
     labels = ("--label", "tier=gold", "--web-page", "--image-port=7946")
     arguments = (*labels, *devices, METRICS)
-    with shared_clusters.borrow(daemon_args=arguments, insecure_registries=registries) as cluster:
+    with shared_clusters.borrow(
+        **THREE_MANAGERS, daemon_args=arguments, insecure_registries=registries
+    ) as cluster:
         yield cluster
 
 
@@ -77,8 +79,8 @@ def web_image(session_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory
 
 @pytest.fixture(scope="module")
 def mended(shared_clusters: SharedClusters) -> Iterator[Cluster]:
-    """Three managers with quick timers, for modules that take `healthy`."""
-    with shared_clusters.borrow(daemon=QUICK_DAEMON) as cluster:
+    """Three managers, for modules that take `healthy`."""
+    with shared_clusters.borrow(**THREE_MANAGERS) as cluster:
         yield cluster
 
 
@@ -97,6 +99,6 @@ def healthy(mended: Cluster) -> Iterator[Cluster]:
 @pytest.fixture(scope="module")
 def fragile(docker_command: None, archive: Path) -> Iterator[Cluster]:
     """A cluster of its own for a module that does not leave it as it was."""
-    with playground() as cluster:
+    with playground(**THREE_MANAGERS) as cluster:
         cluster.load(archive)
         yield cluster

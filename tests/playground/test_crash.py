@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.remains import daemon_pid, end_daemon, nothing_is_left, remains
+from tests.support.shapes import TWO_HOSTS
 
 # Many waits in a row: on a busy machine each may take its time, and one that is in vain is to say so itself.
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(400)]
@@ -18,7 +19,7 @@ ROUNDS = 10
 @pytest.fixture
 def doomed(archive: Path) -> Iterator[Cluster]:
     """Two hosts; the second one's daemon gets killed."""
-    with playground(hosts=2, managers=1) as cluster:
+    with playground(**TWO_HOSTS) as cluster:
         cluster.load(archive)
         yield cluster
 

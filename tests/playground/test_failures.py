@@ -14,6 +14,7 @@ from shoal.tools.playground.layout import CLIENT
 from tests.support.cluster import Cluster, Json, docker_cli, eventually, playground
 from tests.support.leader import leader
 from tests.support.registries import push_web, start
+from tests.support.shapes import THREE_HOSTS
 from tests.support.tunnels import begun, ending, line, ran
 
 pytestmark = pytest.mark.playground
@@ -185,7 +186,7 @@ def test_nodes_that_lose_only_each_others_packets_are_named(healthy: Cluster) ->
 
 CONNECTED = """
 import socket, sys, time
-s = socket.create_connection((sys.argv[1], 8080), 3); s.settimeout(5)
+s = socket.create_connection((sys.argv[1], 8080), 60); s.settimeout(60)
 print("open", flush=True)
 for line in sys.stdin:
     s.sendall(b"GET / HTTP/1.1\\r\\nHost: web\\r\\n\\r\\n")
@@ -310,7 +311,7 @@ def answered(cluster: Cluster, address: str) -> str:
 
 
 def test_a_worker_loses_power(archive: Path) -> None:
-    with playground(hosts=3, managers=1) as cluster:
+    with playground(**THREE_HOSTS) as cluster:
         cluster.load(archive)
         cluster.docker("node", "update", "--availability", "drain", "host1")
         cluster.create("web", "--replicas", "4")

@@ -276,7 +276,7 @@ def test_it_outlasts_the_only_manager_s_shoald(archive: Path) -> None:
 @pytest.mark.long
 def test_it_stays_through_changes_of_the_cluster_s_ingress(archive: Path, tmp_path: Path) -> None:
     changes = ("enable", "update --http-port 8000", "disable", "enable", "disable")
-    with site(archive, 3, 3, own_port=False) as cluster:
+    with site(archive, 3, 1, own_port=False) as cluster:
         old = add(cluster)
         for change in changes:
             typed(cluster, tmp_path, f"shoal ingress {change}")

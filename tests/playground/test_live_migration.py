@@ -135,12 +135,17 @@ def test_it_stays_and_goes_on_if_the_other_node_can_not_take_it_up(fragile: Clus
 
 
 @pytest.mark.skipif(CRIU is not None, reason="CRIU is installed")
-def test_without_criu_it_is_replaced_as_any_other(fragile: Cluster, counter: Json) -> None:
-    drain(fragile, fragile.host_of(counter))
-    fragile.replaced("counter", counter)
-    errors = [task["Status"].get("Err", "") for task in fragile.tasks("counter")]
-    assert any("install the package criu" in error for error in errors)
-    eventually("one is left", lambda: states(fragile) == ["running"])
+def test_without_criu_it_is_replaced_as_any_other(cluster: Cluster) -> None:
+    (task,) = cluster.run("counter", "--label", "shoal.move=live", "--network", "host")
+    host = cluster.host_of(task)
+    drain(cluster, host)
+    try:
+        cluster.replaced("counter", task)
+        errors = [task["Status"].get("Err", "") for task in cluster.tasks("counter")]
+        assert any("install the package criu" in error for error in errors), errors
+        eventually("one is left", lambda: states(cluster) == ["running"])
+    finally:
+        cluster.docker("node", "update", "--availability", "active", host)
 
 
 COUNT_LINES = "i=0; while read line; do i=$((i+1)); echo $i; done"

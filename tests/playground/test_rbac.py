@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster import Cluster, docker_cli, eventually, playground
+from tests.support.shapes import TWO_HOSTS
 
 pytestmark = pytest.mark.playground
 
@@ -85,7 +86,7 @@ WORKER = "host2"
 @pytest.fixture(scope="module")
 def pair(docker_command: None, archive: Path) -> Iterator[Cluster]:
     """A manager and a worker."""
-    with playground(hosts=2, managers=1) as cluster:
+    with playground(**TWO_HOSTS) as cluster:
         cluster.load(archive)
         yield cluster
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster import Cluster, Json, eventually, playground
+from tests.support.shapes import shape
 from tests.support.shoal_command import attempt, shoal
 from worker.runtime.spawn import find
 
@@ -292,7 +293,7 @@ def test_a_volume_that_was_filled_before_its_service_starts_with_that_content(fr
 
 
 def test_without_a_direct_way_copies_go_through_whoever_leads_and_a_node_that_rejoins_keeps_its_data(archive):
-    with playground(managers=2, daemon_args=("--volume-port=0",)) as cluster:
+    with playground(**shape(hosts=3, managers=2), daemon_args=("--volume-port=0",)) as cluster:
         cluster.load(archive)
         here = ("--constraint", "node.hostname==host3")
         (task,) = cluster.run("counter", *here, *mount("numbers"), "--", "sh", "-c", COUNT)

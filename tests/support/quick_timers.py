@@ -1,10 +1,13 @@
-"""A shoald whose managers wait FACTOR times less for what is slow: `playground(daemon=QUICK_DAEMON)`.
+"""A shoald whose managers wait FACTOR times less by policy: the daemon of tests/support/shapes.py.
 
-The product has no such setting. This file starts it in place of `shoald`, and divides the timers of `SLOW`.
-Only waits belong there. A heartbeat, an election, a lease or a timeout never does: a busy machine misses it.
+The product has no such setting. This file starts `shoald`, and divides the managers' timers that `SLOW`
+lists. Only pauses belong there. A heartbeat, an election, a lease, a timeout or the time for which a task is
+watched never does: a busy machine would miss it. The manual's tests and tests/apps use the plain daemon.
 """
 
+import gc
 import importlib
+import os
 import runpy
 import sys
 from pathlib import Path
@@ -14,10 +17,15 @@ from cluster import children
 FACTOR = 4
 SLOW = (
     ("cluster.extensions.cron", "SECOND"),  # of the calendar that schedules follow
-    ("manager.dispatcher.connectivity", "EVERY"),
+    ("manager.acme.decide", "PAUSE_UNANSWERED"),
+    ("manager.data_moves.steps", "RETRY"),
+    ("manager.dispatcher.queries.connectivity", "EVERY"),
+    ("manager.orchestrator.rebalancer", "PACE"),
+    ("manager.problems.explainer", "EXPLAIN_AGAIN"),
 )
 """Each is a module and a duration that it reads at every use."""
-QUICK_DAEMON = (sys.executable, "-P", __file__)
+QUICK_DAEMON = (sys.executable, "-P", __file__, str(Path(sys.executable).with_name("shoald")))
+"""`shoal doctor` and some tests recognise the daemon by the last word."""
 
 _usual_command = children.python
 
@@ -28,6 +36,7 @@ def _command(module: str, *arguments: str) -> tuple[str, ...]:
 
 
 def _run_manager() -> None:
+    importlib.import_module("cluster.released").skip_adapters()  # as `children` does before any import
     for name, timer in SLOW:
         module = importlib.import_module(name)
         setattr(module, timer, getattr(module, timer) // FACTOR)
@@ -35,9 +44,13 @@ def _run_manager() -> None:
 
 
 def _run_daemon() -> None:
+    # A playground reaches no public server, and aiohttp parses the bundle of public CAs when it is imported.
+    os.environ.setdefault("SSL_CERT_FILE", os.devnull)
     children.python = _command
-    runpy.run_path(str(Path(sys.executable).with_name("shoald")), run_name="__main__")
+    del sys.argv[0]
+    runpy.run_path(sys.argv[0], run_name="__main__")
 
 
 if __name__ == "__main__":
+    gc.set_threshold(0)  # imports make no garbage; both programs set their own thresholds afterwards
     _run_manager() if sys.argv[1:3] == ["-m", "manager"] else _run_daemon()

@@ -4,12 +4,15 @@ import json
 import re
 import subprocess
 import time
+from collections.abc import Iterator
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 
 from tests.playground.clients.coverage import covers
-from tests.support.cluster import Cluster, docker_cli, eventually
+from tests.support.cluster import Cluster, docker_cli, eventually, playground
+from tests.support.shapes import THREE_HOSTS
 
 pytestmark = pytest.mark.playground
 
@@ -64,6 +67,14 @@ def test_flags(cluster: Cluster) -> None:
     assert all("TIER=front" in line and "team=blue" in line for line in detailed), detailed
     one = cluster.docker("service", "logs", "--raw", ids["host2"], host="host3").splitlines()
     assert one == [f"line {i} of host2" for i in range(1, 6)]
+
+
+@pytest.fixture
+def fragile(archive: Path) -> Iterator[Cluster]:
+    """A manager and two workers, of which one is going to die."""
+    with playground(**THREE_HOSTS) as cluster:
+        cluster.load(archive)
+        yield cluster
 
 
 @covers("service logs", "--follow", "--tail", "--raw")

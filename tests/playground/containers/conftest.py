@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.cluster import Cluster
+from tests.support.shapes import ENGINE
 from tests.support.shared_clusters import SharedClusters
 
 _REMOVABLE = (
@@ -23,7 +24,7 @@ def _remove_local_objects(cluster: Cluster, host: str) -> None:
 @pytest.fixture(scope="session")
 def session_engine(shared_clusters: SharedClusters) -> Iterator[Cluster]:
     """One host that is in no cluster, with the image loaded."""
-    with shared_clusters.borrow(hosts=1, managers=0) as cluster:
+    with shared_clusters.borrow(**ENGINE) as cluster:
         yield cluster
 
 

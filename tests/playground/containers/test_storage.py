@@ -10,6 +10,7 @@ import pytest
 from tests.playground.containers.commands import run, start
 from tests.support.cluster import Cluster, playground
 from tests.support.registries import OPEN
+from tests.support.shapes import ONE_HOST
 
 pytestmark = pytest.mark.playground
 
@@ -89,7 +90,7 @@ def test_an_image_is_mounted(engine: Cluster) -> None:
 @pytest.fixture
 def new_node(docker_command: None, archive: Path) -> Iterator[Cluster]:
     """A host with only busybox: on a shared one, other modules leave images that share its layer."""
-    with playground(hosts=1, managers=1) as node:
+    with playground(**ONE_HOST) as node:
         node.load(archive)
         yield node
 
