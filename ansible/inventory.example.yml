@@ -3,6 +3,7 @@ all:
   vars:
     ansible_user: admin
     ansible_become: true # leave out where you log in as root
+    ansible_pipelining: true # fewer ssh commands for each task; leave out where sudo has `requiretty`
   children:
     managers: # one, three or five
       hosts:

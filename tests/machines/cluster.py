@@ -80,6 +80,10 @@ class Cluster(Group):
         self.start()
         printed, _ = self.each(lambda machine: machine.type(*self._installation(machine)))
         self.worker.run(joining(printed))
+        self.deploy()
+
+    def deploy(self) -> list[Task]:
+        """Start the service with its networks, and return its tasks."""
         self.run("docker load --input /srv/images/*.tar")
         self.manager.run(
             "docker network create --driver overlay plain;"
@@ -87,7 +91,7 @@ class Cluster(Group):
             "docker service create --detach --no-resolve-image --name web --mode global --publish 80:80"
             " --network plain --network secret web httpd -f -h /srv"
         )
-        self.tasks()
+        return self.tasks()
 
     def _installation(self, machine: Machine) -> tuple[str, str]:
         """What to type, and where: the manager installs Shoal from a clone, the worker from a wheel."""

@@ -2,10 +2,12 @@
 
 import os
 import re
+import signal
 import socket
 import ssl
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -14,11 +16,13 @@ from tests.machines.cluster import CLONE, Cluster, fetch, joining
 from tests.machines.conftest import Formed
 from tests.machines.image import DOCKER
 from tests.machines.machine import Machine
+from tests.machines.workshop import run
 from tests.manual.blocks import ROOT, Block, block
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(1800)]
 
 ANN = "useradd --create-home --shell /bin/bash ann"
+LAST_LINE = "tail -n 1 $(find /opt/shoal/current/ -path '*/shoal/__init__.py')"
 
 
 def test_a_user_without_root_comes_from_another_machine(cluster: Cluster) -> None:
@@ -54,7 +58,7 @@ def test_an_upgrade_from_the_clone(cluster: Cluster) -> None:
         f"echo '# new' >>shoal/__init__.py; {commit}; git push --quiet"
     )
     cluster.manager.type(block("docs/how-to/upgrade.md", "git pull").text, CLONE)
-    assert cluster.manager.run("tail -n 1 $(find /opt/shoal/current/ -path '*/shoal/__init__.py')") == "# new"
+    assert cluster.manager.run(LAST_LINE) == "# new"
     cluster.check()
     assert cluster.tasks() == before
 
@@ -81,9 +85,8 @@ def upgrade(cluster: Cluster, release: str, mark: str) -> None:
         trust(cluster.manager, machine)
     printed = cluster.manager.type(f"shoal upgrade --login ann {release}")
     assert printed.splitlines()[-1] == "upgraded: machine2, machine1"
-    newest = "tail -n 1 $(find /opt/shoal/current/ -path '*/shoal/__init__.py')"
     left = "find /var/tmp -name 'shoal-upgrade*'"
-    assert cluster.run(f"{newest}; {left}") == [mark, mark]
+    assert cluster.run(f"{LAST_LINE}; {left}") == [mark, mark]
     cluster.check()
     assert cluster.tasks() == before
 
@@ -219,42 +222,79 @@ def test_machines_move_from_docker(empty: Cluster) -> None:
     assert empty.worker.run(f"{{ {remains}; }} || true") == "inactive"
 
 
-def test_ansible_makes_and_changes_a_cluster(empty: Cluster, tmp_path: Path) -> None:
-    """The tests are the controller, in a clone of their own."""
-    key = tmp_path / "key"
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
-    for machine in empty.machines:
-        machine.run("useradd --create-home admin; echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin")
-        machine.run("apt-get update")  # in an image made just now, the empty lists would count as fresh
-        allow(machine, "admin", key.with_suffix(".pub").read_text().strip())
-    clone = tmp_path / "shoal"
-    subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", ROOT, clone], check=True)
-    options = f"-F none -i {key} -o UserKnownHostsFile={tmp_path}/known -o StrictHostKeyChecking=no"
-    environment = {
-        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
-        "HOME": str(tmp_path),
-        "LC_ALL": "C.UTF-8",
-        "ANSIBLE_SSH_ARGS": options,
-        "ANSIBLE_TIMEOUT": "120",
-    }
+class Controller:
+    """This computer as Ansible's controller. It has a clone of its own, and its sudo refuses everything."""
 
-    def play(text: str, folder: str = "ansible") -> str:
-        command = ["bash", "-eo", "pipefail", "-c", text]
-        done = subprocess.run(
-            command, cwd=clone / folder, env=environment, capture_output=True, text=True, check=False
-        )
-        assert done.returncode == 0, done.stdout[-6000:] + done.stderr
-        return done.stdout
+    def __init__(self, home: Path) -> None:
+        self.clone, key = home / "shoal", home / "key"
+        run("git", "clone", "--quiet", "--no-hardlinks", str(ROOT), str(self.clone))
+        run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(key))
+        self.public_key = key.with_suffix(".pub").read_text().strip()
+        (home / "sudo").write_text("#!/bin/sh\necho sudo was called on the controller >&2; exit 1\n")
+        (home / "sudo").chmod(0o755)
+        options = f"-F none -i {key} -o UserKnownHostsFile={home}/known -o StrictHostKeyChecking=no"
+        self._environment = {
+            "PATH": f"{home}:{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "HOME": str(home),
+            "LC_ALL": "C.UTF-8",
+            "ANSIBLE_BECOME_ALLOW_SAME_USER": "true",  # treat root as any other user
+            "ANSIBLE_SSH_COMMON_ARGS": options,  # ANSIBLE_SSH_ARGS would turn off the reuse of connections
+            "ANSIBLE_TIMEOUT": "120",
+        }
 
-    play(block("ansible/README.md", "cd ansible").text, ".")
-    inventory = clone / "ansible/inventory.yml"
+    def type(self, typed: Block, folder: str = "ansible") -> str:
+        """Run a block of the manual and return its output, which is also printed as it comes."""
+        lines = []
+        with subprocess.Popen(
+            ["bash", "-eo", "pipefail", "-c", typed.text],
+            cwd=self.clone / folder,
+            env=self._environment,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            start_new_session=True,
+        ) as shell:
+            try:
+                for line in shell.stdout or ():
+                    print(time.strftime("%T"), line, end="", flush=True)
+                    lines.append(line)
+            except BaseException:
+                os.killpg(shell.pid, signal.SIGTERM)
+                raise
+        assert shell.returncode == 0, "".join(lines[-50:])
+        return "".join(lines)
+
+
+def test_ansible_makes_and_changes_a_cluster(
+    empty: Cluster, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    controller = Controller(tmp_path_factory.mktemp("home"))  # a short path, as ssh keeps sockets there
+    empty.run("useradd --create-home admin; echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin")
+    empty.run("apt-get update")  # in an image made just now, the empty lists would count as fresh
+    empty.each(lambda machine: allow(machine, "admin", controller.public_key))
+
+    controller.type(block("ansible/README.md", "cd ansible"), ".")
+    inventory = controller.clone / "ansible/inventory.yml"
     mine = re.sub(r" +node[23]:.*\n", "", inventory.read_text())
     inventory.write_text(mine.replace("192.0.2.14", empty.worker.address))
-    site = block("ansible/README.md", "ansible-playbook -i inventory.yml site.yml").text
-    play(site)
-    again = play(site)
-    assert set(re.findall(r"changed=(\d+)", again)) == {"0"}, again[-6000:]
+    site = block("ansible/README.md", "ansible-playbook -i inventory.yml site.yml")
+    controller.type(site)
+    assert set(re.findall(r"changed=(\d+)", controller.type(site))) == {"0"}
     assert empty.manager.run("docker node ls").count("Ready") == 2
-    play(block("docs/how-to/upgrade.md", "cd ansible").text, ".")
-    play(block("ansible/README.md", "ansible-playbook -i inventory.yml upgrade.yml").text)
+    tasks = empty.deploy()
+    empty.check()
+
+    daemon = "systemctl show --property MainPID shoald"
+    daemons = empty.run(daemon)
+    with (controller.clone / "shoal/__init__.py").open("a") as source:
+        source.write("# newer\n")
+    controller.type(block("docs/how-to/upgrade.md", "cd ansible"), ".")
+    assert empty.run(LAST_LINE) == ["# newer"] * 2
+    for machine, earlier in zip(empty.machines, daemons, strict=True):
+        assert machine.run(daemon) != earlier
+    empty.check()
+    assert empty.tasks() == tasks
+
+    controller.type(block("ansible/README.md", "ansible-playbook -i inventory.yml upgrade.yml"))
     assert empty.manager.run("docker node ls --quiet | wc -l") == "1"
+    assert {fetch(empty.manager) for _ in range(10)} == {tasks[0].name}

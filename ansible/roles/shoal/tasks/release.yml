@@ -36,6 +36,7 @@
   changed_when: "'already' not in shoal_python_kept.stdout"
   when: shoal_python_path.stdout is match("/usr/bin/python3[.][0-9]+$")
 
+# The controller needs no sudo. The keyword `become: false` would lose against the inventory's ansible_become.
 - name: Bring the source to the host and install it
   block:
     - name: Make a place for the archive on the controller
@@ -43,7 +44,7 @@
         state: directory
         prefix: shoal-source-
       delegate_to: localhost
-      become: false
+      vars: { ansible_become: false }
       run_once: true
       register: shoal_scratch
       changed_when: false
@@ -53,7 +54,7 @@
       ansible.builtin.command:
         argv: ["{{ ansible_playbook_python }}", "{{ role_path }}/files/pack.py", "{{ shoal_source }}", "{{ shoal_scratch.path }}"]
       delegate_to: localhost
-      become: false
+      vars: { ansible_become: false }
       run_once: true
       register: shoal_packed
       changed_when: false
@@ -111,7 +112,7 @@
         path: "{{ shoal_scratch.path }}"
         state: absent
       delegate_to: localhost
-      become: false
+      vars: { ansible_become: false }
       run_once: true
       when: shoal_scratch.path is defined
       changed_when: false
