@@ -122,6 +122,7 @@ class Machine:
             *(
                 str(self._image.kernel),
                 f"mem={self._memory_mib}M",
+                "seccomp=auto",  # faster than ptrace
                 f"uml_dir={self._directory}",
                 f"umid={self.name}",
                 f"hostfs={self._inbox}",
