@@ -41,11 +41,12 @@ class Formed:
 
 @pytest.fixture(scope="session")
 def records() -> Path:
-    """The folder for what the machines print, emptied."""
+    """The folder for what the machines print. The logs of tests that failed in earlier runs stay."""
     if missing := [tool for tool in TOOLS if shutil.which(tool) is None]:
         pytest.exit(f"these tests need {', '.join(missing)}", returncode=2)
-    shutil.rmtree(RECORDS, ignore_errors=True)
-    RECORDS.mkdir(parents=True)
+    RECORDS.mkdir(parents=True, exist_ok=True)
+    for console in RECORDS.glob("*.console"):
+        console.unlink()
     return RECORDS.absolute()
 
 

@@ -5,6 +5,7 @@ last step, which is short, depends on Shoal's code. Machines write to disks of t
 these stay as they were made.
 """
 
+import argparse
 import json
 import shutil
 import sys
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from shoal.needs import Level, needs
+from shoal.tools.demo.base_images import POSTGRES, PYTHON, REDIS
 from shoal.tools.install.libraries import CONSTRAINTS
 from tests.machines.debian import CHOSEN, INSTALL, RELEASES, Debian, minimal
 from tests.machines.kernel import kernel
@@ -118,7 +120,7 @@ def bare_image(debian: Debian = CHOSEN) -> Image:
 
 
 def _kernel() -> Path:
-    """One kernel serves all releases, as it takes long to build: Debian 12's."""
+    """One kernel serves all releases, as it takes long to build. Debian 12's libc lets it run on both."""
     return kernel(minimal(RELEASES["12"]))
 
 
@@ -190,6 +192,18 @@ def wheels(debian: Debian, *platforms: str) -> Path:
     return downloaded
 
 
-if __name__ == "__main__":
+def main() -> None:
+    """Build the kernel, the disks and the container images that the chosen Debian's tests need."""
+    parser = argparse.ArgumentParser(prog="python -m tests.machines.image", description=main.__doc__)
+    parser.add_argument("arm", nargs="?", choices=["arm"], help="also build the arm64 machine")
+    arguments = parser.parse_args()
     with workshop():
-        print(*image(), sep="\n")
+        print(*image(), bare_image().disk, *(each.archive() for each in (POSTGRES, PYTHON, REDIS)), sep="\n")
+        if arguments.arm:
+            from tests.machines.arm import arm_image  # that module imports this one
+
+            print(arm_image().disk)
+
+
+if __name__ == "__main__":
+    main()
