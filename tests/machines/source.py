@@ -1,6 +1,5 @@
 """A tree's source takes the place of the installed Shoal's, which is much faster than an upgrade."""
 
-import sys
 import tempfile
 from pathlib import Path
 
@@ -10,16 +9,15 @@ from tests.machines.workshop import run
 PACKAGES = ("cluster", "netplane", "worker", "manager", "shoal")
 _REPLACE = f"""
 cd /opt/shoal/current/lib/python3*/site-packages
-systemctl stop shoald; rm -rf {" ".join(PACKAGES)}
+rm -rf {" ".join(PACKAGES)}
 tar --extract --no-same-owner --file /run/source.tar; rm /run/source.tar
-systemctl enable shoald; sync; systemctl start shoald
+/opt/shoal/current/bin/python -I -m compileall -q {" ".join(PACKAGES)}
 """
 
 
 def replace_source(group: Group, tree: Path) -> None:
-    """Restart the machines' daemons with the code of a tree. The unit and the dependencies stay."""
-    run(sys.executable, "-m", "compileall", "-q", *(str(tree / package) for package in PACKAGES))
+    """Give the machines' stopped daemons the code of a tree. The unit and the dependencies stay."""
     with tempfile.NamedTemporaryFile() as archive:
-        run("tar", "--create", "--file", archive.name, "--directory", str(tree), *PACKAGES)
+        run("tar", "--create", "--exclude=*.pyc", "--file", archive.name, "--directory", str(tree), *PACKAGES)
         group.each(lambda machine: machine.put(Path(archive.name), "/run/source.tar"))
     group.run(_REPLACE)

@@ -1,6 +1,7 @@
 """Sync volumes outlive disks that are full, fail, lose files or differ, and users are told."""
 
 import json
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
@@ -117,6 +118,7 @@ def test_a_volume_outlives_what_happens_to_its_disks(trio: Trio) -> None:
         file_system_errors,
         a_node_without_room,
     ):
+        print(time.strftime("%T"), event.__name__, flush=True)
         event(service)
         service.write()
     service.settled()

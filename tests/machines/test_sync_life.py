@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -44,11 +45,13 @@ PASSPHRASE = "--passphrase-file /root/passphrase"
 
 def test_a_volume_is_made_grown_moved_rebuilt_converted_backed_up_and_removed(trio: Trio) -> None:
     for stage in (made, encrypted, grown, drained, rebuilt, verified, exported, converted, restored, removed):
+        print(time.strftime("%T"), stage.__name__, flush=True)
         stage(trio)
 
 
 def test_a_volume_outlives_its_managers_and_its_cluster_and_leaves_with_its_nodes(trio: Trio) -> None:
     for stage in (deployed, backed_up, managers_restored, cluster_restored, left):
+        print(time.strftime("%T"), stage.__name__, flush=True)
         stage(trio)
 
 

@@ -23,13 +23,13 @@ _NEEDLESS = "ssh.service getty@tty1.service dpkg-db-backup.timer e2scrub_all.tim
 
 
 class Trio(Group):
-    """The first `managers` machines are managers. All run the code of `tree`.
+    """The first `managers` machines are managers. The code of `tree`, if given, replaces the installed code.
 
     The folder `installed` keeps their disks from before they joined; it is made unless it is there.
     """
 
     def __init__(
-        self, machines: Sequence[Machine], installed: Path, tree: Path = SOURCE, managers: int = 3
+        self, machines: Sequence[Machine], installed: Path, tree: Path | None = None, managers: int = 3
     ) -> None:
         super().__init__(*machines)
         self.managers = self.machines[:managers]
@@ -42,7 +42,9 @@ class Trio(Group):
             self._install()
         self.each(lambda machine: machine.restore(self._installed))
         self.start()
-        replace_source(self, self._tree)
+        if self._tree:
+            replace_source(self, self._tree)
+        self.run("systemctl enable --now shoald")
         first, *others = self.machines
         first.run("shoal swarm init")
         for machine in others:
@@ -105,4 +107,4 @@ def three_machines(records: Path) -> Iterator[Trio]:
             start = image()
             home, disks = start.disk.parent, stack.enter_context(scratch())
         machines = [Machine(number, start, disks, records, MEMORY_MIB) for number in (1, 2, 3)]
-        yield stack.enter_context(Trio(machines, home / "installed"))
+        yield stack.enter_context(Trio(machines, home / "installed", SOURCE if frozen else None))
