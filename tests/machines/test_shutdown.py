@@ -1,5 +1,6 @@
 """What systemd and the distribution do to a node: a reboot, and a Python that goes away."""
 
+import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,6 +21,8 @@ pytestmark = [pytest.mark.machines, pytest.mark.timeout(1800)]
 GRACE_SECONDS = 40
 """This is more than the unit's TimeoutStopSec."""
 _RESTART = b"reboot: Restarting system"
+_FORCED = r".*(?:timed out\. (?:Killing|Terminating)|result 'timeout'|Waiting for process).*"
+"""systemd's messages when a unit or a process that was left over holds up the shutdown."""
 
 
 @pytest.fixture(scope="module")
@@ -81,9 +84,13 @@ def test_a_reboot_stops_containers_in_order(group: Group, daemon: str) -> None:
     tasks = machine.run(f"docker service ps --no-trunc {name}")
     assert "stopped, because its machine was shut down" in tasks
     assert machine.run("docker inspect --format '{{.State.ExitCode}}' deaf-" + daemon) == "137"
-    start_of_daemon = 0 if daemon == "running" else 30
     machine.run(f"docker service rm {name}")
-    assert GRACE_SECONDS <= seconds <= GRACE_SECONDS + 10 + start_of_daemon
+    assert seconds >= GRACE_SECONDS, "the container that ignores SIGTERM gets its whole grace period"
+    journal = machine.run("journalctl --boot -1 --no-pager --output cat _PID=1")
+    shutdown = journal.partition("Stopped target multi-user.target")[2]
+    assert "shoald.service: Deactivated successfully" in shutdown
+    assert "shoal-shutdown.service: Deactivated successfully" in shutdown
+    assert re.findall(_FORCED, shutdown + machine.console.read_text(errors="replace")) == []
 
 
 def test_a_node_whose_python_is_gone_is_repaired(group: Group) -> None:
