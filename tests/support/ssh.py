@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 
 from shoal.tools.playground.playground import Playground
+from tests.support.internet import libraries
 
 _PREPARE = """\
 set -eu
@@ -93,5 +94,4 @@ def _libraries(program: Path) -> dict[str, str]:
     """Where an unpacked server finds the libraries that were unpacked with it."""
     if program.is_relative_to("/usr"):
         return {}
-    folders = {str(library.parent) for library in program.parents[2].rglob("*.so.*")}
-    return {"LD_LIBRARY_PATH": ":".join(sorted(folders))}
+    return {"LD_LIBRARY_PATH": libraries(program)}
