@@ -93,8 +93,12 @@ test: setup
 test-rest: setup
 	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run --tier 2 --beside "$(BESIDE)"
 
+# A misspelt PARTS would start hours of tests.
+test-all: GIVEN = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
+test-all: UNKNOWN = $(strip $(filter-out PARTS AGAIN DEBIAN PYTHON PYTHONS JOBS SHOAL_MACHINES,$(GIVEN)) $(filter-out AGAIN= AGAIN=0 AGAIN=1,AGAIN=$(AGAIN)))
 test-all: setup
-	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.sweep $(if $(filter-out 0,$(AGAIN)),--again) "$(PARTS)"
+	$(if $(UNKNOWN),$(error test-all takes PARTS="NAME ..." and AGAIN=1, but not $(UNKNOWN)))
+	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.sweep $(if $(filter-out 0,$(AGAIN)),--again) $(DEBIAN:%=--debian %) "$(PARTS)"
 
 sweep-status: tools
 	@$(BIN)/python -m tests.sweep --status

@@ -105,7 +105,7 @@ STAGES = (
 """Deterministic tests come first."""
 LEVELS = {(1,): "make test", (2,): "make test-rest"}
 """The runs that have a CPU budget, by their tiers."""
-CHOICES = ("SHOAL_MACHINES_DEBIAN", "SHOAL_TEST_FAST_PATH", "SEED", "FAULTS")
+CHOICES = ("SHOAL_MACHINES_DEBIAN", "SHOAL_TEST_FAST_PATH", "SEED", "FAULTS", "MEBIBYTES")
 """Variables that change what a test does, and so belong to the command that repeats it."""
 
 

@@ -21,7 +21,9 @@ def resume(parts: Sequence[Part], again: bool) -> None:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            sys.exit("Another sweep is running in this clone. `make sweep-status` shows its progress.")
+            sys.exit(
+                "A part of another sweep still runs in this clone. Wait for it: its log is in build/sweep."
+            )
         tree = results.current_tree()
         states = {part: results.load(part.name, tree).state for part in parts}
         due = [part for part in parts if again or states[part] != State.PASSED]
@@ -29,7 +31,7 @@ def resume(parts: Sequence[Part], again: bool) -> None:
             print(f"== already passed: {len(parts) - len(due)} of {len(parts)}; AGAIN=1 runs them again")
         for number, part in enumerate(sorted(due, key=lambda part: states[part] == State.FAILED), 1):
             print(f"== part {number} of {len(due)}, {part.name}: {part.command}", flush=True)
-            result = running.run(part, tree)
+            result = running.run(part, tree, lock.fileno())
             tree = results.current_tree()
             if tree != result.tree:
                 result = Result(tree, State.NOT_RUN, f"{result.state}, but the files changed while it ran")
@@ -42,8 +44,10 @@ def report(parts: Sequence[Part]) -> dict[str, Result]:
     found = {part.name: results.load(part.name, tree) for part in parts}
     for name, result in found.items():
         if result.state == State.FAILED:
-            print(f"== {name} failed. To repeat it, or only its failed tests:")
+            print(f"== {name} failed. To repeat the failure:")
             print(f"sudo make test-all PARTS={name}", *result.failures, sep="\n")
+    if any("files changed" in result.note for result in found.values()):
+        print("== some results are for other files: `git status` and `git log` show what changed")
     print(results.table(found))
     return found
 
@@ -54,12 +58,17 @@ def main(arguments: Sequence[str], parts: Sequence[Part] = PARTS) -> int:
     parser.add_argument("--again", action="store_true", help="also run the parts that have passed")
     parser.add_argument("--status", action="store_true", help="print the table; fail unless all passed")
     parser.add_argument("--list", action="store_true", help="print the parts' names")
+    parser.add_argument("--debian", action="append", choices=("13", "12"), help="leave out the other release")
     options = parser.parse_args(arguments)
     patterns = " ".join(options.names).replace(",", " ").split()
     for pattern in patterns:
         if not any(fnmatchcase(part.name, pattern) for part in parts):
             parser.error(f"no part is named {pattern}. The parts: {' '.join(part.name for part in parts)}")
     chosen = [part for part in parts if any(fnmatchcase(part.name, each) for each in patterns or ["*"])]
+    if options.debian:
+        chosen = [part for part in chosen if part.name.partition("-debian")[2] in ("", *options.debian)]
+    if not chosen:
+        parser.error("these parts are all for the other release of Debian")
     if options.list:
         print(*(part.name for part in chosen), sep="\n")
         return 0

@@ -91,6 +91,7 @@ PARTS = (
     _apps("apps-failover", "failover", "lone_manager", "operations"),
     _apps("apps-outages", "outages", "postgres_ha"),
     _apps("apps-restores", "restore", "dump_restore"),
+    Part("apps-large-volume", f"MEBIBYTES=1024 {RUN} --tier 2 tests/apps/test_plain_volume.py"),
     Part("criu", "make test-criu", (CRIU,)),
     *(
         Part(

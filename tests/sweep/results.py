@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import sys
 import tempfile
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -39,7 +40,8 @@ def current_tree() -> str:
         # With an index and a store of its own, root writes nothing into the user's repository.
         environment = os.environ | {"GIT_INDEX_FILE": f"{folder}/index", "GIT_OBJECT_DIRECTORY": folder}
         git = ("git", "-c", "core.compression=0")
-        subprocess.run([*git, "add", "--all"], env=environment, check=True)
+        if subprocess.call([*git, "add", "--all"], env=environment):
+            sys.exit("The sweep needs a clone that git can read: see git's message above.")
         return subprocess.check_output([*git, "write-tree"], env=environment, text=True).strip()
 
 

@@ -41,7 +41,7 @@ def test_every_test_outside_of_ci_has_a_part():
         word: tiers.named(word).keys()
         for part in PARTS
         for word in part.command.split()
-        if word.startswith("tests/")
+        if word.startswith("tests/") and "--tier 3" in part.command
     }
     assert wanted.difference(*swept.values()) == set(), "add them to tests/sweep/parts.py"
     assert [name for name, tests in swept.items() if not tests & wanted] == []
@@ -93,6 +93,23 @@ def test_an_interrupted_part_cleans_up_and_is_resumed(clone):
     assert main([], [GOOD, Part("slow", waits)]) == INTERRUPTED
     assert main([], [GOOD, Part("slow", "echo slow >>build/ran")]) == 0
     assert ran() == ["good", "cleaned", "slow"]
+
+
+def test_the_callers_variables_cannot_empty_a_part(clone, monkeypatch):
+    monkeypatch.setenv("PYTEST_ADDOPTS", "--collect-only")
+    assert main([], [Part("shows", "echo options=$PYTEST_ADDOPTS >build/ran")]) == 0
+    assert ran() == ["options="]
+
+
+def test_no_sweep_starts_beside_the_part_of_a_killed_one(clone):
+    Path("build").mkdir()
+    os.mkfifo("build/end")
+    part = Part("orphan", "kill -KILL $PPID; cat build/end")
+    script = f"from tests.sweep.__main__ import Part, main; main([], [{part!r}])"
+    status = subprocess.call([sys.executable, "-c", script], env=os.environ | {"PYTHONPATH": str(ROOT)})
+    assert status == -signal.SIGKILL
+    with Path("build/end").open("w"), pytest.raises(SystemExit, match="still runs"):
+        main([], [GOOD])
 
 
 def test_a_failed_set_up_fails_its_part(clone):
