@@ -134,7 +134,8 @@ def full_disks(service: Service) -> None:
     service.write()  # this takes an order, which the primary must store
     service.trio.heal()
     service.settled()
-    assert "No space left" in service.run("dd if=/dev/urandom of=/data/all bs=64k 2>&1 || sync /data/all")
+    # One burst of 50 MiB can keep a slow machine from its heartbeats, and the volume would fail over.
+    assert "No space left" in service.run("! dd if=/dev/urandom of=/data/all bs=256k oflag=direct 2>&1")
     service.tells("nearly full")
     assert WHOLE in primary.run("cat /proc/drbd")
 
@@ -147,11 +148,14 @@ def full_disks(service: Service) -> None:
 
 
 def holes(service: Service) -> None:
-    """A trim right after a new connection may get through."""
+    """A trim is refused. On Linux 6.1 one may get through after a new connection, so holes are refilled."""
     primary, secondary, _ = service.settled()
-    limit = primary.run("ls /sys/block/drbd*/queue/discard_max_bytes")
-    assert primary.run(f"cat {limit}") == "0"
-    primary.run(f"sync --file-system {HOME}/_data; echo {MIB} >{limit}; fstrim {HOME}/_data")
+    assert primary.run("cat /sys/block/drbd*/queue/discard_max_bytes") == "0"
+    assert "not supported" in primary.run(f"! fstrim {HOME}/_data")
+    primary.run(f"fsfreeze --freeze {HOME}/_data")
+    for machine in (primary, secondary):
+        assert " MiB " in machine.run(f"fallocate --verbose --dig-holes {HOME}/data.img")
+    primary.run(f"fsfreeze --unfreeze {HOME}/_data")
     blocks = f"stat --format %b {HOME}/data.img"
     soon("the room is back", lambda: min(int(each.run(blocks)) for each in (primary, secondary)) >= 96 * 2048)
 
