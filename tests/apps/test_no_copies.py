@@ -11,7 +11,7 @@ from tests.apps.stores import DB
 
 pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(600)]
 
-SITE = Site(changes=volumes(copies="0"))
+SITE = Site(managers=1, changes=volumes(copies="0"))
 
 
 def test_a_partition_of_5_s(shop: Shop) -> None:

@@ -6,6 +6,7 @@ import select
 import signal
 import subprocess
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -14,7 +15,7 @@ from tests.chaos.faults import Faults
 from tests.chaos.run import KEPT, Run
 from tests.chaos.traffic import TIMEOUT, body_of
 from tests.chaos.wire import Api
-from tests.support.cluster import docker_cli
+from tests.support.cluster import docker_cli, eventually
 
 SEED = "ci"
 MORE_SECONDS = 5.0
@@ -33,6 +34,8 @@ def test_every_kind_of_fault() -> None:
             faults.one(fault)
         faults.run(time.monotonic() + MORE_SECONDS)
         faults.heal()
+        with suppress(AssertionError):  # the judge says more about a cluster that takes no writes
+            eventually("there is enough to judge", lambda: run.acknowledged() > 50)
         result = run.judge(time.monotonic() - begun, faults.counts)
         print(result.summary())
         if result.violations:

@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.autolock import keyring, locked_on_disk, tls_key
 from tests.support.cluster import Cluster, eventually, playground
+from tests.support.shapes import shape
 
 pytestmark = [pytest.mark.playground, pytest.mark.story("engines"), pytest.mark.timeout(600)]
 
@@ -23,7 +24,7 @@ SECRET = "correct-horse-battery-staple"
 @pytest.fixture(scope="module")
 def engines(archive: Path) -> Iterator[Cluster]:
     """Four plain engines. The tests with it are steps of a story."""
-    with playground(hosts=4, managers=0) as cluster:
+    with playground(**shape(hosts=4, managers=0)) as cluster:
         cluster.load(archive)
         yield cluster
 

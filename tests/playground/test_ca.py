@@ -15,6 +15,7 @@ from tests.guarantees.hosts import manager_pid
 from tests.support.cfssl import PATH, CertificateAuthority, pem
 from tests.support.cluster import Cluster, Json, eventually, playground
 from tests.support.expiring import HOUR, expire, identity
+from tests.support.shapes import shape
 
 pytestmark = [pytest.mark.playground, pytest.mark.story("nodes"), pytest.mark.timeout(600)]
 
@@ -26,7 +27,7 @@ URL = f"https://{REGISTRY_NAME}:{PORT}{PATH}"
 @pytest.fixture(scope="module")
 def nodes() -> Iterator[Cluster]:
     """Three managers and a worker. The tests with it are steps of a story."""
-    with playground(hosts=4, managers=3) as cluster:
+    with playground(**shape(hosts=4, managers=3)) as cluster:
         yield cluster
 
 

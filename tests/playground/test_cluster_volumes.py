@@ -16,6 +16,7 @@ from tests.manual.reader import at_a_host
 from tests.support.cluster import Cluster, Json, eventually, playground
 from tests.support.csi_driver import PASSWORD
 from tests.support.leader import leader
+from tests.support.shapes import THREE_MANAGERS
 
 pytestmark = pytest.mark.playground
 
@@ -78,7 +79,7 @@ def disks(docker_command: None, archive: Path) -> Iterator[Disks]:
     """Three hosts, each with the driver `disk`."""
     with (
         tempfile.TemporaryDirectory(prefix="shoal-disks.") as folder,
-        playground(daemon_args=(f"--csi-driver=disk={SOCKET}",)) as cluster,
+        playground(**THREE_MANAGERS, daemon_args=(f"--csi-driver=disk={SOCKET}",)) as cluster,
     ):
         cluster.load(archive)
         disks = Disks(cluster, Path(folder))

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.cluster import Cluster, CommandFailed, eventually, playground
+from tests.support.shapes import shape
 
 pytestmark = pytest.mark.playground
 SIZE = "160m"
@@ -15,7 +16,7 @@ SIZE = "160m"
 @pytest.fixture(scope="module")
 def small() -> Iterator[Cluster]:
     """Three managers, each with a small file system of its own for its data."""
-    with playground(managers=0) as cluster:
+    with playground(**shape(hosts=3, managers=0)) as cluster:
         place = cluster.playground
         for host in place.hosts():
             place.stop_daemon(host.name)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.cluster import Cluster, eventually, playground
+from tests.support.shapes import shape
 
 pytestmark = [pytest.mark.playground, pytest.mark.story("engines"), pytest.mark.timeout(600)]
 
@@ -15,7 +16,7 @@ pytestmark = [pytest.mark.playground, pytest.mark.story("engines"), pytest.mark.
 @pytest.fixture(scope="module")
 def engines() -> Iterator[Cluster]:
     """Four plain engines, in no cluster. The tests with it are steps of a story."""
-    with playground(hosts=4, managers=0) as cluster:
+    with playground(**shape(hosts=4, managers=0)) as cluster:
         yield cluster
 
 

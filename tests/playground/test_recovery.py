@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster import Cluster, Json, eventually, playground
+from tests.support.shapes import shape
 
 pytestmark = pytest.mark.playground
 
@@ -19,7 +20,7 @@ MANAGERS = ("host1", "host2", "host3")
 
 @pytest.fixture(scope="module")
 def hosts(archive: Path) -> Iterator[Cluster]:
-    with playground(hosts=4, managers=3) as cluster:
+    with playground(**shape(hosts=4, managers=3)) as cluster:
         cluster.load(archive)
         yield cluster
 
