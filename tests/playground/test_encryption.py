@@ -56,7 +56,7 @@ def lossless(cluster: Cluster, source: Json, address: str) -> Iterator[None]:
     with tempfile.NamedTemporaryFile("w") as said:
 
         def answers() -> set[int]:
-            return {int(number) for number in re.findall(r"icmp_seq=(\d+) ", Path(said.name).read_text())}
+            return {int(number) for number in re.findall(r"icmp_seq=(\d+) ttl=", Path(said.name).read_text())}
 
         process = cluster.playground.popen(
             cluster.host_of(source), command, stdin=subprocess.PIPE, stdout=said
@@ -70,7 +70,8 @@ def lossless(cluster: Cluster, source: Json, address: str) -> Iterator[None]:
             process.kill()
         answered = answers()
     # What was sent last may be on its way yet.
-    assert not set(range(1, max(answered))) - answered
+    lost = sorted(set(range(1, max(answered))) - answered)
+    assert not lost, f"{len(lost)} of {max(answered)} pings were lost, from {lost[0]} to {lost[-1]}"
 
 
 def address(task: Json, network: str) -> str:

@@ -12,7 +12,6 @@ import pytest
 
 from shoal.client.engine.requests import Json
 from tests.support.cluster import Cluster, eventually, playground
-from tests.support.shapes import THREE_HOSTS
 from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 
 pytestmark = pytest.mark.playground
@@ -25,7 +24,7 @@ WRITER = ("--", "sh", "-c", "echo run >> /d/runs; echo ok > /d/index.html; exec 
 @pytest.fixture(scope="module")
 def hosts(docker_command: None, archive: Path) -> Iterator[Cluster]:
     """One manager and two workers: the leader is never the host that is lost."""
-    with playground(**THREE_HOSTS) as cluster:
+    with playground(managers=1) as cluster:
         cluster.load(archive)
         yield cluster
 

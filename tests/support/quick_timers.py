@@ -24,6 +24,9 @@ SLOW = (
     ("manager.problems.explainer", "EXPLAIN_AGAIN"),
 )
 """Each is a module and a duration that it reads at every use."""
+RESTART_SECONDS = 25
+"""A node whose daemon restarts counts as down after this time. Beside three other clusters on two cores,
+a restart can take more than the product's 10 s, and tasks would be replaced for that reason alone."""
 QUICK_DAEMON = (sys.executable, "-P", __file__, str(Path(sys.executable).with_name("shoald")))
 """`shoal doctor` and some tests recognise the daemon by the last word."""
 
@@ -40,6 +43,8 @@ def _run_manager() -> None:
     for name, timer in SLOW:
         module = importlib.import_module(name)
         setattr(module, timer, getattr(module, timer) // FACTOR)
+    liveness = importlib.import_module("manager.dispatcher.liveness")
+    liveness.RESTART = RESTART_SECONDS * liveness.SECOND
     runpy.run_path(children.__file__, run_name="__main__")
 
 
