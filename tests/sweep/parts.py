@@ -1,4 +1,4 @@
-"""The parts of the sweep. Each takes at most 30 minutes on two cores, after its set-up."""
+"""The parts of the sweep. Each may take 30 minutes on two cores, after its set-up."""
 
 from typing import NamedTuple
 
@@ -43,14 +43,17 @@ def _apps(name: str, *subjects: str) -> Part:
     return Part(name, _tier_3("tests/apps", *(f"test_{subject}.py" for subject in subjects)))
 
 
+def _manual(*functions: str) -> list[str]:
+    return [f"test_manual.py::{function}" for function in functions]
+
+
 def _machines(debian: str) -> list[Part]:
     """Return the parts that run on machines of one Debian release."""
     release = f"SHOAL_MACHINES_DEBIAN={debian}"
 
     def part(subject: str, *tests: str, variables: tuple[str, ...] = ()) -> Part:
         name = f"{subject}-debian{debian}"
-        records = f"SHOAL_MACHINES_RECORDS=build/machines/{name}"
-        command = " ".join((release, records, *variables, _tier_3("tests/machines", *tests)))
+        command = " ".join((release, *variables, _tier_3("tests/machines", *tests)))
         return Part(name, command, (DEBOOTSTRAP,), f"{release} .venv/bin/python -m tests.machines.image")
 
     random_faults = "test_sync_faults.py::test_random_faults_lose_no_acknowledged_row"
@@ -58,7 +61,24 @@ def _machines(debian: str) -> list[Part]:
     return [
         part("systemd", "test_machines.py"),
         part("cloud", "test_cloud.py", "test_shutdown.py"),
-        part("manual", "test_manual.py"),
+        part("ansible", *_manual("test_ansible_makes_and_changes_a_cluster")),
+        part(
+            "install",
+            *_manual(
+                "test_a_user_without_root_comes_from_another_machine",
+                "test_shoal_is_kept_out_of_a_firewall",
+                "test_bare_machines_become_a_cluster_over_ssh",
+                "test_machines_move_from_docker",
+            ),
+        ),
+        part(
+            "upgrade",
+            *_manual(
+                "test_an_upgrade_from_the_clone",
+                "test_an_upgrade_from_a_manager",
+                "test_upgrades_from_a_manager_with_debian_packages",
+            ),
+        ),
         part("tutorial", "test_tutorial.py"),
         part("drbd-life", "test_sync_life.py"),
         part("drbd-disks", "test_sync_disks.py"),
