@@ -6,7 +6,7 @@ import socket
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from pyroute2.netlink.exceptions import NetlinkError as RouteError
 
@@ -449,28 +449,39 @@ def own_addresses() -> set[str]:
         return {str(each.get_attr("IFA_LOCAL") or each.get_attr("IFA_ADDRESS")) for each in route.get_addr()}
 
 
-def routed_subnets(ignore: set[str]) -> list[ipaddress.IPv4Network]:
-    """Return the subnets that the host has routes to, except through the links named in `ignore`."""
-    subnets: list[ipaddress.IPv4Network] = []
-    with rtnetlink("listing routes") as route:
-        for each in _subnet_routes(route, socket.AF_INET):
-            destination = each.get_attr("RTA_DST")
-            if destination and name_of(each.get_attr("RTA_OIF")) not in ignore:
-                subnets.append(ipaddress.IPv4Network(f"{destination}/{each['dst_len']}", strict=False))
-    return subnets
+class SubnetRoute(NamedTuple):
+    """A route to a subnet. `link` is "" for a route without a single link, such as a blackhole."""
+
+    subnet: routing.IPNetwork
+    link: str
+    connected: bool
 
 
-def connected_subnets(version: int) -> list[tuple[str, ipaddress.IPv4Network | ipaddress.IPv6Network]]:
-    """Return the host's directly connected subnets of an IP version, with their links' names."""
-    subnets: list[tuple[str, ipaddress.IPv4Network | ipaddress.IPv6Network]] = []
+def subnet_routes(version: int) -> list[SubnetRoute]:
+    """Return the host's routes of an IP version from one listing, except default and link-local ones."""
+    routes = []
     with rtnetlink("listing routes") as route:
         for each in _subnet_routes(route, socket.AF_INET if version == 4 else socket.AF_INET6):
-            destination, link = each.get_attr("RTA_DST"), name_of(each.get_attr("RTA_OIF"))
-            on_link = each["scope"] == _SCOPE_LINK if version == 4 else not each.get_attr("RTA_GATEWAY")
-            if not destination or not on_link or destination.startswith("fe80:"):
+            destination, index = each.get_attr("RTA_DST"), each.get_attr("RTA_OIF")
+            if not destination or destination.startswith("fe80:"):
                 continue
-            subnets.append((link, ipaddress.ip_network(f"{destination}/{each['dst_len']}", strict=False)))
-    return list(dict.fromkeys(subnets))
+            link = name_of(index)
+            if index and not link:
+                continue  # the link was deleted after the listing, and its routes with it
+            subnet = ipaddress.ip_network(f"{destination}/{each['dst_len']}", strict=False)
+            connected = each["scope"] == _SCOPE_LINK if version == 4 else not each.get_attr("RTA_GATEWAY")
+            routes.append(SubnetRoute(subnet, link, connected))
+    return routes
+
+
+def routed_subnets(ignore: set[str]) -> list[routing.IPNetwork]:
+    """Return the IPv4 subnets that the host has routes to, except through the links named in `ignore`."""
+    return [each.subnet for each in subnet_routes(4) if each.link not in ignore]
+
+
+def connected_subnets(version: int) -> list[tuple[str, routing.IPNetwork]]:
+    """Return the host's directly connected subnets of an IP version, with their links' names."""
+    return list(dict.fromkeys((each.link, each.subnet) for each in subnet_routes(version) if each.connected))
 
 
 def name_of(index: int | None) -> str:

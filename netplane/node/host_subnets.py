@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-import socket
 import time
 from collections.abc import Callable
 from ipaddress import IPv4Network, collapse_addresses
@@ -59,16 +58,15 @@ def read_subnets() -> tuple[NodeSubnet, ...]:
     """Return the host's connected subnets, except the overlays', the widest of its other routes, and its
     other claims. This is slow if there are many routes."""
     seen = claims.surroundings()
-    connected = {
-        (subnet, link)
-        for version in (4, 6)
-        for link, subnet in links.connected_subnets(version)
-        if link and not is_overlay(link)
-    }
+    # One listing serves both kinds: between two, a new link's subnet would pass for a distant one.
+    routes = [
+        each for version in (4, 6) for each in links.subnet_routes(version) if not is_overlay(each.link)
+    ]
+    connected = {(each.subnet, each.link) for each in routes if each.connected and each.link}
     near = {subnet for subnet, _ in connected}
-    own = {name for _, name in socket.if_nameindex() if is_overlay(name)}
+    routed = {each.subnet for each in routes if each.subnet.version == 4}
     claimed = seen.claims()
-    far = {*links.routed_subnets(own), *(each.subnet for each in claimed if each.use is Use.ROUTE)} - near
+    far = {*routed, *(each.subnet for each in claimed if each.use is Use.ROUTE)} - near
     if len(far) > _MAX_ROUTES:  # only then: a narrow route is a conflict, the wide one around it is none
         four = {each for each in far if isinstance(each, IPv4Network)}
         far = {*collapse_addresses(four), *(far - four)}
