@@ -51,11 +51,17 @@ class TaskReason(StrEnum):
     OUT_OF_MEMORY = "out-of-memory"
     NO_IMAGE = "no-image"
     PORT_IN_USE = "port-in-use"
-    NOT_LISTENING = "not-listening"  # it starts, and a port of `shoal.ready.ports` accepts no connection
+    NOT_LISTENING = "not-listening"  # it starts, and a port that it needs accepts no connection
     UNHEALTHY = "unhealthy"  # its health check has used up its retries; `quote` has the last output
     LOST = "lost"  # its program did not end by itself, but with its machine
     STANDBY = "standby"  # it is healthy, and not the primary that its readiness check looks for
     SECOND_SERVER = "second-server"  # it is not started, as another replica has its database's files
+    NOT_READY = "not-ready"  # it starts, and its readiness check fails
+    WARMING_UP = "warming-up"  # it starts, and waits a limited time for its health check or a port
+
+
+OBSTACLES = (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY, TaskReason.NOT_READY, TaskReason.WARMING_UP)
+"""For these reasons a container that runs is kept out of traffic."""
 
 
 class NodeState(StrEnum):

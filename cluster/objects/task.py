@@ -8,7 +8,7 @@ from cluster.objects.node import Node
 from cluster.objects.service import Endpoint
 from cluster.released.structs import Adaptable
 from cluster.spec import DriverConfig, GenericResource, Limits, PortConfig, TaskSpec
-from cluster.states import TaskReason, TaskState
+from cluster.states import OBSTACLES, TaskReason, TaskState
 
 MACHINE_STOPS = "its machine stops"
 """A task has this message from when its node begins to stop it for a shutdown."""
@@ -58,8 +58,13 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
 
     @property
     def blocked(self) -> bool:
-        """Return whether `error` names the port or health check that keeps or kept the task from traffic."""
-        return self.reason in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
+        """Return whether `error` names the port or check that keeps or kept the task from traffic."""
+        return self.reason in OBSTACLES
+
+    @property
+    def awaits_readiness(self) -> bool:
+        """Return whether the task has started, and waits for a port or a check with no limit of its own."""
+        return self.state is TaskState.STARTING and self.blocked and self.reason != TaskReason.WARMING_UP
 
     @property
     def confined(self) -> bool:
