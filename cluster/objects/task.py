@@ -50,6 +50,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     loopback: tuple[int, ...] = ()  # those of the others that listen only on a loopback address
     missing_data: tuple[str, ...] = ()  # those of its `claimed_data` that it waits for
     databases: dict[str, str] = {}  # by a mount's source, the server whose data the node has seen there
+    finishing: bool = False  # it has got its stop signal, and has a long grace period to end in
 
     @property
     def known_reason(self) -> str:

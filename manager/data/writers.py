@@ -10,6 +10,7 @@ from cluster.objects import Service, Task
 from cluster.spec import ContainerSpec, ServiceSpec
 from cluster.states import TaskState
 from cluster.values.stack_label import SHARES, STACK
+from cluster.volumes.finishing import makes_way
 from cluster.volumes.task_data import Data, data_of, data_of_spec, is_declared
 from manager.store import View
 
@@ -112,7 +113,9 @@ def _collide(view: View, task: Task, its: Data, other: Task, theirs: Data) -> bo
         return not is_declared(labels, its)
     if service.id == task.service_id:  # the orchestrator starts a task that is only to get ready
         starts = task.slot_key == other.slot_key and task.desired_state > TaskState.READY
-        exclusive = exclusive_data(service.id, service.spec) if starts else ()
+        exclusive = (
+            exclusive_data(service.id, service.spec) if starts and not makes_way(other, labels) else ()
+        )
         return any(each.mount and its.mount and each.mount.source == its.mount.source for each in exclusive)
     if theirs.mount and all(each.source != theirs.mount.source for each in service.spec.task_template.mounts):
         return not is_declared(labels, its)  # its service has let the data go

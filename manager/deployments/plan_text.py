@@ -10,6 +10,8 @@ from cluster.spec.effective import update_config
 from cluster.states import RestartCondition
 from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
+from cluster.values.stack_label import OVERLAPS
+from cluster.volumes.finishing import has_long_grace
 from manager.deployments.members import runs_once
 from manager.deployments.safe_defaults import takes_traffic
 from manager.planning.comparison import listed, printable
@@ -147,6 +149,9 @@ def _handover(step: DeploymentStep) -> str:
 
 def _stopping(step: DeploymentStep) -> str:
     assert step.service is not None
+    slow_to_stop = step.before is not None and has_long_grace(step.before.spec.task_template)
+    if OVERLAPS in (step.service.labels or ()) and slow_to_stop:
+        return "the new task starts while the old one finishes"
     replicated, at_once = step.service.mode.replicated, update_config(step.service.update_config).parallelism
     if at_once and (replicated is None or at_once < (replicated.replicas or 0)):
         return f"stops first, {_counted(at_once, 'task')} at a time"
@@ -154,6 +159,8 @@ def _stopping(step: DeploymentStep) -> str:
         each.type != "tmpfs" and not each.read_only for each in step.service.task_template.mounts
     ):
         return "has a volume, and stops first: an outage until the new task is ready, or the old one is back"
+    if slow_to_stop:
+        return "stops first: an outage while the old task finishes, up to its stop_grace_period"
     return "stops first: a short outage"
 
 

@@ -8,6 +8,7 @@ from cluster.api.deployments import ChangeReport, Progress, Release, Serving, St
 from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, StepState
 from cluster.values.timestamps import rfc3339
+from manager.data.overlap import finishing_notes
 from manager.deployments.context import Standing
 from manager.deployments.releases import inherited_steps, newest, services_of
 from manager.deployments.safe_defaults import takes_traffic
@@ -54,9 +55,11 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
     public = [
         each for each in services_of(view, deployment.stack) if takes_traffic(each.spec) and not is_job(each)
     ]
+    has_just_ended = is_newest and not status.active
+    finishing = finishing_notes(view, services_of(view, deployment.stack)) if has_just_ended else ()
     return replace(
         row(deployment),
-        warnings=list(deployment.warnings),
+        warnings=[*deployment.warnings, *finishing],
         steps=[step_report(step, standings.get(step.id) or final_standing(step)) for step in steps],
         serving=[serving(view, each, now) for each in public],
     )

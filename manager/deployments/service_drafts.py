@@ -19,12 +19,13 @@ from cluster.validation.specs import check_service, check_service_update, mode_w
 from manager.admission.mutators import mutated
 from manager.admission.revisions import with_credential
 from manager.data.inner_volumes import without_inner_volumes
+from manager.data.overlap import may_overlap, with_overlap
 from manager.deployments import restarts
 from manager.deployments.context import Context
 from manager.deployments.local_volumes import with_volume_marks
 from manager.deployments.members import Member, runs_once
 from manager.deployments.releases import needs_of
-from manager.deployments.safe_defaults import confined_task, with_safe_defaults
+from manager.deployments.safe_defaults import confined_task, takes_traffic, with_safe_defaults
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.jobs.job_outcome import silent_hosts
 from manager.orchestrator.readiness import CRASH, readiness
@@ -83,12 +84,15 @@ def _completed(
 ) -> ServiceSpec:
     """Return the spec with its stack's defaults, and with the restarts that it has had and is to have."""
     spec = restarts.continued(spec, old.spec if old else None)
+    overlaps = False
     if context.deployment.safe:
         called = any(each.condition != COMPLETED for each in member.dependents)
+        overlaps = may_overlap(spec, has_clients=called or takes_traffic(spec))
         safe = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=called, answered=answered)
         # A release has its defaults already, but for the ports that have answered since.
         spec = replace(spec, labels=safe.labels) if context.deployment.restores else safe
-    return _restarted(tx, context, member, spec, old)
+    spec = _restarted(tx, context, member, spec, old)
+    return with_overlap(tx, spec, _stored(tx, old, spec), old) if overlaps else spec
 
 
 def draft_record(

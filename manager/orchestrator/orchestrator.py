@@ -147,6 +147,7 @@ def _is_on_its_way(event: Event) -> bool:
         and old.desired_state == new.desired_state
         and old.node_id == new.node_id
         and old.given_up == new.given_up
+        and old.status.finishing == new.status.finishing
         and (old.status.state == new.status.state or new.status.state < TaskState.RUNNING)
         and not new.moves
     )
@@ -168,6 +169,7 @@ def _matters(view: View, event: Event, service: Service) -> bool:
         return False
     return (
         old.desired_state != new.desired_state
+        or old.status.finishing != new.status.finishing
         or (old.status.state != new.status.state and new.status.state >= new.status.state.RUNNING)
         or (old.node_id != new.node_id and not _well_placed(view, old, new, service))
         or (bool(new.moves) and old.status.state < TaskState.READY <= new.status.state)

@@ -25,6 +25,7 @@ from cluster.rbac import STACK, matches, patterns_of
 from cluster.seams import Random
 from cluster.spec import DriverConfig, EndpointSpec, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState, UpdateState
+from cluster.volumes.finishing import makes_way
 from cluster.volumes.local_data import started
 from manager.constraint.enforcer import violation
 from manager.failover.awaited import NodesById, Waiting
@@ -264,6 +265,8 @@ def stopped(snapshot: ServiceSnapshot, task: Task) -> bool:
         return True
     if task.status.state < TaskState.ASSIGNED and task.desired_state.stops:
         return True  # its node has never heard of it, and will not start it if it does
+    if task.status.finishing and makes_way(task, snapshot.service.spec.labels):
+        return True
     node = snapshot.nodes.get(task.node_id)
     if node is None or lost_to_shutdown(snapshot, task):
         return True

@@ -1,6 +1,7 @@
 """An executor without a machine: tests say what happens to each container."""
 
 import asyncio
+from collections.abc import Callable
 
 from cluster.objects import ContainerStatus, Task
 from worker.agent.executor import (
@@ -86,8 +87,9 @@ class FakeExecutor:
     async def wait(self, task: Task) -> Ended:
         return await asyncio.shield(self._exit(task.id))
 
-    async def stop(self, task: Task) -> Ended:
+    async def stop(self, task: Task, signalled: Callable[[], None] = lambda: None) -> Ended:
         self.calls.append(f"stop {task.id}")
+        signalled()
         if self.stop_gate is not None:
             await self.stop_gate.wait()
         if self.stop_errors:

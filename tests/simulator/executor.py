@@ -1,6 +1,7 @@
 """The agent of a simulated node acts on its machine through an executor and a network plane."""
 
 import asyncio
+from collections.abc import Callable
 from typing import Any
 
 from cluster.errors import ShoalError
@@ -177,7 +178,7 @@ class SimExecutor:
             await future
         return Ended(_status(container), reason=TaskReason.LOST if container.lost else TaskReason.NONE)
 
-    async def stop(self, task: Task) -> Ended:
+    async def stop(self, task: Task, signalled: Callable[[], None] = lambda: None) -> Ended:
         container = self.machine.containers.get(task.id)
         if container is None:
             return Ended(ContainerStatus())

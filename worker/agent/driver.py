@@ -19,6 +19,7 @@ from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskReason, TaskState
 from cluster.values.task_output import quote_of
 from cluster.volumes.databases import common_data, database_in, protected_data
+from cluster.volumes.finishing import has_long_grace, makes_way
 from cluster.volumes.local_data import local_names
 from cluster.volumes.replicated import volumes_of
 from cluster.volumes.task_data import Data, data_of, is_declared
@@ -384,6 +385,8 @@ class TaskDriver:
             return False
         if other.task.service_id == task.service_id and other.task.slot != task.slot:
             return False  # one spec has them write side by side
+        if other.task.service_id == task.service_id and makes_way(other._present, labels):
+            return False
         own = {each.source for each in data_of(task) if each.written and not is_declared(labels, each)}
         if not other.task.service_id:  # only its container is left of it, so it may write anything
             return True
@@ -423,6 +426,7 @@ class TaskDriver:
             if (each.task.service_id, each.task.slot) == (self.task.service_id, self.task.slot)
             and each._runs
             and each is not self
+            and not makes_way(each._present, self.task.service_labels)
         ]
         if not all(each._leaves for each in running):
             return []  # start-first: the overlap is asked for
@@ -494,7 +498,7 @@ class TaskDriver:
         if self.status.state < TaskState.PREPARING:
             self._set(TaskState.SHUTDOWN, "shutdown before it was started")
             return
-        container: ContainerStatus | None = (await self._executor.stop(self.task)).container
+        container: ContainerStatus | None = (await self._executor.stop(self.task, self._signalled)).container
         if self.status.state < TaskState.STARTING:
             # Nothing ran, so there are no logs to keep.
             await self._executor.remove(self.task)
@@ -502,6 +506,12 @@ class TaskDriver:
                 container = None
         # After a rollback, this is the only record of why the task did not serve.
         self._set_blocked(TaskState.SHUTDOWN, "shutdown", self._obstacle, container)
+
+    def _signalled(self) -> None:
+        """Report a stop that may take long, as the task's successor may not have to wait for it."""
+        if has_long_grace(self.task.spec) and not self._removed:
+            self.status = replace(self.status, finishing=True)
+            self._report(self.task, self.status)
 
     async def _halt(self) -> None:
         """The task's state stays: the managers would place its successor on this node, or away from its data.

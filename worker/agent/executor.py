@@ -123,8 +123,11 @@ class Executor(Protocol):
     async def wait(self, task: Task) -> Ended:
         """Return when the container has ended."""
 
-    async def stop(self, task: Task) -> Ended:
-        """Remove the task from the load balancer, signal it and wait; kill it after its grace period."""
+    async def stop(self, task: Task, signalled: Callable[[], None] = lambda: None) -> Ended:
+        """Remove the task from the load balancer, signal it and wait; kill it after its grace period.
+
+        `signalled` is called as the stop signal is sent.
+        """
 
     async def remove(self, task: Task) -> None:
         """Remove the container, network namespace and anonymous volumes, if they exist."""

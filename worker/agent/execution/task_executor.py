@@ -294,7 +294,7 @@ class TaskExecutor:
             reason = TaskReason.LOST
         return Ended(self._container_status(identifier), fenced or _error(state), reason)
 
-    async def stop(self, task: Task) -> Ended:
+    async def stop(self, task: Task, signalled: Callable[[], None] = lambda: None) -> Ended:
         """Remove the task from the load balancer, let it answer, run its pre-stop hooks, and stop it."""
         identifier = container_id(task.id)
         state = self._state(identifier)
@@ -312,6 +312,7 @@ class TaskExecutor:
                 await self._task_ports.drain(task, grace)
             hooks = hooks_of(task).pre_stop
             left = await before_stop(self.runtime, identifier, hooks, grace, self.clock)
+            signalled()
             await self.runtime.stop(identifier, left)
             state = await self.runtime.wait(identifier)
         await self.network.remove_sandbox(identifier)

@@ -1,0 +1,32 @@
+"""A worker may finish its last job beside its successor. Managers and nodes apply the same rule. Pure."""
+
+from cluster.extensions.options import Labels
+from cluster.objects import Task
+from cluster.spec import ContainerSpec, TaskSpec
+from cluster.spec.effective import stop_grace_period
+from cluster.values.stack_label import OVERLAPS
+from cluster.volumes.task_data import data_of, is_declared
+
+
+def has_long_grace(spec: TaskSpec) -> bool:
+    """Return whether a task gets more than the default time to stop, as a worker with long jobs does."""
+    default = ContainerSpec()
+    return stop_grace_period(spec.container_spec or default) > stop_grace_period(default)
+
+
+def owns_data(task: Task, labels: Labels) -> bool:
+    """Return whether a task's node has found data that no successor may write beside the task.
+
+    That is a volume of its image, a database, or what a server writes: a server's files are its own, even
+    if a backup service mounts them too.
+    """
+    status = task.status
+    if status.databases or (status.container is not None and status.container.image_volumes):
+        return True
+    is_server = bool(status.listening)
+    return is_server and any(each.written and not is_declared(labels, each) for each in data_of(task))
+
+
+def makes_way(old: Task, labels: Labels) -> bool:
+    """Return whether a successor with these service labels may start although the old task still runs."""
+    return old.status.finishing and OVERLAPS in (labels or ()) and not owns_data(old, labels)
