@@ -16,7 +16,7 @@ _ESTABLISHED, _SYN_RECV, _FIN_WAIT1, _CLOSE_WAIT, _LAST_ACK, _CLOSING = 1, 3, 4,
 _OPEN = sum(1 << state for state in (_ESTABLISHED, _SYN_RECV, _FIN_WAIT1, _CLOSE_WAIT, _LAST_ACK, _CLOSING))
 _REQUEST = struct.Struct("=BBBxI48x")
 _REPLY = struct.Struct("=4x2s2x16s32xII8x")
-_TCP_INFO = struct.Struct("=44xI4xI100xI")
+_TCP_INFO = struct.Struct("=44xI4xI64xQQ20xI")
 
 
 class Connection(NamedTuple):
@@ -28,12 +28,17 @@ class Connection(NamedTuple):
     since_received: int = 0
     since_sent: int = 0
     has_sent: bool = False
+    bytes_sent: int = 0  # and acknowledged
+    bytes_received: int = 0
 
 
 def connections(address: str) -> list[Connection]:
-    """Return the open connections at a local IPv4 address. Raises OSError or NetlinkError."""
-    packed = socket.inet_aton(address)
-    local = {socket.AF_INET: packed + bytes(12), socket.AF_INET6: bytes(10) + b"\xff\xff" + packed}
+    """Return the open connections at a local address. Raises OSError or NetlinkError."""
+    if ":" in address:
+        local = {socket.AF_INET6: socket.inet_pton(socket.AF_INET6, address)}
+    else:
+        packed = socket.inet_aton(address)
+        local = {socket.AF_INET: packed + bytes(12), socket.AF_INET6: bytes(10) + b"\xff\xff" + packed}
     at_address = []
     with closing(NetlinkSocket(_SOCK_DIAG)) as diag:
         for family, wanted in local.items():
@@ -43,7 +48,9 @@ def connections(address: str) -> list[Connection]:
                 if source != wanted:
                     continue
                 info = attributes(reply[_REPLY.size :]).get(_INFO, b"")  # a handshake has none
-                sent, received, segments = _TCP_INFO.unpack_from(info.ljust(_TCP_INFO.size, b"\0"))
+                sent, received, bytes_sent, bytes_received, segments = _TCP_INFO.unpack_from(
+                    info.ljust(_TCP_INFO.size, b"\0")
+                )
                 at_address.append(
                     Connection(
                         int.from_bytes(port, "big"),
@@ -51,6 +58,8 @@ def connections(address: str) -> list[Connection]:
                         received * MILLISECOND,
                         sent * MILLISECOND,
                         segments > 0,
+                        bytes_sent,
+                        bytes_received,
                     )
                 )
     return at_address

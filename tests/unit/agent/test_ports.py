@@ -4,21 +4,20 @@ import asyncio
 import socket
 from collections.abc import Iterator
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import cast
 
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import Endpoint, NetworkAttachment, Task
-from cluster.protocol.dataplane import EndpointRecord
-from cluster.seams import MILLISECOND, SECOND
+from cluster.objects import Endpoint, Task
+from cluster.seams import SECOND
 from cluster.spec import EndpointSpec, PortConfig
 from netplane.kernel.listening import tcp_listeners
 from netplane.kernel.netlink.tcp_diag import Connection, connections
 from netplane.model import Sandbox
 from netplane.plane import NetPlane
 from tests.fakes.clock import ManualClock
-from worker.agent.execution.ports import DRAINS_WITHIN, WATCHED_FOR, TaskPorts, accepts, in_flight, why_closed
+from worker.agent.execution.ports import WATCHED_FOR, TaskPorts, accepts, why_closed
 from worker.model.task_ids import container_id
 
 
@@ -44,23 +43,6 @@ def test_the_reason_names_what_listens_instead() -> None:
     assert why_closed(8000, listeners) == "port 8000 listens only on 127.0.0.1, not on 0.0.0.0"
     assert why_closed(80, listeners) == "nothing listens on port 80; it listens on 3000"
     assert why_closed(80, {}) == "nothing listens on port 80"
-
-
-@pytest.mark.parametrize(
-    ("received", "sent", "has_sent", "expected"),
-    [
-        pytest.param(10, 10, False, True, id="just connected"),
-        pytest.param(300, 2000, True, True, id="a further request"),
-        pytest.param(600, 200, True, True, id="an answer that pauses"),
-        pytest.param(2000, 2000, True, False, id="kept alive"),
-        pytest.param(20, 20, True, False, id="between two requests"),
-        pytest.param(60_000, 90_000, True, False, id="a long poll"),
-    ],
-)
-def test_what_is_in_flight(received: int, sent: int, has_sent: bool, expected: bool) -> None:
-    connection = Connection(80, 0, received * MILLISECOND, sent * MILLISECOND, has_sent)
-    assert in_flight(connection, 100 * MILLISECOND) is expected
-    assert in_flight(connection._replace(queued=1), 100 * MILLISECOND)
 
 
 @pytest.mark.parametrize("both", [True, False])
@@ -161,24 +143,3 @@ def test_the_kernel_tells_an_open_request_from_an_answered_one() -> None:
             accepted.sendall(b"answer")
             client.recv(1)
             assert seen().has_sent
-
-
-@pytest.mark.parametrize(
-    ("others_serve", "asks", "waits"), [(True, True, True), (True, False, False), (False, True, False)]
-)
-async def test_a_stop_waits_a_bounded_time_for_an_answer_while_others_serve(
-    host: HostTask, others_serve: bool, asks: bool, waits: bool
-) -> None:
-    other = EndpointRecord("in", "other", "web.1", "", "n", "10.0.0.2/24", serving=others_serve)
-    sandboxes = {container_id("t"): Sandbox(id="t", netns=None, addresses={"in": "127.0.0.1/8"})}
-    plane = SimpleNamespace(sandboxes=lambda: sandboxes, known=lambda _: SimpleNamespace(endpoints=[other]))
-    networks: Any = {"in": SimpleNamespace(id="in", ingress=True)}
-    ports = TaskPorts(cast(NetPlane, plane), lambda: networks, clock := HurriedClock())
-    host.socket.listen()
-    with socket.socket() as client:
-        if asks:
-            client.connect(("127.0.0.1", host.port))
-            client.sendall(b"never read")
-        await ports.drain(replace(host.task, networks=(NetworkAttachment("in"),)), 60 * SECOND)
-    assert clock.monotonic() // DRAINS_WITHIN == (1 if waits else 0)
-    assert (clock.monotonic() > 0) is waits

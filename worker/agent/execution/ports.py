@@ -1,4 +1,4 @@
-"""A task's ports are watched in its network namespace: which of them listen, and which owe an answer.
+"""A task's ports are watched in its network namespace: which of them listen.
 
 The agent reads the kernel's sockets and sends no request. So nothing reaches a server's log, and a network
 policy need not admit the node.
@@ -21,7 +21,6 @@ from cluster.spec import ServiceSpec
 from cluster.states import TaskReason
 from netplane.kernel import netns
 from netplane.kernel.listening import tcp_listeners
-from netplane.kernel.netlink.tcp_diag import Connection, connections
 from netplane.plane import NetPlane
 from worker.agent.executor import Listening, Obstacle, ObstacleSink
 from worker.model.task_ids import container_id
@@ -36,9 +35,6 @@ USUAL_START = SECOND
 """A task that listens within this time says nothing of its wait."""
 WATCHED_FOR = 900 * SECOND
 """A published port that does not listen so long after the start is no longer looked for."""
-DRAINS_WITHIN = 30 * SECOND
-"""A stop signal waits for answers as long as the task's grace period, but at most so long."""
-_PAUSE_IN_ANSWER = SECOND
 _SHORTEST_PAUSE = 50 * MILLISECOND
 _ANY = "0.0.0.0"
 _MAX_NAMED = 5
@@ -62,19 +58,6 @@ def why_closed(port: int, listeners: Listeners) -> str:
         return f"port {port} listens only on {', '.join(sorted(addresses)[:_MAX_NAMED])}, not on {_ANY}"
     others = [str(each) for each in sorted(listeners) if accepts(listeners[each])][:_MAX_NAMED]
     return f"nothing listens on port {port}" + (f"; it listens on {', '.join(others)}" if others else "")
-
-
-def in_flight(connection: Connection, waited: int) -> bool:
-    """Return whether a connection seems to be in the middle of a request, `waited` ns into the drain.
-
-    It is if the client spoke last, or if the answer to a request from before the drain may only pause. An
-    idle connection that is kept alive is neither.
-    """
-    if connection.queued:
-        return True
-    if not connection.has_sent or connection.since_received < connection.since_sent:
-        return connection.since_received < DRAINS_WITHIN + waited
-    return connection.since_sent < _PAUSE_IN_ANSWER and connection.since_received > waited
 
 
 def _knock(address: str, ports: Collection[int]) -> tuple[()]:
@@ -154,26 +137,6 @@ class TaskPorts:
                 break
             await self._clock.sleep(max(_pause(age), SECOND // 2))
         return None
-
-    async def drain(self, task: Task, limit: int) -> None:
-        """Wait at most `limit` ns until a withdrawn task has answered what came through the routing mesh or
-        an HTTP route. If no other task serves, the wait would only prolong the outage."""
-        ingress = self._ingress(task)
-        known = self._network.known(ingress) if ingress else None
-        serving = (each for each in (known.endpoints if known else ()) if each.serving)
-        if not any(each.service_id == task.service_id and each.task_id != task.id for each in serving):
-            return
-        ports, begun = _outer_ports(task), self._clock.monotonic()
-        for address in self._entrances(task):
-            while (waited := self._clock.monotonic() - begun) < min(limit, DRAINS_WITHIN):
-                try:
-                    accepted = await self._inside(task, partial(connections, address))
-                except (ShoalError, OSError) as error:
-                    log.warning("open requests are unknown", extra={"task": task.id, "error": str(error)})
-                    return
-                if not any(each.port in ports and in_flight(each, waited) for each in accepted):
-                    break
-                await self._clock.sleep(_pause(waited))
 
     async def _accepting(self, task: Task, ports: Collection[int]) -> tuple[set[int], Listeners]:
         """Return those of the ports that accept connections, and all that listens."""

@@ -41,6 +41,7 @@ from worker.agent.execution.container import (
 )
 from worker.agent.execution.container_health import ContainerHealth
 from worker.agent.execution.databases import new_databases, present_databases
+from worker.agent.execution.draining import Drainer
 from worker.agent.execution.files import TaskFiles
 from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.execution.node_access import Access, granted, wants_devices
@@ -112,6 +113,7 @@ class TaskExecutor:
         self._task_images = TaskImages(self.images, self.tracer, self.teams)
         self._health = ContainerHealth(self.runtime, self.network, self.clock)
         self._task_ports = TaskPorts(self.network, self.networks, self.clock)
+        self._drainer = Drainer(self.network, self.networks, self.clock)
         self._ports: dict[str, tuple[PortConfig, ...]] = {}
 
     async def prepare(self, task: Task) -> None:
@@ -309,7 +311,7 @@ class TaskExecutor:
             grace = self.runtime.get(identifier)[0].stop_grace_ns
             grace = grace if spec.stop_grace_period is None else spec.stop_grace_period
             if task.desired_state is TaskState.SHUTDOWN:
-                await self._task_ports.drain(task, grace)
+                await self._drainer.drain(task, grace)
             hooks = hooks_of(task).pre_stop
             left = await before_stop(self.runtime, identifier, hooks, grace, self.clock)
             signalled()
