@@ -201,6 +201,7 @@ class Release(_Message, frozen=True):
     Its `Status` is storing, running or rolling-back while it is `Active`. Then it is deployed, crashing,
     canary, failed, rolled-back, cancelled or superseded. Reverted records a POST /shoal/rollback.
     `Unchanged`: nothing was to do, and this is the release that runs already.
+    `Finishing` has a sentence for each service whose old tasks are still at work after the release.
     """
 
     stack: str
@@ -219,6 +220,7 @@ class Release(_Message, frozen=True):
     warnings: list[str] = []
     steps: list[StepReport] = []
     serving: list[Serving] = []
+    finishing: list[str] = []
 
 
 class Releases(_Message, frozen=True):

@@ -59,7 +59,8 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
     finishing = finishing_notes(view, services_of(view, deployment.stack)) if has_just_ended else ()
     return replace(
         row(deployment),
-        warnings=[*deployment.warnings, *finishing],
+        warnings=list(deployment.warnings),
+        finishing=list(finishing),
         steps=[step_report(step, standings.get(step.id) or final_standing(step)) for step in steps],
         serving=[serving(view, each, now) for each in public],
     )

@@ -92,6 +92,8 @@ def follow(
         if now.active and until(now):
             result.status = Status.STARTED
             return now
+    for line in now.finishing:
+        tell(line)
     result.status = Status.UNCHANGED if now.unchanged else _STATUSES.get(now.status, Status.FAILED)
     if result.status not in (Status.DEPLOYED, Status.UNCHANGED):
         result.error, result.failures = "\n".join(_ending(engine, now)), list(failures.values())

@@ -44,7 +44,7 @@ async def test_neither_a_release_nor_a_rollback_waits_for_the_last_job(
     ]
     release = await live.ended(await live.post(WEB, worker("v2", mounts)), 60)
     assert release["Status"] == "deployed"
-    assert "an old task is still finishing" in release["Warnings"][-1]
+    assert "an old task is still finishing" in release["Finishing"][0]
     await live.roll_back()
     assert live.images()["worker"] == {"v1"}
 
