@@ -163,6 +163,7 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
     bounded_log: bool = False  # the cluster's `bounded_logs`, when it was made
     ran_on: str = ""  # where the task that it replaces ran: that node takes it even with a full disk
     not_replaced: bool = False  # it was stopped without a successor; read `has_no_successor`
+    image_node: str = ""  # its slot has run its image there, so that node needs no registry
     pulls_for: str = ""  # it only gets its image, for this step of a deployment, and is no service's task
     claimed_data: tuple[str, ...] = ()  # volumes and folders that its node must have, and may not make anew
     of_pattern: bool = False  # a pattern made its stack a team's: an older node would not isolate it

@@ -133,7 +133,9 @@ class Targets:
 def _successor(service: Service, task: Task) -> Task:
     endpoint = replace(service.endpoint or Endpoint(), spec=service.spec.endpoint_spec or EndpointSpec())
     labels = service.spec.labels or {}
-    return replace(task, spec=task_spec(service), service_labels=labels, endpoint=endpoint, ran_on="")
+    return replace(
+        task, spec=task_spec(service), service_labels=labels, endpoint=endpoint, ran_on="", image_node=""
+    )
 
 
 def _is_taken(view: View, name: str, node: Node, bundle: Bundle) -> bool:

@@ -127,7 +127,7 @@ class Planner:
         self._link_partners()
         yield
         self.warnings += networks.move_warnings(self.view, self.steps)
-        if not wanted.backup and (images := pulls.drafts(context, self.steps)):
+        if not wanted.backup and (images := pulls.drafts(self._before, context, self.steps)):
             self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
 
     def _networks(self) -> Iterator[None]:

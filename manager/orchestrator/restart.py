@@ -23,6 +23,7 @@ from manager.orchestrator.plan import Create, Desire
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, goal, misplaced, stopped, update_paused
 from manager.orchestrator.stopping import awaits_start
 from manager.orchestrator.task_move import SETTLES_WITHIN, begin, follow, turned_away
+from manager.orchestrator.updates.image_node import image_node
 
 STABLE_AFTER = 30 * SECOND
 """A run this long ends a streak of crashes."""
@@ -196,6 +197,7 @@ def replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, task: Task, verdi
         restarts=NO_RESTARTS if snapshot.dirty(task) else verdict.history,
         because=f"it replaces task {task.id}: {verdict.reason}",
         ran_on=slot.ran_on,
+        image_node=image_node(snapshot, slot),
     )
     plan.do(*stop, Create(snapshot.data.directed(new), replaces=task))
     plan.notes[slot.name] = f"replaced by task {new.id}: {verdict.reason}" + (

@@ -106,6 +106,7 @@ class TaskFactory:
         restarts: RestartHistory | None = None,
         because: str = "",
         ran_on: str = "",
+        image_node: str = "",
     ) -> Task:
         """Return a new task of a service, with copies of all that it needs of it. One that is to `wait` is
         placed and made ready, and started by a later decision. `because` says why it is made."""
@@ -135,6 +136,7 @@ class TaskFactory:
             trace="" if restarts else service.trace,
             created_because=because,
             ran_on=ran_on,
+            image_node=image_node,
             default_limits=quota.default_limits if quota is not None else None,
             of_pattern=any(matches(each, stack) for each in self.patterns),
         )

@@ -12,6 +12,7 @@ from manager.data.location import Location
 from manager.scheduler.filters import DISK, Requirements, phrase, refusal
 from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.table import NodeTable
+from manager.scheduler.volume_locality import nearness
 
 
 class Home(NamedTuple):
@@ -82,6 +83,22 @@ def image_home(table: NodeTable, task: Task, needs: Requirements) -> Home | None
     elif not task.ran_on and task.slot > len(nodes):  # a large job needs the other nodes, too
         return None
     nodes.sort(key=lambda info: (info.node.id != task.ran_on, info.active_by_service[task.service_id]))
+    return _first_with_room(nodes, task, needs)
+
+
+def former_home(table: NodeTable, task: Task, needs: Requirements, now: int) -> Home | None:
+    """Return the node on which the task's slot has run its image, unless another node is a better place:
+    because of the task's volumes, or because tasks keep failing there. `now` is monotonic ns."""
+    info = table.get(task.image_node)
+    if info is None or info.node.description.disk_full or nearness(table, task):
+        return None
+    if task.image_node in task.restarts.lacking or task.image_node in table.faulty(task, now):
+        return None
+    return _first_with_room([info], task, needs)
+
+
+def _first_with_room(nodes: list[NodeInfo], task: Task, needs: Requirements) -> Home | None:
+    """Return the first of these nodes with the task's image that fits it, now or after its predecessor."""
     for info in nodes:
         if refusal(info, needs) is None:
             return Home(info)

@@ -21,7 +21,7 @@ from manager.data.placement import DataRule, data_rule
 from manager.scheduler import filters
 from manager.scheduler.affinity import group_home, where
 from manager.scheduler.bitmaps import Bits
-from manager.scheduler.data_locality import Home, home, image_home, unavailable
+from manager.scheduler.data_locality import Home, former_home, home, image_home, unavailable
 from manager.scheduler.filters import Requirements
 from manager.scheduler.fitting import Levels, fitting
 from manager.scheduler.index import NodeIndex
@@ -117,6 +117,8 @@ def _placed(table: NodeTable, group: Sequence[Task], needs: Requirements, now: i
         return _together(table, group, needs, now)
     if len(group) == 1 and (data := home(table, first, needs)) is not None:
         return _at_home(first, data, needs, "the node has the data of its volumes")
+    if len(group) == 1 and first.image_node and (former := former_home(table, first, needs, now)):
+        return _at_home(first, former, needs, "the node has its image")
     if len(group) == 1 and (image := image_home(table, first, needs)) is not None:
         return _at_home(first, image, needs, "the node has pulled its image")
     return _spread(table, group, needs, now)

@@ -4,7 +4,7 @@ A node is asked by a task that only gets the image, and stays `ready` until the 
 pull has the rules of any task, disk cleanup spares the image, and the scheduler knows where it is.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -19,28 +19,30 @@ from cluster.spec import ContainerSpec, Placement, ServiceSpec, TaskSpec
 from cluster.states import Availability, NodeState, TaskState
 from cluster.values.cluster_images import short
 from cluster.values.logins import bound
+from cluster.volumes.local_data import started
 from manager.admission.revisions import with_credential
 from manager.constraint import expression
 from manager.controller.plan import Change
 from manager.deployments.context import DONE, Context, Standing
+from manager.deployments.members import runs_once
 from manager.scheduler.filters import runs
 from manager.store import Transaction, View
+from manager.task_versions import same_version
 
 _MAX_REFUSALS = 10
 """So many nodes that don't run the service are asked for an image, which may be loaded on only some."""
 _MAX_NAMED = 5
 
 
-def drafts(context: Context, steps: Sequence[DeploymentStep]) -> list[DeploymentStep]:
-    """Return a step for each image that the services of these steps get anew."""
+def drafts(view: View, context: Context, steps: Sequence[DeploymentStep]) -> list[DeploymentStep]:
+    """Return a step for each image that the services of these steps need on a node that may lack it."""
     deployment = context.deployment
     if deployment.first or not (deployment.safe or deployment.restores):
         return []
     users: dict[str, list[str]] = {}
     for step in steps:
         if step.service is not None and step.changed:
-            had = _images(step.before.spec) if step.before else set()
-            for image in sorted(_images(step.service) - had):
+            for image in sorted(_images(step.service) - _images_in_place(view, step)):
                 users.setdefault(image, []).append(step.id)
     return [
         DeploymentStep(
@@ -57,6 +59,25 @@ def drafts(context: Context, steps: Sequence[DeploymentStep]) -> list[Deployment
         )
         for image, ids in users.items()
     ]
+
+
+def _images_in_place(view: View, step: DeploymentStep) -> set[str]:
+    """Return the images that a service's next tasks find on their nodes, as they stay where the present ones
+    run (`manager.orchestrator.updates.image_node`). A job's next run may go anywhere."""
+    if step.before is None or step.service is None or runs_once(step.service):
+        return set()
+    if not same_version(step.before.spec, step.service) or _placement(step.before.spec) != _placement(
+        step.service
+    ):
+        present = {task.node_id for task in view.tasks_of_service(step.object_id) if task.running}
+        nodes = filter(None, (view.get(Node, id) for id in present))
+        if len(_eligible(nodes, step.service)) < len(present):
+            return set()
+    return _images(step.before.spec)
+
+
+def _placement(spec: ServiceSpec) -> Placement:
+    return spec.task_template.placement or Placement()
 
 
 def _images(spec: ServiceSpec) -> set[str]:
@@ -91,7 +112,7 @@ def _demands(view: View, step: DeploymentStep, pulls: dict[str, Task]) -> Iterat
             continue
         tasks = view.tasks_of_service(user.object_id)
         present = {t.node_id for t in tasks if not (t.desired_state.stops or t.status.state.terminal)} - {""}
-        eligible = _eligible(view, user.service)
+        eligible = _eligible(view.all(Node), user.service)
         staying = [node for node in eligible if node.id in present]
         failed = [refused[node.id] for node in staying if node.id in refused]
         nodes = [node for node in staying if node.id not in over]
@@ -99,17 +120,19 @@ def _demands(view: View, step: DeploymentStep, pulls: dict[str, Task]) -> Iterat
         denied = [refused[node.id] for node in others if node.id in refused]
         fresh = (n for n in others if n.id not in over and (n.id in pulls or len(denied) < _MAX_REFUSALS))
         lacking = max(1, len(present)) - len(nodes)
-        nodes += sorted(fresh, key=lambda node: (node.id not in pulls, node.description.disk_full))[:lacking]
+        ran_it = {task.node_id for task in tasks if started(task) and task.spec.image == step.object_id}
+        ranked = sorted(fresh, key=lambda n: (n.id not in pulls, n.description.disk_full, n.id not in ran_it))
+        nodes += ranked[:lacking]
         yield _Demand(user, nodes, next(iter(failed or ([] if nodes else denied)), None))
 
 
-def _eligible(view: View, spec: ServiceSpec) -> list[Node]:
+def _eligible(nodes: Iterable[Node], spec: ServiceSpec) -> list[Node]:
     """Return the nodes that may run a service, and can be asked. To a new leader, all are `unknown`."""
-    placement = spec.task_template.placement or Placement()
+    placement = _placement(spec)
     constraints = expression.parse(placement.constraints or ())
     return [
         node
-        for node in view.all(Node)
+        for node in nodes
         if node.status.state is not NodeState.DOWN
         and node.spec.availability is Availability.ACTIVE
         and not node.description.stopping

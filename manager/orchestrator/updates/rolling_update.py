@@ -32,6 +32,7 @@ from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, stopped, update_paused
 from manager.orchestrator.updates.canary import Split, await_promotion, overdue
 from manager.orchestrator.updates.disruption_budget import out_of_service, spare
+from manager.orchestrator.updates.image_node import image_node
 
 _ROUNDING = 1e-6  # 29 of 100 are no more than 0.29
 _ROLLING_BACK = {UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED}
@@ -311,6 +312,7 @@ def _replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, config: UpdateCo
         wait=wait,
         because=f"it replaces task {slot.newest.id}: {what}",
         ran_on="" if kept else slot.ran_on,
+        image_node=image_node(snapshot, slot),
     )
     plan.do(*stops, Create(snapshot.data.directed(new)))
     order = "starts before the old one stops" if kept else "starts when the old one has stopped"

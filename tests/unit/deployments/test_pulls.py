@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import ClusterImage, Node, NodeStatus, Task, TaskStatus
-from cluster.states import NodeState, TaskState
+from cluster.states import Availability, NodeState, TaskState
 from cluster.values.logins import registry_of
 from manager.images.needs import FRESH, may_have, named, spare, unneeded
 from tests.unit.deployments.live import PATH, Json, Live, migration, service
@@ -205,3 +205,41 @@ async def test_a_rollback_to_an_image_that_is_gone_changes_nothing(live: Live, d
     assert release["Status"] == "failed"
     assert release["Message"].endswith("can't get the image of service shop_worker: No such image")
     assert (live.service("worker"), live.images()) == (before, {"worker": {"v2"}})
+
+
+async def during_a_registry_outage(live: Live, *services: Json) -> Json:
+    """Deploy on host1, and let the emptier host2 get no image. Return the service that keeps host1 busy."""
+    spec = live.view.get(Node, "host2").spec
+    await change_node(live, "host2", spec=replace(spec, availability=Availability.PAUSE))
+    busy = service("busy", replicas=3, Template=on("host1"))
+    await live.deploy(*services, busy)
+    await change_node(live, "host2", spec=spec)
+    live.amend = lambda task, status: DENIED if task.node_id == "host2" else status
+    return busy
+
+
+@pytest.mark.parametrize("change", [{"Container": {"Env": ["A=1"]}}, {"Recreate": True}], ids=str)
+async def test_a_release_with_the_same_images_needs_no_registry(live: Live, change: Json) -> None:
+    def stack(**more: Any) -> list[Json]:
+        return [service("worker", **more), service("web", port=80, replicas=2, **more), migration(**more)]
+
+    busy = await during_a_registry_outage(live, *stack())
+    assert (await live.deploy(*stack(**change), busy))["Status"] == "deployed"
+    assert (await live.roll_back(Release=1))["Status"] == "deployed"
+    assert {task.node_id for task in live.view.all(Task)} == {"host1"}
+
+
+async def test_the_way_back_and_a_restart_need_no_registry(live: Live) -> None:
+    busy = await during_a_registry_outage(live, service("worker"))
+    assert (await live.deploy(service("worker", "crash"), busy))["Status"] == "rolled-back"
+    await live.api.ok("POST", "/shoal/services/shop_worker/restart", {})
+    await live.run(10)
+    assert live.starts["worker", "v1"] == 3
+    assert {task.node_id for task in live.view.all(Task)} == {"host1"}
+
+
+async def test_no_task_stops_to_move_to_a_node_that_cannot_get_its_image(live: Live) -> None:
+    busy = await during_a_registry_outage(live, service("worker"))
+    before = running(live, "worker")
+    assert (await live.deploy(service("worker", Template=on("host2")), busy))["Status"] == "failed"
+    assert running(live, "worker") == before
