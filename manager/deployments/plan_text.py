@@ -13,6 +13,7 @@ from cluster.validation.specs import mode_word
 from cluster.values.stack_label import OVERLAPS
 from cluster.volumes.finishing import has_long_grace
 from manager.deployments.members import runs_once
+from manager.deployments.restarts import CRON_RETRIES, retries_for_ever
 from manager.deployments.safe_defaults import takes_traffic
 from manager.planning.comparison import listed, printable
 from manager.planning.file_keys import DEFAULTS_KEY, RESTARTS
@@ -74,6 +75,19 @@ def restart_warning(step: DeploymentStep) -> list[str]:
     ]
 
 
+def cron_warning(step: DeploymentStep, written: ServiceSpec | None) -> list[str]:
+    """Say what becomes of a cron job's failed run, if it is `written` with a server's restart policy."""
+    if step.service is None or written is None or not retries_for_ever(written):
+        return []
+    endless = retries_for_ever(step.service)
+    how = "until it succeeds" if endless else f"{CRON_RETRIES} times"
+    text = (
+        f"service {step.name} is a cron job, so its restart policy repeats a failed run {how}. "
+        'To choose yourself, write `restart: "no"` or `restart: on-failure:5`'
+    )
+    return [text] if endless or step.changed else []
+
+
 def _restarts(spec: ServiceSpec) -> str:
     policy = spec.task_template.restart_policy
     return (policy.condition if policy else "") or RestartCondition.ANY
@@ -130,7 +144,8 @@ def _way(step: DeploymentStep, remade: set[str]) -> str:
     if before is None:
         return ""
     if mode_word(spec).endswith("job") and not runs_once(spec):
-        return "from its next run on"
+        forced = any(each.field == RESTARTS for each in step.changes)
+        return "runs now" if forced else "from its next run on"
     if not runs:
         return "has ended, and runs again" if step.had_ended else "runs again"
     first = update_config(spec.update_config).order == "start-first"

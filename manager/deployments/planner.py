@@ -21,7 +21,7 @@ from manager.deployments.changes import service_changes
 from manager.deployments.context import Context
 from manager.deployments.kinds import networks, payloads, pulls, volumes
 from manager.deployments.members import Member, first_members, members, needed_by, runs_once
-from manager.deployments.plan_text import by_hand_warning, restart_warning
+from manager.deployments.plan_text import by_hand_warning, cron_warning, restart_warning
 from manager.deployments.releases import released_steps, services_of
 from manager.deployments.safe_defaults import answering
 from manager.deployments.steps import kind_of
@@ -176,6 +176,7 @@ class Planner:
             self.warnings += by_hand_warning(step)
             if not (deployment.as_docker or deployment.restores or deployment.backup):
                 self.warnings += restart_warning(step)
+                self.warnings += cron_warning(step, self._written.get(step.name))
             if step.state is StepState.PENDING:
                 self.warnings += kind_of(step).apply(seen, self._context, step)
                 check_changes(tx, self._caller)

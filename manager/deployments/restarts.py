@@ -13,6 +13,7 @@ from cluster.extensions.depends_on import COMPLETED, Dependency, whole_name
 from cluster.objects import DeploymentStep, JobStatus, Service
 from cluster.spec import ServiceSpec
 from cluster.spec.stored_form import with_defaults
+from cluster.states import RestartCondition
 from cluster.values.quantities import whole
 from cluster.values.stack_label import REVISION, SEEN
 from manager.orchestrator.jobs.job import is_job
@@ -21,6 +22,9 @@ from manager.orchestrator.replicated import is_replicated, replicas
 from manager.orchestrator.snapshot import update_paused
 from manager.orchestrator.start_order import standing
 from manager.store import View
+
+CRON_RETRIES = 3
+"""A safe stack's cron job with a server's restart policy retries a failed run so often."""
 
 
 def continued(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:
@@ -103,6 +107,21 @@ def lacks_tasks(view: View, service: Service, now: int) -> bool:
     if is_job(service) or service.updating or update_paused(service):
         return False
     return bool(readiness(view, service, now=now).failed)
+
+
+def retries_for_ever(spec: ServiceSpec) -> bool:
+    """Return whether a cron job has a server's restart policy, as from an anchor with `restart: always`."""
+    policy = spec.task_template.restart_policy
+    endless = policy is not None and policy.condition == RestartCondition.ANY and not policy.max_attempts
+    return endless and SCHEDULE in (spec.labels or ())
+
+
+def with_cron_retries(spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec of a cron job that `retries_for_ever` with a limit, so that a failing run ends."""
+    template = spec.task_template
+    assert template.restart_policy is not None
+    policy = replace(template.restart_policy, max_attempts=CRON_RETRIES)
+    return replace(spec, task_template=replace(template, restart_policy=policy))
 
 
 def _asking(

@@ -48,6 +48,10 @@ def draft(
     spec = _stored(
         tx, old, spec if deployment.backup else _completed(tx, context, member, spec, old, answered)
     )
+    from_files = not (deployment.backup or deployment.restores)
+    needs_limit = deployment.safe and from_files and restarts.retries_for_ever(wanted.spec)
+    if needs_limit and (old is None or not _is_same(spec, old.spec)):  # the limit alone makes no release
+        spec = restarts.with_cron_retries(spec)
     if old is not None and _is_same(spec, old.spec):
         spec = old.spec
     elif old is not None and any(each.restart for each in member.dependents):

@@ -165,7 +165,7 @@ class Releasing(Preparation):
         changes = any(step.action not in ("keep", "pull") for step in preview.steps)
         self._note_services(preview)
         result.plan = [*(preview.lines if changes else [NOTHING]), *_obstacles(outcome)]
-        result.plan += again(lambda: list(self._stopped_runs(preview, deployed)))
+        result.plan += again(lambda: list(self._stopped_runs(outcome, deployed)))
         result.plan += [preview.expiry] if preview.expiry else []
         if not self._safe and not self._project.defaults:
             result.plan.append(f"Note: {_OPT_IN}.")
@@ -183,10 +183,15 @@ class Releasing(Preparation):
         steps = [step for step in preview.steps if step.kind == "service"]
         self._result.services = [Planned(step.name, _action(step), step.image) for step in steps]
 
-    def _stopped_runs(self, preview: Preview, deployed: list[ServiceJson]) -> Iterator[str]:
-        changed = {step.name for step in preview.steps if step.kind == "service" and step.action != "keep"}
+    def _stopped_runs(self, outcome: PlanJson, deployed: list[ServiceJson]) -> Iterator[str]:
+        """Yield a line for each run that the simulation stops. A change alone stops none of a cron job."""
+        stopping = {
+            each["Name"]
+            for each in outcome["Services"]
+            if each["Action"] != "keep" and (each["Stops"] or each["Replaced"] or each["Moves"])
+        }
         for each in deployed:
-            if name_of(each) in changed and is_in_progress(live_tasks(self._engine, each)):
+            if name_of(each) in stopping and is_in_progress(live_tasks(self._engine, each)):
                 yield (
                     f"Service {name_of(each)}: its run in progress would be stopped, unless it ends within "
                     "its stop grace period."
