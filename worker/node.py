@@ -22,7 +22,7 @@ from cluster.objects import (
 from cluster.objects.deployment import Deployment
 from cluster.objects.ingress import INGRESS_SETTINGS
 from cluster.protocol.log_search import LOG_SEARCH
-from cluster.protocol.one_offs import ONE_OFFS
+from cluster.protocol.one_offs import ONE_OFFS, SHARING_ONE_OFFS
 from cluster.protocol.tunnels import TUNNELS
 from cluster.spec import GenericResource, Platform, Resources
 from cluster.values.version import VERSION
@@ -129,6 +129,7 @@ class Machine:
                             StackRemoval.kind,
                             TUNNELS,
                             ONE_OFFS,
+                            SHARING_ONE_OFFS,
                             LOG_SEARCH,
                             *NODE_FEATURES,
                         )

@@ -7,10 +7,11 @@ from cluster.errors import Conflict, InvalidArgument
 from cluster.extensions.autoscaling import replicas
 from cluster.extensions.min_running import LABEL as MIN_RUNNING
 from cluster.extensions.min_running import min_running
-from cluster.extensions.storage.data import GUARD, SHARED, is_guarded
+from cluster.extensions.storage.data import GUARD, is_guarded
 from cluster.objects import Node, Service
 from cluster.objects.formats import DATA_GUARD
 from cluster.spec import ServiceSpec
+from cluster.volumes.sharing import how_to_share, named
 from cluster.volumes.task_data import Data, DataKind, data_of_spec, mount_key
 from manager.constraint.enforcer import available, unfit
 from manager.data.databases import second_server, sharing_warnings
@@ -35,13 +36,16 @@ def check_writers(tx: Transaction, old: Service | None, new: Service, *, with_st
         if guarded:
             raise InvalidArgument(overlap)
         warnings.append(overlap)
-    for data, other in _rivals(view, old, new, with_stack):
+    contested: dict[str, tuple[Service, list[Data]]] = {}
+    for each, other in _rivals(view, old, new, with_stack):
+        contested.setdefault(other.id, (other, []))[1].append(each)
+    for other, data in contested.values():
         same_stack = stack_in(labels) == stack_in(other.spec.labels)
         if same_stack and with_stack:
             continue
         name = f"service {other.spec.name}" if tx.get(Service, other.id) else "a service of another stack"
         advice = _advice(new, data, same_stack)
-        text = f"service {new.spec.name} would write {data} beside {name}. {advice}"
+        text = f"service {new.spec.name} would write {named(data)} beside {name}. {advice}"
         if guarded or is_guarded(other.spec.labels):
             raise Conflict(text)
         if not (same_stack and stack_in(labels)) or is_twin(new.spec, other.spec):
@@ -77,25 +81,22 @@ def _overlap(service: Service) -> str:
     if not data:
         return ""
     return (
-        f"{cause} would let two tasks of {spec.name} write {data[0]} at once. {advice}, or, if the program "
-        f"allows two writers, add the label {_declaration(data[0])}"
+        f"{cause} would let two tasks of {spec.name} write {named(data)} at once. {advice}, or, if the "
+        f"program allows two writers, {how_to_share(spec, data)}"
     )
 
 
-def _declaration(data: Data) -> str:
-    return f"{SHARED.label}={data.mount.target if data.mount else data.source}"
-
-
-def _advice(service: Service, data: Data, same_stack: bool) -> str:
+def _advice(service: Service, data: list[Data], same_stack: bool) -> str:
+    has_folder = any(each.kind is DataKind.FOLDER for each in data)
     if same_stack:
         first = "Remove that first, or mount it read-only"
-    elif data.kind is DataKind.FOLDER:
+    elif has_folder:
         first = "Bind another folder, or this one read-only"
     else:
         first = "Mount it read-only, or use another volume"
-    if not same_stack and data.kind is not DataKind.FOLDER and stack_in(service.spec.labels):
+    if not same_stack and not has_folder and stack_in(service.spec.labels):
         return f"{first}; if both are to write it, declare it `external: true`"
-    return f"{first}; if both are to write it, add the label {_declaration(data)}"
+    return f"{first}; if both are to write it, {how_to_share(service.spec, data)}"
 
 
 def _rivals(

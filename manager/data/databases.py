@@ -3,13 +3,13 @@
 Until then the node holds the second task back (`worker.agent.driver`).
 """
 
-import shlex
-
 from cluster.extensions.autoscaling import MAX, MIN, replicas, scaling
-from cluster.extensions.storage.data import SHARED, is_guarded
+from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, Service, Task
 from cluster.spec import ServiceSpec
+from cluster.values.stack_label import STACK
 from cluster.volumes.databases import database_in, protected_data, undeclared_data
+from cluster.volumes.sharing import how_to_share, named, shared_label
 from cluster.volumes.task_data import Data, DataKind
 from manager.constraint.enforcer import available, unfit
 from manager.store import View
@@ -49,21 +49,21 @@ def second_server(view: View, service_id: str, spec: ServiceSpec) -> str:
 
 
 def sharing_warnings(view: View, service_id: str, spec: ServiceSpec) -> list[str]:
-    """Return a warning for each volume or folder that a guarded service's replicas all write."""
+    """Return a warning of the volumes and folders that a guarded service's replicas all write."""
     if refusal := second_server(view, service_id, spec):
         return [refusal]
+    if not (data := shared_by_replicas(view, service_id, spec)):
+        return []
     return [
-        f"the replicas of {spec.name} will all write {each}, which can corrupt a database. If the program "
-        f"allows several writers, {sharing_advice(spec, each)}"
-        for each in shared_by_replicas(view, service_id, spec)
+        f"the replicas of {spec.name} will all write {named(data)}, which suits uploads but can corrupt a "
+        f"database. If the program allows several writers, {sharing_advice(spec, *data)}"
     ]
 
 
-def sharing_advice(spec: ServiceSpec, data: Data) -> str:
-    """Say how to list a mount as shared, along with those that are listed already."""
-    mounts = {*(SHARED.get(spec.labels) or ()), data.mount.target if data.mount else data.source}
-    label = shlex.quote(f"{SHARED.label}={','.join(sorted(mounts))}")
-    return f"run `shoal service update --label-add {label} {spec.name}`, or put that label in `deploy.labels`"
+def sharing_advice(spec: ServiceSpec, *data: Data) -> str:
+    """Say how a service that runs lists mounts as shared, along with those that are listed already."""
+    command = f"run `shoal service update --label-add {shared_label(spec, data)} {spec.name}`"
+    return f"{command}, or {how_to_share(spec, data)}" if STACK in (spec.labels or ()) else command
 
 
 def one_replica_advice(spec: ServiceSpec) -> str:

@@ -1,4 +1,4 @@
-"""A one-off runs where its service's volumes have their data, and writes only to what no task uses. Pure.
+"""A one-off runs where its service's data is, and writes beside other tasks only what is shared. Pure.
 
 Its node keeps that true afterwards (`worker.agent.driver`). A replicated volume is mounted by its name alone,
 as by a container of `docker run`: so it stays with its owner, and does not follow the one-off.
@@ -8,12 +8,13 @@ from msgspec.structs import replace
 
 from cluster.errors import FailedPrecondition, InvalidArgument
 from cluster.objects import Node, ReplicatedVolume, Service, Task
-from cluster.protocol.one_offs import RunRequest
+from cluster.protocol.one_offs import SHARING_ONE_OFFS, RunRequest
 from cluster.spec import ContainerSpec, Mount, Placement, VolumeOptions
 from cluster.states import NodeState
 from cluster.volumes import replicated
 from cluster.volumes.local_data import local_names, local_volumes, reported_names, started
-from cluster.volumes.task_data import DataKind, data_of, is_declared
+from cluster.volumes.sharing import how_to_share
+from cluster.volumes.task_data import Data, DataKind, data_of, is_declared
 from manager.data.claims import is_used
 from manager.data.location import holds, location_of
 from manager.data.writers import writes
@@ -29,8 +30,8 @@ def with_volumes(view: View, service: Service, task: Task, wanted: RunRequest) -
     container = task.spec.container_spec or ContainerSpec()
     mounts = list(container.mounts or ())
     if wanted.no_volumes:
-        named = ("volume", "", "cluster")
-        return _with(task, [each for each in mounts if not (each.source and each.type in named)]), []
+        volume_types = ("volume", "", "cluster")
+        return _with(task, [each for each in mounts if not (each.source and each.type in volume_types)]), []
     with_data = [*local_volumes(container), *replicated.mounts(container)]
     claimed = [each for each in view.claims_of(service.spec.name, wanted.slot) if is_used(view, each)]
     home = next((location_of(view, each) for each in claimed if holds(view, each)), None)
@@ -41,18 +42,35 @@ def with_volumes(view: View, service: Service, task: Task, wanted: RunRequest) -
     slot = 0 if service.spec.mode.global_ or service.spec.mode.global_job else wanted.slot
     model = replace(task, slot=slot, job_iteration=0 if service.job_status else None)
     node = _data_node(view, model, with_data[0].source) if home is None else _up(home.node, home.data.source)
-    model, notes = replace(model, node_id=node.id), []
+    model = replace(model, node_id=node.id)
+    notes, undeclared = [], []
     for index, mount in enumerate(mounts):
-        if home is not None and (user := _folder_writer(view, service, _with(model, [mount]))):
-            notes.append(f"folder {mount.source} is read-only, because {user} uses it")
-            mounts[index] = replace(mount, read_only=True)
-        if mount not in with_data:
+        alone = _with(model, [mount])
+        if mount in with_data:
+            name = next(iter(_names(alone, node)), mount.source)
+            mounts[index] = replace(_by_name(mount), source=name)
+            data, writer = (
+                Data(DataKind.VOLUME, name, mounts[index]),
+                _volume_writer(view, service, node, name),
+            )
+        else:
+            data = Data(DataKind.FOLDER, mount.source, mount)
+            writer = "" if home is None else _folder_writer(view, service, alone)
+        is_shared = is_declared(service.spec.labels, data)
+        if mount.read_only or not writer or (is_shared and SHARING_ONE_OFFS in node.description.engine.knows):
             continue
-        name = next(iter(_names(_with(model, [mount]), node)), mount.source)
-        user = _user(view, service, node, name)
-        if user and not mount.read_only:
-            notes.append(f"volume {name} is read-only, because {user} uses it")
-        mounts[index] = replace(_by_name(mount), source=name, read_only=mount.read_only or bool(user))
+        mounts[index] = replace(mounts[index], read_only=True)
+        note = f"{data} is read-only, because {writer} writes it"
+        if is_shared:
+            note += f". To share it with this command, upgrade Shoal on {node.display_name}"
+        else:
+            undeclared.append(data)
+        notes.append(note)
+    if undeclared:
+        notes.append(
+            f"to write {named(undeclared)}, stop the other writers first. If the program allows several, as "
+            f"with uploads, {how_to_share(service.spec, undeclared)}"
+        )
     placement = task.spec.placement or Placement()
     placement = replace(placement, constraints=[*(placement.constraints or ()), f"node.id=={node.id}"])
     return _with(replace(task, spec=replace(task.spec, placement=placement)), mounts), notes
@@ -109,13 +127,12 @@ def _local_node(view: View, model: Task) -> Node | None:
     return max(empty, key=lambda pair: pair[0])[1] if empty else None
 
 
-def _user(view: View, service: Service, node: Node, name: str) -> str:
-    """Name a task that has the volume on the node, or one of the service that is about to get it; or ""."""
+def _volume_writer(view: View, service: Service, node: Node, name: str) -> str:
+    """Name a task that writes the volume on the node, or one of the service that is about to; or ""."""
     coming = (each for each in view.tasks_of_service(service.id) if not each.desired_state.stops)
     for task in (*view.tasks_on_node(node.id), *coming):
         here = task.node_id in ("", node.id) or name in replicated.volumes_of(task)
-        only_reads = task.one_off is not None and name not in _written(task)
-        if here and not task.status.state.terminal and not only_reads and name in _names(task, node):
+        if here and not task.status.state.terminal and name in _written(task, node):
             return f"task {task.name}"
     return ""
 
@@ -134,9 +151,8 @@ def _folder_writer(view: View, service: Service, model: Task) -> str:
     return ""
 
 
-def _written(task: Task) -> set[str]:
-    container = task.spec.container_spec or ContainerSpec()
-    return {mount.source for mount in container.mounts or () if not mount.read_only}
+def _written(task: Task, node: Node) -> frozenset[str]:
+    return _names(_with(task, [mount for mount in task.spec.mounts if not mount.read_only]), node)
 
 
 def _names(task: Task, node: Node) -> frozenset[str]:

@@ -1,16 +1,18 @@
 """`shoal deploy SERVICE…` takes a part of the project, and `--scale` other numbers of replicas. Pure."""
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from cluster.errors import InvalidArgument
 from cluster.extensions import autoscaling
-from cluster.extensions.storage.data import SHARED, gets_guard
+from cluster.extensions.storage.data import gets_guard
 from cluster.spec import ReplicatedMode, ServiceMode, ServiceSpec
 from cluster.validation.specs import mode_word
 from cluster.values.quantities import whole
-from cluster.volumes.task_data import data_of_spec, is_declared
+from cluster.volumes.databases import undeclared_data
+from cluster.volumes.sharing import how_to_share, named
+from cluster.volumes.task_data import data_of_spec
 from shoal.client.typed import changed
 from shoal.compose.builds import Build
 from shoal.compose.sections.services import payloads_of
@@ -65,19 +67,24 @@ def replica_counts(targets: Sequence[str]) -> dict[str, int]:
     return counts
 
 
-def check_one_writer(name: str, spec: ServiceSpec, count: int, *, safe: bool) -> None:
-    """Raise InvalidArgument if `count` replicas would write the data that the guard keeps to one writer."""
+def check_one_writer(
+    name: str, spec: ServiceSpec, count: int, *, safe: bool, project: Iterable[ServiceSpec] = ()
+) -> None:
+    """Raise InvalidArgument if `count` replicas would write data that has had one writer so far.
+
+    Data that another service of the `project` keeps writing has several writers anyway, as uploads do.
+    Managers and nodes still refuse a second server on the files of a database.
+    """
     if count <= 1 or autoscaling.replicas(spec) > 1 or not gets_guard(spec.labels, safe=safe):
         return
-    of_second = {each.source for each in data_of_spec("", spec, 2)}
-    for data in data_of_spec("", spec):
-        if data.written and data.is_local and data.source in of_second and not is_declared(spec.labels, data):
-            raise InvalidArgument(
-                f"{count} replicas of {name} would all write {data}, which can corrupt a database. If the "
-                "program allows several writers, set `deploy.replicas` in the file, or the label "
-                f"{SHARED.label}={data.mount.target if data.mount else data.source} in `deploy.labels`, and "
-                "deploy"
-            )
+    others = (each for each in project if each.name != spec.name and not mode_word(each).endswith("job"))
+    shared = {data.source for other in others for data in data_of_spec("", other) if data.written}
+    exclusive = [data for data in undeclared_data("", spec) if data.is_local and data.source not in shared]
+    if exclusive:
+        raise InvalidArgument(
+            f"{count} replicas of {name} would all write {named(exclusive)}, which can corrupt a database. "
+            f"If the program allows several writers, {how_to_share(spec, exclusive)}. Then deploy"
+        )
 
 
 def with_counts(stack: Stack, counts: Mapping[str, int], *, safe: bool = False) -> Stack:
@@ -89,7 +96,7 @@ def with_counts(stack: Stack, counts: Mapping[str, int], *, safe: bool = False) 
         spec = services[name].spec
         if mode_word(spec) != "replicated":
             raise InvalidArgument(f"--scale: service {name} is global or a job, and has no replicas to set")
-        check_one_writer(name, spec, count, safe=safe)
+        check_one_writer(name, spec, count, safe=safe, project=(each.spec for each in stack.services))
         mode = ServiceMode(replicated=ReplicatedMode(replicas=count))
         services[name] = replace(services[name], spec=changed(spec, mode=mode))
     return replace(stack, services=tuple(services.values()))

@@ -594,9 +594,12 @@ def _writes_to(task: Task) -> set[str]:
 
 
 def _written_volumes(task: Task) -> set[str]:
-    """Return the names of the local and replicated volumes that a task writes to."""
-    container = task.spec.container_spec
-    mounts = [mount for mount in (container.mounts if container else None) or () if not mount.read_only]
+    """Return the names of the local and replicated volumes that a task writes to. Of a one-off, those are
+    left out that its service lists as shared: it keeps no task away from them, nor does a task keep it."""
+    mounts = [mount for mount in task.spec.mounts if not mount.read_only]
+    if task.one_off is not None:
+        shared = [each.mount for each in data_of(task) if is_declared(task.service_labels, each)]
+        mounts = [mount for mount in mounts if mount not in shared]
     if not mounts:
         return set()
     writing = replace(task, spec=TaskSpec(container_spec=ContainerSpec(mounts=mounts)))

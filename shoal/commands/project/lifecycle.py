@@ -109,7 +109,8 @@ def scale(session: Session, targets: tuple[str, ...], no_deps: bool, wait_timeou
     for name in _existing(deployed, list(counts)):  # all are checked before one is written
         service = deployed.services[name]
         scaled(dict(service["Spec"]), counts[name])
-        check_one_writer(name, spec_of(service), counts[name], safe=False)
+        project = map(spec_of, deployed.services.values())
+        check_one_writer(name, spec_of(service), counts[name], safe=False, project=project)
         if is_job(service) and not is_scheduled(service):
             raise InvalidArgument(
                 f"service {name} is a job, which would run again: set `deploy.replicas`, and deploy"

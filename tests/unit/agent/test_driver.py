@@ -405,16 +405,28 @@ async def test_what_was_prepared_before_a_restart_is_removed_before_its_task_end
     await asyncio.wait((told.running,))
 
 
-def writer(id: str, others: list[TaskDriver], one_off: OneOff | None = None) -> Story:
+def writer(id: str, others: list[TaskDriver], one_off: OneOff | None = None, shared: str = "") -> Story:
     """A task that writes to the volume `data`, beside the others."""
     told, mounts = Story(), [Mount(type="volume", source="data", target="/data")]
     spec = TaskSpec(container_spec=ContainerSpec(mounts=mounts))
     told.task = replace(told.task, id=id, spec=spec, one_off=one_off, slot=0 if one_off else 1)
+    told.task = replace(told.task, service_labels={"shoal.data.shared": shared} if shared else {})
     told.executor.found[id] = ContainerPresence.NOTHING
     told.driver = TaskDriver(told.task, told.task.status, told.executor, SystemClock(), told._report, others)
     others.append(told.driver)
     told.begin()
     return told
+
+
+async def test_a_one_off_writes_a_shared_volume_beside_tasks() -> None:
+    drivers: list[TaskDriver] = []
+    stories = []
+    for id, one_off in (("early", OneOff()), ("task", None), ("late", OneOff())):
+        stories.append(writer(id, drivers, one_off, shared="/data"))
+        await stories[-1].until(TaskState.RUNNING)
+    for each in stories:
+        each.desire(TaskState.SHUTDOWN)
+        await each.until(TaskState.SHUTDOWN)
 
 
 async def test_a_one_off_and_a_task_never_write_to_one_volume() -> None:

@@ -2,10 +2,20 @@
 
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
-from cluster.objects import AuditRecord, Node, NodeDescription, ReplicatedVolume, Service, Task, TaskStatus
-from cluster.protocol.one_offs import RUN_TIMEOUT
+from cluster.objects import (
+    AuditRecord,
+    EngineDescription,
+    Node,
+    NodeDescription,
+    ReplicatedVolume,
+    Service,
+    Task,
+    TaskStatus,
+)
+from cluster.protocol.one_offs import RUN_TIMEOUT, SHARING_ONE_OFFS
 from cluster.rbac import CALLER, STACK, Caller, UserRole
 from cluster.states import TaskState
 from cluster.template import Fields, expand
@@ -165,3 +175,27 @@ async def test_it_is_removed_without_its_client(api: Api) -> None:
     ((change,),) = decide(store.view(), task.id, task.created_at).steps
     assert isinstance(change, Desire)
     assert change.reason == "its service was removed"
+
+
+@pytest.mark.parametrize("knows", [(), (SHARING_ONE_OFFS,)])
+async def test_it_writes_what_is_shared_or_only_read(api: Api, knows: tuple[str, ...]) -> None:
+    def template(read_only: str = "") -> dict[str, Any]:
+        mounts = [
+            {"Type": "volume", "Source": name, "Target": f"/{name}", "ReadOnly": name == read_only}
+            for name in ("media", "static", "db")
+        ]
+        return {"ContainerSpec": {"Image": "a", "Mounts": mounts}}
+
+    await api.node("n1", "one")
+    store, description = api.manager.store, NodeDescription(engine=EngineDescription(knows=knows))
+    await store.update(lambda tx: tx.update(replace(tx.get(Node, "n1"), description=description)))
+    own = await api.service(
+        "s_web", TaskTemplate=template(), Labels={STACK: "s", "shoal.data.shared": "/media"}
+    )
+    other = await api.service("s_other", TaskTemplate=template(read_only="static"), Labels={STACK: "s"})
+    await replica(api, store.view().get(Service, own), TaskState.SHUTDOWN)
+    await replica(api, store.view().get(Service, other), TaskState.RUNNING)
+    answer = await api.ok("POST", RUN, {})
+    mounts = store.view().get(Task, answer["ID"]).spec.mounts
+    assert [each.source for each in mounts if each.read_only] == (["db"] if knows else ["media", "db"])
+    assert "`x-shoal: {data.shared: [/db, /media]}`" in answer["Warnings"][-1]

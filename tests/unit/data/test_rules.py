@@ -54,7 +54,7 @@ async def test_another_stack_binds_the_same_path_on_another_node_or_is_refused(w
     for stack in ("shop", "staging"):
         assert await world.deploy(stack, db(FOLDER)) == "deployed"
     assert world.node_of("shop_db") != world.node_of("staging_db")
-    assert "shoal.data.shared=/d" in await world.deploy("third", db(FOLDER))
+    assert "`x-shoal: {data.shared: [/d]}`" in await world.deploy("third", db(FOLDER))
     assert not world.faults
     assert await world.deploy("third", db(FOLDER, **{"x-shoal": {"data.shared": ["/d"]}})) == "deployed"
 

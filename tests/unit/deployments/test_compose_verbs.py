@@ -507,3 +507,66 @@ async def test_down_deletes_no_unused_volume_that_the_files_lack(shoal: Shell, m
     assert "don't declare: volume shop_pg2 on n1. " in ended.err, ended.err
     left.pop()
     assert "volume shop_pg on n1 will be deleted" in (await shoal("compose down -v -y")).err
+
+
+UPLOADS = """
+name: shop
+volumes: {media: , static: }
+services:
+  worker: {image: "v1:1", volumes: ["media:/media"]}
+  nginx: {image: "v1:1", volumes: ["static:/static:ro"]}
+  web:
+    image: v1:1
+    volumes: ["media:/media", "static:/static"]
+"""
+
+
+async def test_a_service_on_uploads_that_another_writes_can_be_scaled(shoal: Shell, live: Live) -> None:
+    Path("compose.yml").write_text(UPLOADS)
+    await ok(shoal, f"{UP} --scale worker=2")
+    await ok(shoal, "compose scale worker=1")
+    await ok(shoal, "compose scale worker=2")
+    assert running(live)["worker"] == 2
+    assert "would all write volume shop_static," in (await shoal("compose scale web=2")).err
+
+
+async def test_one_refusal_of_start_first_has_the_whole_line_to_write(shoal: Shell) -> None:
+    file = f"{UPLOADS}    deploy: {{update_config: {{order: start-first}}}}\n"
+    Path("compose.yml").write_text(f"{file}    labels: [shoal.data.shared=/media]")
+    refusal, line = (await shoal(UP)).err, "x-shoal: {data.shared: [/media, /static]}"
+    assert f"`{line}` in the Compose file, directly under service web" in refusal
+    assert "no effect under `labels`" in refusal
+    Path("compose.yml").write_text(f"{file}    {line}")
+    await ok(shoal, UP)
+
+
+CRON = """
+name: shop
+services:
+  report:
+    image: ${IMAGE}:1
+    restart: unless-stopped
+    deploy: {mode: replicated-job}
+    x-shoal: {schedule: {cron: "@yearly"}}
+"""
+
+
+async def test_a_cron_job_with_a_servers_restart_policy_gives_up(shoal: Shell, live: Live) -> None:
+    Path("compose.yml").write_text(CRON)
+    assert "repeats a failed run 3 times" in str(await shoal.deploy(IMAGE="crash"))
+    assert (await shoal.deploy(IMAGE="crash"))["Status"] == "unchanged"
+    await ok(shoal, "service update --detach --force shop_report")
+    await live.run(90)
+    assert starts(live)["report"] == 4
+
+
+async def test_the_plan_says_whether_a_cron_run_is_stopped(shoal: Shell, live: Live) -> None:
+    Path("compose.yml").write_text(CRON)
+    await shoal.deploy(IMAGE="long")
+    live.amend = lambda task, status: task.status if task.status.state is TaskState.RUNNING else status
+    await ok(shoal, "service update --detach --force shop_report")
+    await live.run(2)
+    assert "would be stopped" not in str(await shoal.deploy("--dry-run", IMAGE="v2"))
+    assert "would be stopped" in str(await shoal.deploy("--dry-run --force-recreate", IMAGE="v2"))
+    Path("compose.yml").write_text(UPLOADS)
+    assert "would be stopped" in str(await shoal.deploy("--dry-run --prune"))
