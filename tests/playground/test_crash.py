@@ -91,6 +91,7 @@ def test_killed_at_any_moment(doomed: Cluster) -> None:
     eventually("its sockets are closed", lambda: sockets(doomed, victim) <= open_before + own)
 
 
+@pytest.mark.long
 def test_power_loss_in_the_middle(doomed: Cluster) -> None:
     place, victim = doomed.playground, "host2"
     chance = random.Random(11)

@@ -279,6 +279,7 @@ main()
 """
 
 
+@pytest.mark.long
 def test_a_busy_node_keeps_its_tasks_when_its_address_changes(archive: Path) -> None:
     """Its agent takes longer than three heartbeats to restart."""
     with playground(hosts=2, managers=1, daemon=(sys.executable, "-c", SLOW_AGENT)) as cluster:

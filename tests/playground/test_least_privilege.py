@@ -98,6 +98,7 @@ def test_a_renewed_certificate_reaches_the_manager(fragile: Cluster) -> None:
     assert_unprivileged(fragile, "host3")
 
 
+@pytest.mark.long
 def test_one_survivor_and_a_restored_backup_give_up_root_too(fragile: Cluster, tmp_path: Path) -> None:
     """What root writes for the next manager, the manager can use."""
     (tmp_path / "passphrase").write_text("a long passphrase")

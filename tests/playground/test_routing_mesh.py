@@ -196,6 +196,7 @@ def test_tasks_that_come_and_go_with_the_load_fail_no_request(web: Cluster) -> N
 SERVE = "for port in 8100 8550 9099; do httpd -p $port -h /etc; done; exec sleep infinity"
 
 
+@pytest.mark.long
 def test_a_thousand_ports_follow_their_service_though_the_leader_dies(fragile: Cluster) -> None:
     fragile.wait_ready(3)
     old = leader(fragile, "host1")
