@@ -26,6 +26,7 @@ from cluster.protocol.one_offs import ONE_OFFS, SHARING_ONE_OFFS
 from cluster.protocol.tunnels import TUNNELS
 from cluster.spec import GenericResource, Platform, Resources
 from cluster.values.version import VERSION
+from cluster.volumes.host_names import KEPT_HOST_NAMES
 from cluster.volumes.replicated import DRIVER
 from netplane.networks import drivers
 from worker.logs import journald
@@ -131,6 +132,7 @@ class Machine:
                             ONE_OFFS,
                             SHARING_ONE_OFFS,
                             LOG_SEARCH,
+                            KEPT_HOST_NAMES,
                             *NODE_FEATURES,
                         )
                     )

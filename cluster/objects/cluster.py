@@ -102,3 +102,4 @@ class Cluster(StoreObject, frozen=True, metaclass=Adaptable):
     backups: Backups | None = None
     channels: tuple[Channel, ...] = ()
     format: int = 0  # see formats.py; 0: founded by a release that stored none, and not finalized since
+    host_names: dict[str, str] = {}  # of replicas that keep an unusual one (manager.data.host_names)

@@ -44,6 +44,8 @@ class RestoreStep(Record, frozen=True):
     """These claims named the volume when the backup was made. They will name the node that gets it."""
     destination: str = ""
     """The node with this hostname gets a volume that has left `host` since the backup."""
+    host_names: dict[str, str] = {}
+    """The services' replicas had these host names when the backup was made (manager.data.host_names)."""
 
 
 class Restore(Record, frozen=True):

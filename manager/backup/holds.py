@@ -10,6 +10,7 @@ from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.spec import RestartPolicy
 from cluster.states import NodeState, RestartCondition, TaskState
 from cluster.volumes.local_data import local_names
+from manager.data import host_names
 from manager.data.claims import abandon, relocate
 from manager.data.copies import Copies
 from manager.store import Transaction, View
@@ -87,6 +88,33 @@ def follow_claims(tx: Transaction, before: Restore | None, after: Restore | None
                 relocate(tx, name, old, node.id)
         for claim in (*claims, *step.claims):
             _point(tx, claim, node)
+
+
+def follow_host_names(tx: Transaction, before: Restore | None, after: Restore | None) -> None:
+    """Give replicas the host names under which they wrote the data that has just been restored."""
+    earlier = before.steps if before else ()
+    for step in after.steps if after else ():
+        if not step.host_names or step in earlier:
+            continue
+        if (
+            step.kind is StepKind.STACK and not step.done
+        ):  # a service that is made anew may find its bound folders
+            names = step.host_names.items()
+            new = {key: name for key, name in names if not tx.by_name(Service, host_names.service_of(key))}
+            host_names.record(tx, new)
+        elif step.kind is StepKind.VOLUME and step.done:
+            host_names.record(tx, dict(_restored_names(tx, step)))
+
+
+def _restored_names(view: View, step: RestoreStep) -> Iterator[tuple[str, str]]:
+    """Yield a volume's replicas with their names. A global service's name goes to the node that got it."""
+    node = view.get(Node, step.node_id)
+    for replica, name in step.host_names.items():
+        service, is_global, host = replica.partition(host_names.ON_HOST)
+        if not is_global:
+            yield replica, name
+        elif host == step.host and node is not None:
+            yield f"{service}{host_names.ON_HOST}{node.description.hostname}", name
 
 
 def _claims_for(view: View, step: RestoreStep, restore: Restore, *, alone: bool) -> list[DataClaim]:

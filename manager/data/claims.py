@@ -16,6 +16,7 @@ from cluster.volumes.local_data import MAX_REPORTED
 from cluster.volumes.task_data import Data, data_of, data_of_spec, mount_key
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
+from manager.data import host_names
 from manager.data.location import holds, is_bound, is_replicated, local_data, location_of, locations
 from manager.data.placement import data_rule
 from manager.data.writers import stack_in, writes
@@ -32,7 +33,7 @@ def assign(tx: Transaction, task: Task) -> bool:
     """Write a task that has just got its node, with its claims. Return False if its data forbids the node."""
     if data_rule(tx, task).refusal(task.node_id):
         return False
-    tx.update(replace(task, claimed_data=_required(tx, task)))
+    tx.update(replace(task, claimed_data=_required(tx, task), host_name=host_names.host_name_for(tx, task)))
     for data in _claimed(tx, task):
         _put(tx, _claim(tx, task, data))
     return True
@@ -192,9 +193,11 @@ def _has_run(view: View, claim: DataClaim, running: Task | None) -> bool:
 
 
 def settle(view: View, service_name: str, now: int) -> Plan:
-    """Plan the claims of one service, also of one that was removed."""
+    """Plan the claims and kept host names of one service, also of one that was removed."""
     plan, service = Plan(), view.by_name(Service, service_name)
     tasks = view.tasks_of_service(service.id) if service is not None else ()
+    if service is not None and host_names.needs_record(view, tasks):
+        plan.do(host_names.RecordNames(service.id))
     for new in {claim.id: claim for task in tasks for claim in _missing(view, task)}.values():
         plan.do(_Write(None, new))
     for task in tasks:
@@ -294,7 +297,12 @@ class ClaimController(Controller):
             case Task() as task if _needs_claims(view, task):
                 return {task.service_name}
             case Node() as node:
-                return {claim.service_name for claim in view.claims_at(node.id)}
+                upgraded = (
+                    isinstance(event.old, Node) and event.old.description.engine != node.description.engine
+                )
+                tasks = view.tasks_on_node(node.id) if upgraded else ()
+                named = {task.service_name for task in tasks if host_names.is_unrecorded(view, task)}
+                return named | {claim.service_name for claim in view.claims_at(node.id)}
             case DataClaim() as claim:
                 users = view.services_using(mount_key(Mount(source=claim.source)))
                 return {claim.service_name, *(each.spec.name for each in users)}
@@ -313,7 +321,7 @@ class ClaimController(Controller):
 
 
 def _needs_claims(view: View, task: Task) -> bool:
-    if task.lacks_data:
+    if task.lacks_data or (task.running_at and host_names.is_unrecorded(view, task)):
         return True
     return (task.running and bool(data_of(task)) and is_bound(view, task)) or _waits(view, task)
 

@@ -32,6 +32,7 @@ from cluster.validation.ipam import MIN_MTU, MIN_MTU6, MTU_OPTION
 from cluster.values.htpasswd import users_of
 from cluster.values.ports import Protocol
 from cluster.values.quantities import whole
+from cluster.volumes.host_names import has_data
 from manager.dispatcher.versions import (
     asks_for,
     held_targets,
@@ -126,12 +127,12 @@ def _started(task: Task, node: Node | None) -> bool:
 
 
 def _hostname(task: Task, node: Node | None) -> str:
-    """The host name that a task's spec gives it; "" for none, and for one that makes its node reject it."""
+    """The host name of a task's spec or data; "" for none, and for one that makes its node reject it."""
     spec = task.spec.container_spec
     if spec is not None and spec.hostname and node is not None:
         with suppress(template.TemplateError):
             return template.expand(spec.hostname, task_fields(task, node.description))
-    return ""
+    return task.host_name if task.host_name and has_data(task) else ""
 
 
 def endpoint_records(view: View, task: Task, *, admitted: bool = False) -> dict[str, EndpointRecord]:

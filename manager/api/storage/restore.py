@@ -53,6 +53,7 @@ async def change(request: web.Request) -> web.Response:
     def write(tx: Transaction) -> None:
         check_allows(tx, BACKUPS)
         if _present(tx, asked.expected) != after:
+            holds.follow_host_names(tx, cluster_of(tx).restore, after)
             cluster = cluster_of(tx)
             holds.follow_claims(tx, cluster.restore, after)
             tx.update(

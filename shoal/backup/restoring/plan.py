@@ -20,6 +20,7 @@ from cluster.volumes.task_data import DataKind, data_of_spec
 from manager.backup.holds import homes
 from manager.data.claims import is_used
 from manager.data.copies import located_claims
+from manager.data.host_names import names_of
 from manager.explain.formatting import span
 from manager.replicated_volumes.users import services_naming
 from manager.store import View
@@ -59,7 +60,13 @@ def stack_plan(backups: Sequence[Manifest], state: View, stack: str, present: Se
     if not names:
         raise NotFound(f"backup {backups[0].id} has no stack {stack}")
     everyone = tuple(sorted({*names, *present}))
-    definitions = RestoreStep(kind=StepKind.STACK, name=stack, backup=backups[0].id, services=everyone)
+    definitions = RestoreStep(
+        kind=StepKind.STACK,
+        name=stack,
+        backup=backups[0].id,
+        services=everyone,
+        host_names=names_of(state, names),
+    )
     steps = [*_images(backups, state, stack), *_parts(backups, state, stack, everyone), definitions]
     steps += dump_steps(backups, state, stack)
     return _plan(f"stack {stack}", backups, state, steps)
@@ -141,7 +148,8 @@ def without(restore: Restore, names: Sequence[str]) -> Restore:
         if not (meant := stuck or [s for s in named if s.kind in (StepKind.VOLUME, StepKind.NODE)]):
             raise InvalidArgument(f"--without {name}: the restore is not stopped by a part of this name")
         skipped += meant
-    return replace(restore, steps=tuple(replace(s, done=True) if s in skipped else s for s in restore.steps))
+    steps = (replace(step, done=True, host_names={}) if step in skipped else step for step in restore.steps)
+    return replace(restore, steps=tuple(steps))
 
 
 def origin(step: RestoreStep, chosen: str, manifest: Manifest, now: int) -> str:
@@ -239,4 +247,5 @@ def _step(volume: _Volume, users: Sequence[str], state: View | None) -> RestoreS
         backup=volume.backup,
         services=(*users,),
         claims=tuple(claim for claim, at in located if at.hostname == volume.host),
+        host_names=names_of(state, {*users, *part.services}) if state is not None else {},
     )

@@ -16,7 +16,7 @@ from shoal.earlier.upgrade.releases import Release
 BOOKKEEPING = {
     "AuditRecord": "*",
     "BackupRun": "*",
-    "Cluster": "acme_state format heartbeat_fixed restore",
+    "Cluster": "acme_state format heartbeat_fixed host_names restore",
     "DataClaim": "*",
     "DataMove": "*",
     "Deployment": "*",

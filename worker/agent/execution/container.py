@@ -41,7 +41,7 @@ class NetworkFiles(Record, frozen=True):
     netns: str = ""  # empty: the host's network
     resolv_conf: str = ""
     hosts: str = ""
-    hostname: str = ""  # the host's own name, for containers on the host's network
+    hostname: str = ""  # the name in `hosts`; on the host's network, the host's own
 
 
 def container_config(
@@ -78,7 +78,7 @@ def container_config(
         cwd=spec.dir or image.config.working_dir or "/",
         user=spec.user or image.config.user,
         groups=tuple(spec.groups or ()),
-        hostname=hostname(spec, template, identifier) if network.netns else network.hostname,
+        hostname=network.hostname or hostname(spec, template, identifier),
         labels={**image.config.labels, **(spec.labels or {}), **task_labels(task)},
         tty=spec.tty,
         console_size=task.one_off.window if task.one_off else (0, 0),
@@ -142,9 +142,9 @@ def environment(spec: ContainerSpec, image: ImageConfig, template: Template) -> 
     return tuple(f"{name}={value}" for name, value in variables.items() if value is not None)
 
 
-def hostname(spec: ContainerSpec, template: Template, identifier: str) -> str:
-    """Return the container's host name: the spec's, or the short container id. Raises TaskRejected."""
-    name = template.expand(spec.hostname) if spec.hostname else identifier[:12]
+def hostname(spec: ContainerSpec, template: Template, identifier: str, kept: str = "") -> str:
+    """Return the host name: the spec's, the `kept` one, or the short container id. Raises TaskRejected."""
+    name = template.expand(spec.hostname) if spec.hostname else kept or identifier[:12]
     if len(name.encode()) > MAX_HOSTNAME:
         raise TaskRejected(f"invalid hostname {name!r}: it may have {MAX_HOSTNAME} bytes at most")
     return name

@@ -25,6 +25,7 @@ from cluster.spec import ContainerSpec, PortConfig
 from cluster.states import TaskReason, TaskState
 from cluster.telemetry.tracing import Tracer, of_task
 from cluster.values.ports import Protocol
+from cluster.volumes.host_names import mounts_data
 from cluster.volumes.replicated import volumes_of
 from cluster.volumes.task_data import DataKind, data_of
 from netplane.model import DNS, Attachment, HostPort, Mode, SandboxSpec
@@ -175,8 +176,10 @@ class TaskExecutor:
         mounts = await self._resolve_mounts(task, spec, image, template, volumes)
         await self.volumes.synced()
         trace = of_task(task.trace, task.id)
+        keeps_name = task.host_name and (mounts_data(task) or slot_volume_names(task, mounts, self.volumes))
+        name = hostname(spec, template, container_id(task.id), task.host_name if keeps_name else "")
         with self.tracer.span("set up network", trace):
-            network = await self._sandbox(task, spec, template)
+            network = await self._sandbox(task, spec, name)
         now = self.clock.now()
         config = container_config(task, image, network, mounts, files, template, access, now)
         if task.bounded_log:
@@ -361,7 +364,7 @@ class TaskExecutor:
             if point.volume_name and not point.read_only:
                 self.volumes.note_use(point.volume_name, task.created_at)
 
-    async def _sandbox(self, task: Task, spec: ContainerSpec, template: Template) -> NetworkFiles:
+    async def _sandbox(self, task: Task, spec: ContainerSpec, name: str) -> NetworkFiles:
         networks = self.networks()
         drivers = {a.network_id: _driver(networks, a.network_id) for a in task.networks}
         names = {id: record.name for id, record in networks.items()}
@@ -394,7 +397,7 @@ class TaskExecutor:
         sandbox = await self.network.create_sandbox(
             SandboxSpec(
                 id=identifier,
-                hostname=hostname(spec, template, identifier),
+                hostname=name,
                 mode=mode,
                 attachments=attachments if mode is Mode.PRIVATE else (),
                 host_ports=tuple(
@@ -429,7 +432,7 @@ class TaskExecutor:
             netns=str(sandbox.netns or ""),
             resolv_conf=sandbox.resolv_conf,
             hosts=sandbox.hosts,
-            hostname="" if sandbox.netns else self.describe().hostname,
+            hostname=name if sandbox.netns else self.describe().hostname,
         )
 
     async def _resolve_mounts(

@@ -1,0 +1,142 @@
+"""The managers choose the host name that a guarded replica has while it has data. Pure.
+
+The usual name follows from the service's name and the slot, so nothing has to be stored. `Cluster.host_names`
+has the exceptions, above all the replicas that an earlier release has named after their containers.
+
+A replica is called SERVICE.SLOT here. That of a global service is SERVICE.@HOST, by its node's host name,
+because a restore gives nodes new ids.
+"""
+
+import hashlib
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from cluster.extensions.storage.data import is_guarded
+from cluster.objects import Node, Service, Task
+from cluster.objects.data_claim import slot_name
+from cluster.volumes.host_names import KEPT_HOST_NAMES, has_data
+from manager.controller.plan import Change
+from manager.data.writers import labels_of
+from manager.store import Transaction, View
+
+ON_HOST = ".@"
+_LABEL_LENGTH = 63
+_SHORT_ID = 12
+
+
+def usual_name(replica: str) -> str:
+    """Return a DNS label for a replica, as shop-db-1. One that would be too long ends with a hash."""
+    name = re.sub(r"[^a-z0-9]+", "-", replica.lower()).strip("-")
+    if len(name) <= _LABEL_LENGTH:
+        return name
+    suffix = "-" + hashlib.sha256(replica.encode()).hexdigest()[:_SHORT_ID]
+    return name[: _LABEL_LENGTH - len(suffix)] + suffix
+
+
+def service_of(replica: str) -> str:
+    """Return the name of a replica's service."""
+    return replica.partition(ON_HOST)[0] if ON_HOST in replica else replica.rpartition(".")[0]
+
+
+def host_name_for(tx: Transaction, task: Task) -> str:
+    """Return the host name of a task that has just got its node, or "" if it keeps none."""
+    if not _may_keep_name(tx, task) or not _node_keeps_names(tx, task):
+        return ""
+    if task.ran_on or not task.slot:  # the controller may not have seen its predecessor yet
+        neighbours = tx.tasks_on_node(task.ran_on or task.node_id) if _expects_data(tx, task) else ()
+        if any(each.service_id == task.service_id and is_unrecorded(tx, each) for each in neighbours):
+            record(tx, _names_in_use(tx, tx.tasks_of_service(task.service_id)))
+    return _expected_name(tx, _replica(tx, task))
+
+
+def names_of(view: View, services: Iterable[str]) -> dict[str, str]:
+    """Return the host names of these services' replicas with data, also of those that have no task now."""
+    wanted = sorted(services)
+    names = {replica: name for replica, name in _recorded(view).items() if service_of(replica) in wanted}
+    for service in filter(None, (view.by_name(Service, name) for name in wanted)):
+        names |= _names_in_use(view, view.tasks_of_service(service.id))
+    return names
+
+
+def record(tx: Transaction, names: Mapping[str, str]) -> None:
+    """Store those of the replicas' names that their next tasks would not get anyway."""
+    if (news := _unexpected(tx, names)) and (cluster := tx.cluster()) is not None:
+        tx.update(replace(cluster, host_names=cluster.host_names | news))
+
+
+def is_unrecorded(view: View, task: Task) -> bool:
+    """Return whether a task has used its data under another name than its successor would get."""
+    return has_data(task) and bool(_unexpected(view, _names_in_use(view, [task])))
+
+
+def needs_record(view: View, tasks: Iterable[Task]) -> bool:
+    """Return whether a service's tasks have names to record. On an older node they would change again."""
+    with_data = (task for task in tasks if has_data(task) and _node_keeps_names(view, task))
+    return bool(_unexpected(view, _names_in_use(view, with_data)))
+
+
+@dataclass(frozen=True)
+class RecordNames(Change):
+    """This change records the host names that a service's replicas have now."""
+
+    service_id: str
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the names as the tasks have them in this transaction."""
+        record(tx, _names_in_use(tx, tx.tasks_of_service(self.service_id)))
+
+
+def _names_in_use(view: View, tasks: Iterable[Task]) -> dict[str, str]:
+    """Return the name under which each replica has last used its data.
+
+    A record counts for more than a task that has stopped, as a restore may have replaced the data since.
+    """
+    names, recorded = {}, _recorded(view)
+    for task in sorted(
+        tasks, key=lambda task: (task.running, task.created_version, task.created_at, task.id)
+    ):
+        container = task.status.container
+        if task.running_at and container and has_data(task) and _may_keep_name(view, task):
+            replica, name = _replica(view, task), task.host_name or container.container_id[:_SHORT_ID]
+            if name and (task.running or replica not in recorded):
+                names[replica] = name
+    return names
+
+
+def _unexpected(view: View, names: Mapping[str, str]) -> dict[str, str]:
+    return {replica: name for replica, name in names.items() if name != _expected_name(view, replica)}
+
+
+def _expected_name(view: View, replica: str) -> str:
+    return _recorded(view).get(replica) or usual_name(replica)
+
+
+def _recorded(view: View) -> Mapping[str, str]:
+    cluster = view.cluster()
+    return cluster.host_names if cluster is not None else {}
+
+
+def _replica(view: View, task: Task) -> str:
+    if task.slot:
+        return slot_name(task.service_name, task.slot)
+    node = view.get(Node, task.node_id)
+    return f"{task.service_name}{ON_HOST}{node.description.hostname if node else task.node_id}"
+
+
+def _expects_data(view: View, task: Task) -> bool:
+    """Only a node knows of an image's volumes. Claims tell of them, but a global service has none."""
+    return has_data(task) or not task.slot or bool(view.claims_of(task.service_name, task.slot))
+
+
+def _may_keep_name(view: View, task: Task) -> bool:
+    spec = task.spec.container_spec
+    is_replica = task.one_off is None and task.job_iteration is None and not task.pulls_for
+    return is_replica and spec is not None and not spec.hostname and is_guarded(labels_of(view, task))
+
+
+def _node_keeps_names(view: View, task: Task) -> bool:
+    node = view.get(Node, task.node_id)
+    return node is not None and KEPT_HOST_NAMES in node.description.engine.knows
