@@ -13,7 +13,7 @@ from cluster.spec import ContainerSpec, Mount, Placement, VolumeOptions
 from cluster.states import NodeState
 from cluster.volumes import replicated
 from cluster.volumes.local_data import local_names, local_volumes, reported_names, started
-from cluster.volumes.sharing import how_to_share
+from cluster.volumes.sharing import how_to_share, named
 from cluster.volumes.task_data import Data, DataKind, data_of, is_declared
 from manager.data.claims import is_used
 from manager.data.location import holds, location_of
