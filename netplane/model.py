@@ -294,6 +294,15 @@ class Routed:
     """These are its further routes: the named ones, and those with names that only one version asks for."""
     untried: bool = False
     """If set, only the version on trial asks for the route's names."""
+    waits: bool = False
+    """If set, the service has no ready task, and requests wait for the next."""
+    single: bool = False
+    """If set, a request that the only task does not take must be able to wait for its successor."""
+
+    @property
+    def is_held(self) -> bool:
+        """Return whether requests wait now, for a service that is scaled to zero or in a gap."""
+        return not self.backends and (self.sleeps or self.waits)
 
     @property
     def parts(self) -> tuple["Routed", ...]:

@@ -12,10 +12,13 @@ from cluster.networks import encryption
 from cluster.networks.drivers import OVERLAY
 from cluster.networks.encryption import is_encrypted
 from cluster.objects import Record, Subnet
+from cluster.seams import SECOND
 from cluster.values.ports import Protocol
 
 VXLAN_OVERHEAD = 50
 """VXLAN adds this many bytes to a packet: outer Ethernet 14, IPv4 20, UDP 8, VXLAN 8."""
+GAP_HELD_FOR = 60 * SECOND
+"""New connections wait so long after a service that `holds` them has lost its last ready task."""
 
 
 class NetworkRecord(Record, frozen=True):
@@ -111,6 +114,8 @@ class ServiceRecord(Record, frozen=True):
     routes: tuple[HttpRoute, ...] = ()  # in place of `http`, unless that says all; older nodes don't read it
     untried: tuple[str, ...] = ()  # host names with path that only the version on trial asks for
     standbys: bool = False  # its names lead to its primary or nowhere, never to an unready task
+    holds: bool = False  # its clients wait during a gap (manager.dispatcher.gaps)
+    single: bool = False  # it is a safe stack's and has one replica, so any failure begins a gap
 
     @property
     def http_routes(self) -> tuple[HttpRoute, ...]:

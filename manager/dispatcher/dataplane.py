@@ -18,6 +18,7 @@ from cluster.seams import SystemClock
 from cluster.states import NodeState, TaskState
 from manager.controller.board import Board
 from manager.controller.retries import Retries
+from manager.dispatcher.gaps import holds_clients
 from manager.dispatcher.peer_log import PeerLog
 from manager.dispatcher.records import (
     NetworkRecords,
@@ -155,6 +156,7 @@ class DataplaneIndex:
         delta = Delta()
         tasks: dict[str, None] = {}
         services: dict[str, None] = {}
+        owners: dict[str, Service] = {}
         for event in events:
             match event.object:
                 case Task() as task:
@@ -162,6 +164,8 @@ class DataplaneIndex:
                     owner = view.get(Service, task.service_id)
                     if owner is not None and may_hold_targets(owner):
                         services[owner.id] = None
+                    elif owner is not None:
+                        owners[owner.id] = owner
                 case Service() as service:
                     services[service.id] = None
                     if _early(event.old) != _early(event.new) or any(
@@ -187,6 +191,7 @@ class DataplaneIndex:
                     for known in [*self.networks.values()]:
                         if known.network is not None and (known.network.encrypted or before != self._teams):
                             self._network(view, known.network.id, delta)
+        services.update((id, None) for id, owner in owners.items() if self._holding_changed(view, owner))
         for service_id in services:
             targets = self._targets(service_id)
             self._service(view, service_id, delta)
@@ -210,6 +215,10 @@ class DataplaneIndex:
         with self.retries.isolated(obj.id):
             return compute(obj)
         return fallback
+
+    def _holding_changed(self, view: View, service: Service) -> bool:
+        record = next(iter(self._of_service.get(service.id, {}).values()), None)
+        return record is not None and record.holds != holds_clients(view, service)
 
     def _targets(self, service_id: str) -> list[int]:
         return [port.target for each in self._of_service.get(service_id, {}).values() for port in each.ports]

@@ -33,6 +33,7 @@ from cluster.values.htpasswd import users_of
 from cluster.values.ports import Protocol
 from cluster.values.quantities import whole
 from cluster.volumes.host_names import has_data
+from manager.dispatcher.gaps import holds_clients, is_single
 from manager.dispatcher.versions import (
     asks_for,
     held_targets,
@@ -227,6 +228,7 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
     )
     settings = scaling(service.spec)
     awaited = settings is not None and not settings.least
+    holds, single = holds_clients(view, service), is_single(service)
     by_id = {}
     for network_id in {**vips, **aliases}:
         ingress = (network := view.get(Network, network_id)) is not None and network.spec.ingress
@@ -238,6 +240,8 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
             vip=vips.get(network_id, ""),
             ports=ports if ingress else (),
             awaited=awaited,
+            holds=holds,
+            single=single,
             http=main_route(service) if ingress else None,
             routes=split_routes(service) if ingress else (),
             untried=untried_names(service) if ingress else (),

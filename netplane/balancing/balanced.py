@@ -192,7 +192,7 @@ class BackendTable:
         for key in services:
             service = self._records.service(key)
             vip = bare(service.vip) if service is not None else ""
-            awaited = {(key[0], vip): service.awaited} if service is not None and vip else {}
+            awaited = {(key[0], vip): self._records.clients_wait(key)} if vip else {}
             changed |= dict.fromkeys(claimed.follow(key, awaited))
         changes: dict[str, tuple[set[str], set[str]]] = {}
         for network_id, vip in changed:

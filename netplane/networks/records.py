@@ -2,7 +2,7 @@
 
 import ipaddress
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, MutableMapping, Sized
+from collections.abc import Collection, Iterable, Iterator, Mapping, MutableMapping, Sized
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
@@ -22,6 +22,7 @@ from cluster.protocol.dataplane import (
 from cluster.protocol.usage import Trial
 from cluster.rbac import Teams
 from netplane.model import PortKey, Published, Routed, SandboxRecord
+from netplane.networks.gaps import GapPhase, Gaps
 
 K = TypeVar("K")
 V = TypeVar("V", bound=Sized)
@@ -84,6 +85,7 @@ class ClusterRecords:
         self._at: defaultdict[tuple[str, str], dict[str, None]] = defaultdict(dict)
         self.awaited: dict[ServiceKey, ServiceRecord] = {}
         """Clients of these services wait while there is no task (scale to zero)."""
+        self.gaps = Gaps()
         self.teams: frozenset[str] = frozenset()
         """These stacks belong to a team. Networks' records tell that, and so does `NetPlane.tell_teams`."""
         self.trials: Mapping[str, Trial] = {}
@@ -273,6 +275,23 @@ class ClusterRecords:
         heard = [each for each in unready if not self._is_silent(each.node_id)] or unready
         return tuple(sorted({bare(each.address) for each in heard}, key=_packed))
 
+    def clients_wait(self, key: ServiceKey) -> bool:
+        """Return whether a service's new connections wait, and are not refused, while it has no backend."""
+        service = self.service(key)
+        if service is None:
+            return False
+        return service.awaited or (service.holds and self.gaps.phase(key) is not GapPhase.EXPIRED)
+
+    def follow_gaps(self, touched: Touched, withdrawn: Collection[str], now: int) -> None:
+        """Begin or end the gaps of the touched services, and touch those whose gap enters its next phase."""
+        keys = touched.services | {key for key in self.gaps.open if key[0] in touched.whole}
+        keys |= {(id, service.service_id) for id in touched.whole for service in self.services(id)}
+        for key in keys:
+            service = self.service(key)
+            holds = service is not None and service.holds
+            self.gaps.note(key, now, in_gap=holds and not self.serving(*key, withdrawn))
+        touched.add_services(self.gaps.advance(now))
+
     def _is_silent(self, node_id: str) -> bool:
         peer = self.peers.get(node_id)
         return peer is not None and peer.silent
@@ -284,6 +303,8 @@ class ClusterRecords:
         service = self.service(key)
         if service is None or not service.vip:
             return {}
+        if service.holds and self.gaps.phase(key) is GapPhase.HELD:  # an unready task would refuse
+            return {bare(service.vip): self.serving(*key, withdrawn, fresh)}
         return {bare(service.vip): self.reachable(key, withdrawn, fresh)}
 
     def routed(
@@ -297,6 +318,7 @@ class ClusterRecords:
         new = {bare(each.address) for id in trial.tasks if (each := endpoints.get(id)) and each.serving}
         differing = [each for each in self.tasks(key) if each.serving and (each.http_port or each.http_ports)]
         partial = self._partial(key)
+        waits = self.clients_wait(key) and not self.serving(*key, withdrawn, fresh)
         routes = []
         for route in (part for whole in service.http_routes for part in _split(whole, partial)):
             own = {
@@ -317,6 +339,8 @@ class ClusterRecords:
                     on_trial,
                     ports,
                     untried=untried,
+                    waits=waits,
+                    single=service.single,
                 )
             )
         return {bare(service.vip): replace(routes[0], more=tuple(routes[1:]))}
@@ -344,7 +368,7 @@ class ClusterRecords:
         ]
         backends = {kind: self.serving(*key, withdrawn, fresh, *kind) for kind in set(kinds)}
         subnet6 = network.subnets6[0].subnet if network.subnets6 else ""
-        awaited = service.awaited and not self.serving(*key, withdrawn, fresh)
+        awaited = self.clients_wait(key) and not self.serving(*key, withdrawn, fresh)
         ports = {
             (port.protocol, port.published): Published(
                 port.protocol,

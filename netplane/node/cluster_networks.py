@@ -84,6 +84,7 @@ class ClusterNetworks:
         self._known = asyncio.Event()  # set, and replaced, whenever networks may have appeared
         self._touched = Touched()
         self._trying = False  # to make networks that the kernel refused
+        self._timing_gaps = False
         self._trials_expiry: asyncio.Task[None] | None = None
         self.tunnel: Tunnel | None = None
         """This is the node's VXLAN endpoint; None while the node is in no cluster."""
@@ -292,6 +293,10 @@ class ClusterNetworks:
     async def _settle(self) -> None:
         """Carry out what was touched, and let go of flows to addresses that lost their new connections."""
         touched = self._touched
+        self._records.follow_gaps(touched, self._withdrawn, self.clock.monotonic())
+        if not self._timing_gaps and self._records.gaps.next_change() is not None:
+            self._timing_gaps = True
+            self._work.later(self._time_gaps())
         self.shared.names.forget(touched.networks, touched)
         failure: NetworkError | None = None
         try:
@@ -373,14 +378,29 @@ class ClusterNetworks:
         async with self._work.lock:
             self.fresh -= tasks | self._records.started_together(tasks, self.fresh)
             self._touched.add_services(self._records.services_of(tasks))
+        await self._settle_persistently("new tasks get connections later")
+
+    async def _settle_persistently(self, consequence: str) -> None:
+        """Settle until that succeeds; each failure is logged with its `consequence`."""
         while True:
             try:
                 async with self._work.lock:
                     await self._settle()
                 return
             except NetworkError as error:
-                log.warning("new tasks get connections later: %s", error)
+                log.warning("%s: %s", consequence, error)
             await asyncio.sleep(_TRY_AGAIN_SECONDS)
+
+    async def _time_gaps(self) -> None:
+        """Update the rules whenever a gap enters its next phase, until no client waits."""
+        try:
+            while (due := self._records.gaps.next_change()) is not None:
+                if (left := due - self.clock.monotonic()) > 0:
+                    await self.clock.sleep(left)
+                else:
+                    await self._settle_persistently("clients of a service without tasks wait longer")
+        finally:
+            self._timing_gaps = False
 
     async def _expire_trials(self) -> None:
         await asyncio.sleep(_TRIAL_SECONDS)

@@ -12,6 +12,8 @@ from hashlib import sha256
 from typing import NamedTuple
 
 from cluster.extensions.http import ACME, H2C, HTTP1, HttpRoute
+from cluster.protocol.dataplane import GAP_HELD_FOR
+from cluster.seams import SECOND
 from netplane.model import Routed
 from netplane.relays import http_site
 from netplane.relays.http_edge import HOST, SCHEME
@@ -20,6 +22,8 @@ from netplane.relays.http_site import Passwords
 ONCE = ".once"
 TRIAL_SERVER = "trial"
 """The names of the servers whose requests count for the version on trial begin with this."""
+WAITING_SERVER = "wake"
+"""This begins the name of the server at which requests wait: the virtual IP, which answers no connection."""
 OWN_NAME = "<backend>"
 """In options, this stands for the name of the backend's first section, which has its stick table."""
 CHALLENGES = "/.well-known/acme-challenge/"
@@ -41,6 +45,9 @@ _PATIENT = """\
   hash-type consistent
   http-request del-header Shoal-Balance
 """
+# Three attempts to connect outlast a gap. More retries would also repeat a GET that crashes its task. The
+# daemon ends an attempt as soon as its server is withdrawn (`http_process`).
+_HOLDING = f"  timeout connect {GAP_HELD_FOR // 3 // SECOND}s\n"
 _STICKY = "dynamic-cookie-key"
 _KEPT = "kept"
 """In a server's name, this protocol is HTTP/1.1 on connections that are kept for every method."""
@@ -61,6 +68,11 @@ class Options(NamedTuple):
     def sticky(self) -> bool:
         """Return whether a cookie picks the task."""
         return _STICKY in self.rules
+
+    @property
+    def holding(self) -> bool:
+        """Return whether an attempt to connect lasts long, so that requests can wait out a gap."""
+        return _HOLDING in self.rules
 
 
 class Backend(NamedTuple):
@@ -87,7 +99,7 @@ def backends(
             service.service_id,
             part.route.names,
             _with_site(
-                _options(part.route, https_port, sleeps=service.sleeps), part.route, service, passwords or {}
+                _options(part.route, https_port, _patience(service)), part.route, service, passwords or {}
             ),
             frozenset(_servers(part, address, port)),
             tuple(host + CHALLENGES for host in part.route.hosts) if part.route.tls == ACME else (),
@@ -98,18 +110,25 @@ def backends(
 
 
 def usual_options(https_port: int = 443) -> list[Options]:
-    """Return the options of the routes that set none but TLS and scaling to zero."""
+    """Return the options of the routes that set none but TLS and how requests wait."""
     return [
-        _options(HttpRoute(hosts=(), tls=tls), https_port, sleeps=sleeps)
-        for sleeps in (False, True)
+        _options(HttpRoute(hosts=(), tls=tls), https_port, patience)
+        for patience in ("", _PATIENT, _HOLDING)
         for tls in ("", ACME)
     ]
 
 
-def _options(route: HttpRoute, https_port: int, *, sleeps: bool) -> Options:
+def _patience(service: Routed) -> str:
+    """Return the lines that let requests wait. Among replicas, a request must soon try another instead."""
+    if service.sleeps:
+        return _PATIENT
+    return _HOLDING if service.single or service.waits else ""
+
+
+def _options(route: HttpRoute, https_port: int, patience: str) -> Options:
     port = "" if https_port in (0, 443) else f":{https_port}"
     secure = _SECURE.format(scheme=SCHEME, host=HOST, port=port) if route.tls else ""
-    return Options(secure + (_PATIENT if sleeps else ""))
+    return Options(secure + patience)
 
 
 def _with_site(options: Options, route: HttpRoute, service: Routed, passwords: Passwords) -> Options:
@@ -120,8 +139,8 @@ def _with_site(options: Options, route: HttpRoute, service: Routed, passwords: P
 
 
 def _servers(part: Routed, virtual_ip: str, virtual_port: int) -> Iterator[str]:
-    if part.sleeps and not part.backends:  # a connection to the virtual IP wakes it (netplane.rules.routes)
-        yield f"wake_{virtual_ip}_{virtual_port}_{part.route.protocol}"
+    if part.is_held:  # see netplane.rules.routes
+        yield f"{WAITING_SERVER}_{virtual_ip}_{virtual_port}_{part.route.protocol}"
     ports, on_trial = dict(part.ports), set(part.on_trial)
     protocol = _KEPT if part.route.keep_alive and part.route.protocol == HTTP1 else part.route.protocol
     for address in part.backends:
@@ -138,7 +157,7 @@ def digest(options: Options) -> str:
 def server_arguments(server: str, section: str) -> str:
     """Return what follows a server's name in the configuration, and in the command `add server`."""
     kind, address, port, protocol = server.split("_")
-    kept = kind != "wake" and not (protocol == HTTP1 and section.endswith(ONCE))
+    kept = kind != WAITING_SERVER and not (protocol == HTTP1 and section.endswith(ONCE))
     pool = "pool-max-conn -1 pool-purge-delay 5s" if kept else "pool-max-conn 0"
     return f"{address}:{port} weight 1 {pool}{' proto h2' if protocol == H2C else ''}"
 

@@ -7,10 +7,10 @@ counts, cookies and connections never pass to another.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from netplane.relays.http_backends import ONCE, Backend, Options, digest, server_arguments
+from netplane.relays.http_backends import ONCE, WAITING_SERVER, Backend, Options, digest, server_arguments
 
 AUTHORITY, UNAVAILABLE = "acme", "unavailable"
 """These backends answer an ACME server, and with 503 for a route that has no backend."""
@@ -31,11 +31,12 @@ class Layout(NamedTuple):
 
 class Placement(NamedTuple):
     """A process is to have this layout. `sticky` are the backends that pick tasks by a cookie. `complete`:
-    each route has a backend with its options."""
+    each route has a backend with its options. In the `holding` backends, attempts to connect last long."""
 
     layout: Layout
     sticky: frozenset[str]
     complete: bool
+    holding: frozenset[str] = frozenset()
 
 
 def with_spares(wanted: Sequence[Backend], usual: Collection[Options]) -> dict[str, Options]:
@@ -87,12 +88,36 @@ def place(layout: Layout, wanted: Sequence[Backend], *, challenges: bool) -> Pla
                 routes[name] = at
     if challenges:
         routes |= {name: AUTHORITY for each in wanted for name in each.challenged}
+    holding = {at for at, each in placed.items() if each.options.holding}
+    for at, each in _with_waiting_requests(layout, usable):
+        if at not in placed or each in homeless:  # the gap's end has changed the route's options
+            placed.setdefault(at, each)
+            holding.add(at)
     servers = {name: dict.fromkeys(known, False) for name, known in layout.servers.items()}
     for at, each in placed.items():
         servers.setdefault(at, {}).update(dict.fromkeys(each.servers, True))
     owners = {**layout.owners, **{at: each.service_id for at, each in placed.items()}}
     sticky = frozenset(at for at, each in placed.items() if each.options.sticky and each not in homeless)
-    return Placement(Layout(owners, routes, servers), sticky, not homeless)
+    return Placement(Layout(owners, routes, servers), sticky, not homeless, frozenset(holding))
+
+
+def _with_waiting_requests(layout: Layout, wanted: Sequence[Backend]) -> Iterator[tuple[str, Backend]]:
+    """Yield the backends in which requests wait, each with its route, whose tasks these requests need."""
+    for each in wanted:
+        at = layout.routes.get(each.names[0], "") if each.names else ""
+        enabled = (server for server, on in layout.servers.get(at, {}).items() if on)
+        if layout.owners.get(at) == each.service_id and any(s.startswith(WAITING_SERVER) for s in enabled):
+            yield at, each
+
+
+def abandoned(before: Layout, placement: Placement) -> set[str]:
+    """Return the servers that a placement withdraws, and to which requests would go on trying to connect."""
+    return {
+        server
+        for name in placement.holding
+        for server, on in before.servers.get(name, {}).items()
+        if on and not placement.layout.servers[name][server]
+    }
 
 
 def commands(before: Layout, placement: Placement, maps: Mapping[str, str]) -> list[str]:

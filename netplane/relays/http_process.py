@@ -14,7 +14,14 @@ from pathlib import Path
 import msgspec
 
 from netplane.errors import NetworkError
-from netplane.relays.http_backends import ONCE, TRIAL_SERVER, Backend, server_address, server_arguments
+from netplane.relays.http_backends import (
+    ONCE,
+    TRIAL_SERVER,
+    WAITING_SERVER,
+    Backend,
+    server_address,
+    server_arguments,
+)
 from netplane.relays.http_config import ACCOUNT, KNOWN, RETIRING, STEERED, Listed
 from netplane.relays.http_counts import (
     COMMAND,
@@ -28,7 +35,16 @@ from netplane.relays.http_counts import (
     trial_counts,
 )
 from netplane.relays.http_launch import PROGRAM
-from netplane.relays.http_layout import OWNERS, ROUTES, STATE, Layout, commands, map_commands, place
+from netplane.relays.http_layout import (
+    OWNERS,
+    ROUTES,
+    STATE,
+    Layout,
+    abandoned,
+    commands,
+    map_commands,
+    place,
+)
 from netplane.relays.http_stuck import end_stuck
 from netplane.relays.supervisor import ExitWatch, Patience
 
@@ -129,9 +145,8 @@ class Process:
         placement = place(self.layout, wanted, challenges=ACCOUNT in state)
         state = {**state, STEERED: "1", **({} if self.retired is None else {RETIRING: "1"})}
         self.sure = False
-        said = await self._asked_all(
-            [*commands(self.layout, placement, files), *map_commands(files[STATE], self.state, state)]
-        )
+        changes = [*commands(self.layout, placement, files), *map_commands(files[STATE], self.state, state)]
+        said = await self._change(changes, abandoned(self.layout, placement))
         if complaints := [line for line in said.splitlines() if line.strip() not in _DONE]:
             log.warning("%s refuses a change of its routes: %s", PROGRAM, complaints[0])
         self._unused_since = {
@@ -141,6 +156,19 @@ class Process:
         }
         self.layout, self.state, self.sure = placement.layout, state, not complaints
         self.complete = placement.complete and not complaints
+
+    async def _change(self, changes: Sequence[str], withdrawn: Collection[str]) -> str:
+        """Run commands, have the requests that wait for `withdrawn` servers retry, and return the answers.
+
+        HAProxy pauses for a second before a retry if a backend has only one server. So the server at which
+        requests wait is disabled last; by then its address leads to the tasks, too.
+        """
+        if not withdrawn:
+            return await self._asked_all(changes)
+        last = [each for each in changes if each.startswith("disable") and f"/{WAITING_SERVER}_" in each]
+        said = await self._asked_all(each for each in changes if each not in last)
+        await asyncio.to_thread(end_stuck, self.pid, self.duplicate, set(map(server_address, withdrawn)))
+        return said + await self._asked_all(last)
 
     async def _read(self) -> None:
         tables = {}
@@ -178,7 +206,9 @@ class Process:
             if "MAINT" in (row.get("status") or "") and row["scur"] != "0"
         }
         if busy:
-            addresses = {server_address(server) for _, server in busy}
+            # In another backend the same server may be in use, and requests may wait at it.
+            in_use = {each for servers in self.layout.servers.values() for each, on in servers.items() if on}
+            addresses = {server_address(server) for _, server in busy if server not in in_use}
             await asyncio.to_thread(end_stuck, self.pid, self.duplicate, addresses)
         now, unused = asyncio.get_running_loop().time(), set(self.withdrawn(on_trial)) - busy
         self._unused_since = {each: self._unused_since.get(each, now) for each in unused}

@@ -1,7 +1,8 @@
 """Ends a proxy's connections to withdrawn tasks that acknowledge nothing, as after a power loss.
 
 TCP would go on for a quarter of an hour, and a server that is added at run time can't have `tcp-ut`. HAProxy
-sees an ended connection, and sends a GET to another task.
+sees an ended connection, and sends a GET to another task. After an ended attempt to connect, it sends any
+request to another task: so requests that have waited out a gap go on before TCP's next retry.
 """
 
 import contextlib
@@ -11,19 +12,21 @@ import sys
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-_ESTABLISHED = "01"
+_ESTABLISHED, _SYN_SENT = "01", "02"
 _MIN_RETRANSMISSIONS = 3  # that takes 1.4 s at least
 
 
 def stuck(table: str, addresses: Collection[tuple[str, int]]) -> set[str]:
-    """Return the unanswered connections to these addresses in /proc/net/tcp, as /proc names them."""
+    """Return the unanswered connections and attempts to these addresses in /proc/net/tcp, by their links."""
     remote = {
         f"{int.from_bytes(socket.inet_aton(ip), sys.byteorder):08X}:{port:04X}" for ip, port in addresses
     }
     return {
         f"socket:[{fields[9]}]"
         for fields in map(str.split, table.splitlines()[1:])
-        if fields[2] in remote and fields[3] == _ESTABLISHED and int(fields[6], 16) >= _MIN_RETRANSMISSIONS
+        if fields[2] in remote
+        if fields[3] == _SYN_SENT
+        or (fields[3] == _ESTABLISHED and int(fields[6], 16) >= _MIN_RETRANSMISSIONS)
     }
 
 

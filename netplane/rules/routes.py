@@ -1,9 +1,9 @@
 """Generates the rules for a host's own connections to the virtual IPs of HTTP services.
 
-The proxy (`netplane.relays.http_proxy`) connects to tasks directly. It uses a virtual IP only while a service
-that scales to zero has no task: the rules then note the attempt, which wakes the service. Each further route
-has a port of its own there. A proxy that an earlier release started knows only the virtual IP, so the rules
-also balance connections to the tasks, round-robin.
+The proxy (`netplane.relays.http_proxy`) connects to tasks directly. It uses a virtual IP only while requests
+wait for a task: the rules then drop the attempt and note it, which wakes a service that is scaled to zero.
+Each further route has a port of its own there. A proxy that an earlier release started knows only the virtual
+IP, so the rules also balance connections to the tasks, round-robin.
 
 A virtual IP is a key of the map `http` that jumps to its own chain. The functions do no I/O.
 """
@@ -38,13 +38,13 @@ def _rules(routed: Routed) -> list[str]:
     rules = [
         rule for port, each in routed.more_by_port.items() for rule in _to_all(f"tcp dport {port}", each)
     ]
-    if not routed.backends and routed.sleeps:
+    if routed.is_held:
         return [*rules, f"add @{ASKED_BY_HTTP} {{ ip daddr }}", "drop"]
     return rules + _to_all(f"meta l4proto {Protocol.TCP.number}", routed)
 
 
 def _to_all(match: str, routed: Routed) -> list[str]:
-    if not routed.backends and routed.sleeps:
+    if routed.is_held:
         return [f"{match} add @{ASKED_BY_HTTP} {{ ip daddr }} drop"]
     return _by_port(match, routed.backends, routed) or [f"{match} reject with tcp reset"]
 

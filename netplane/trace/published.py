@@ -169,7 +169,8 @@ async def _mesh(
         return
     wanted = scene.records.serving(network_id, service.service_id, scene.withdrawn)
     if not wanted:
-        become = "wait for the first one" if service.awaited else "are refused"
+        waits = scene.records.clients_wait((network_id, service.service_id))
+        become = "wait for the first one" if waits else "are refused"
         walk.bad(
             "balance",
             f"{title}, of which no task takes connections: they {become}",

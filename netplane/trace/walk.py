@@ -192,10 +192,9 @@ async def _balanced(
     walk: Walk, sender: Source, network_id: str, service: ServiceRecord, address: str, way: PathTracer
 ) -> None:
     scene = walk.scene
-    wanted = [
-        scene.like(address, network_id, each)
-        for each in scene.records.reachable((network_id, service.service_id), scene.withdrawn)
-    ]
+    key = network_id, service.service_id
+    by_vip = scene.records.virtual(key, scene.withdrawn)
+    wanted = [scene.like(address, network_id, each) for backends in by_vip.values() for each in backends]
     network = scene.network_name(network_id)
     title = f"{address} is the virtual address of service {service.name} in network {network}"
     if not wanted:
@@ -207,9 +206,10 @@ async def _balanced(
             if others
             else "no task runs"
         )
+        become = "wait" if scene.records.clients_wait(key) else "are refused"
         walk.bad(
             "balance",
-            f"{title}: connections are refused, because {waiting}",
+            f"{title}: connections {become}, because {waiting}",
             f"see why with `shoal service explain {service.name}`",
         )
         return

@@ -1,0 +1,44 @@
+"""Decides whether a service's clients wait when it has no ready task. Pure.
+
+The answer is yes already while a task serves. A node withdraws a crashed task before the managers know of it,
+and must not refuse clients until they do. Each node limits the wait itself (netplane.networks.gaps).
+"""
+
+from cluster.api.deployments import SAFE
+from cluster.extensions.autoscaling import MAX, replicas
+from cluster.objects import Service, Task
+from cluster.states import TaskReason, TaskState
+from cluster.values.stack_label import DEFAULTS
+from manager.store import View
+
+CRASH_LOOP = 3
+"""After so many short runs in a row, nobody waits for a replica's next task."""
+
+
+def holds_clients(view: View, service: Service) -> bool:
+    """Return whether the service is a safe stack's, has run before, and has a task that serves or is to."""
+    if not _is_safe_server(service) or service.stopped:
+        return False
+    tasks = view.tasks_of_service(service.id)
+    return any(map(_is_expected, tasks)) and any(task.running_at or task.ran_on for task in tasks)
+
+
+def is_single(service: Service) -> bool:
+    """Return whether the service is a safe stack's, and has no second replica that could take a request."""
+    spec = service.spec
+    fixed = spec.mode.global_ is None and MAX not in (spec.labels or ())
+    return _is_safe_server(service) and fixed and replicas(spec) <= 1
+
+
+def _is_safe_server(service: Service) -> bool:
+    labels, mode = service.spec.labels or {}, service.spec.mode
+    return labels.get(DEFAULTS) == SAFE and mode.replicated_job is None and mode.global_job is None
+
+
+def _is_expected(task: Task) -> bool:
+    """A task that has just ended counts until the orchestrator has decided about its successor."""
+    if task.desired_state.stops or task.one_off is not None:
+        return False
+    if task.status.state is TaskState.RUNNING:
+        return task.status.fit or task.status.reason == TaskReason.MACHINE_STOPS
+    return task.restarts.streak < CRASH_LOOP
