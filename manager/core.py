@@ -197,7 +197,7 @@ class Core(Reader):
             Orchestrator(store, clock, rng),
             PeriodicJobs(store, clock),
             StartOrder(store, clock),
-            Deployer(store, clock, rng, lambda: self.raft.status().generation),
+            Deployer(store, clock, rng, lambda: self.raft.status().generation, self.agents.answers),
             Remover(store, clock, rng, self.agents.tell),
             Expirer(store, clock, rng, lambda: self.raft.status().generation),
             Autoscaler(store, clock, self.agents.usage, self._prometheus.ask, self.agents.visits),

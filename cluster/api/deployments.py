@@ -168,7 +168,8 @@ class ChangeReport(_Message, frozen=True):
 
 class StepReport(_Message, frozen=True):
     """`Message` says what a step waits for. `Error` says why it has failed, also once it is undone.
-    `Written`: its turn has come, and its write, if it has one, was not refused."""
+    `Written`: its turn has come, and its write, if it has one, was not refused.
+    `Upgrading`: it waits for a task that may be upgrading its data."""
 
     kind: str
     name: str
@@ -185,6 +186,7 @@ class StepReport(_Message, frozen=True):
     follows: bool = False
     changes: list[ChangeReport] = []
     written: bool = False
+    upgrading: bool = False
 
 
 class Serving(_Message, frozen=True):
@@ -201,6 +203,7 @@ class Release(_Message, frozen=True):
     Its `Status` is storing, running or rolling-back while it is `Active`. Then it is deployed, crashing,
     canary, failed, rolled-back, cancelled or superseded. Reverted records a POST /shoal/rollback.
     `Unchanged`: nothing was to do, and this is the release that runs already.
+    Its rollback has `Kept` these services on the new version. Those in `Failing` did not work at its end.
     `Finishing` has a sentence for each service whose old tasks are still at work after the release.
     """
 
@@ -220,6 +223,8 @@ class Release(_Message, frozen=True):
     warnings: list[str] = []
     steps: list[StepReport] = []
     serving: list[Serving] = []
+    kept: list[str] = []
+    failing: list[str] = []
     finishing: list[str] = []
 
 

@@ -35,6 +35,23 @@ class DeploymentStatus(StrEnum):
         return self in (self.STORING, self.RUNNING, self.ROLLING_BACK)
 
 
+class RouteState(StrEnum):
+    """A service's HTTP routes were in this state when a deployment began."""
+
+    WORKING = "working"
+    UNPROBED = "unprobed"
+    """They seemed to work, but a probe got no good answer. So only the requests of visitors count."""
+    FAILING = "failing"
+    """They did not work, or did not exist."""
+
+
+class RouteDoubt(StrEnum):
+    """A service's routes hold a deployment up for this reason."""
+
+    ERRORS = "errors"
+    UPGRADING = "upgrading"
+
+
 class Deployment(StoreObject, frozen=True):
     """A deployment has a number within its stack. `message` says why it has its status."""
 
@@ -71,6 +88,13 @@ class Deployment(StoreObject, frozen=True):
     warnings: tuple[str, ...] = ()
     repeats: int = 0
     """It only restarts tasks of the good release of this number."""
+    routes: dict[str, RouteState] = {}
+    doubted: dict[str, RouteDoubt] = {}
+    """Both are by service id."""
+    kept: tuple[str, ...] = ()
+    """Its rollback has left the services of these names on the new version, for their data's sake."""
+    failing: tuple[str, ...] = ()
+    """The services of these names, or their routes, did not work when it ended."""
 
     @property
     def rolls_back(self) -> bool:

@@ -19,7 +19,7 @@ from cluster.protocol.dataplane import DataplaneChanges
 from cluster.protocol.diagnosis import NodeReport, TraceQuery
 from cluster.protocol.log_search import LogSearch
 from cluster.protocol.tunnels import TunnelRequest
-from cluster.protocol.usage import NodeUsage, Trial
+from cluster.protocol.usage import NodeUsage, Probe, Trial
 from cluster.spec import ContainerSpec
 
 T = TypeVar("T")
@@ -279,6 +279,8 @@ class UsageRequest(Message, frozen=True, tag="usage_request"):
     connections: tuple[str, ...] = ()
     trials: dict[str, Trial] = {}
     """From now on the node counts the HTTP requests of these trials, by service id, and of no others."""
+    probes: dict[str, Probe] = {}
+    """The node sends these requests once, and answers with their statuses; both by service id."""
 
 
 class VolumeOrder(Message, frozen=True, tag="volume_order"):

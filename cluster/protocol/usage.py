@@ -2,6 +2,9 @@
 
 import msgspec
 
+NO_ANSWER = 0
+"""A probe that gets no HTTP answer in time has this status."""
+
 
 class TaskUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """Task usage has a container's CPU time (ns) and network and disk bytes since its start, its memory in
@@ -48,6 +51,17 @@ class TrialUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """So many more requests got no connection."""
 
 
+class Probe(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A probe is one GET request that a node sends to one of its tasks, with the headers of a route."""
+
+    node_id: str
+    task_id: str
+    port: int
+    host: str
+    path: str = "/"
+    scheme: str = "http"
+
+
 class NodeUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """Node usage has the busy time of all CPUs since the node's start (ns), and memory and disk in bytes."""
 
@@ -64,6 +78,8 @@ class NodeUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """This maps service ids to their HTTP requests since the node began to count."""
     trials: dict[str, TrialUsage] | None = None
     """This has the trials that the leader named, by service id; None from an older Shoal, which has none."""
+    probed: dict[str, int] = {}
+    """The probes that the leader asked for have got these HTTP statuses, by service id."""
 
 
 class Rate(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -119,6 +135,14 @@ def request_rates(before: NodeUsage | None, now: NodeUsage) -> dict[str, float]:
         for id, asked in now.requests.items()
         if id in before.requests
     }
+
+
+def requests_between(before: NodeUsage, now: NodeUsage, service_id: str) -> RequestUsage:
+    """Return a service's requests between two samples of a node; none if its proxy has begun anew."""
+    old, new = (each.requests.get(service_id, RequestUsage()) for each in (before, now))
+    if new.requests < old.requests or new.failed < old.failed:
+        return RequestUsage()
+    return RequestUsage(new.requests - old.requests, new.failed - old.failed)
 
 
 def busy(before: NodeUsage | None, now: NodeUsage) -> float | None:

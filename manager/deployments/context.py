@@ -27,6 +27,10 @@ class Standing(NamedTuple):
     """A slot has crashed so often in a row during the deployment."""
     ready: int = 0
     """So many slots have got there."""
+    serves: bool = False
+    """All slots have, and are only watched for crashes."""
+    upgrading: bool = False
+    """Its `task` may be upgrading its data."""
 
 
 DONE = Standing(Progress.DONE)

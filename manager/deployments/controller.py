@@ -1,21 +1,30 @@
 """The deployer carries out the deployments of all stacks. It keeps only the times of its waits."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from cluster.objects import Deployment, DeploymentStep, Node, Service, Task
-from cluster.seams import Clock, Random
+from cluster.protocol.usage import Probe
+from cluster.seams import SECOND, Clock, Random
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
 from manager.controller.retries import Write
-from manager.deployments.afterwards import trim, watch
+from manager.deployments.afterwards import WATCHED, trim, watch
 from manager.deployments.context import Context
 from manager.deployments.decide import Term, abandon, decide
+from manager.deployments.judging.routes import Traffic
+from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.releases import history, newest
-from manager.deployments.stopwatch import Stopwatch
+from manager.dispatcher.queries.answers import Answers
+from manager.orchestrator.updates.request_errors import proxies
 from manager.store import Event, Store, View
 from manager.store.tables import stack_of
 
 _IN_A_TURN = 16
+_COUNT_INTERVAL = 10 * SECOND
+"""After a release, requests are counted this often for a while, so that errors soon become a problem."""
+
+AskRoutes = Callable[[Collection[str], Mapping[str, Probe]], Mapping[str, Answers]]
+"""As `Dispatcher.answers`."""
 
 
 class Deployer(Controller):
@@ -26,12 +35,20 @@ class Deployer(Controller):
     works_on = (Deployment, DeploymentStep)
 
     def __init__(
-        self, store: Store, clock: Clock, rng: Random, generation: Callable[[], int] = lambda: 0
+        self,
+        store: Store,
+        clock: Clock,
+        rng: Random,
+        generation: Callable[[], int] = lambda: 0,
+        ask_routes: AskRoutes = lambda nodes, probes: {},
     ) -> None:
         """`generation`: how many times a new cluster was forced or restored, by Raft's log."""
         super().__init__(store, clock)
         self._rng, self._generation = rng, generation
         self._began = store.view().index
+        self._ask_routes = ask_routes
+        self._answers: Mapping[str, Answers] = {}
+        self._questions: list[Traffic] = []
 
     def subjects(self, view: View) -> set[str]:
         """Return the stacks that have deployments."""
@@ -54,6 +71,16 @@ class Deployer(Controller):
         last = newest(view, subject)
         return len(view.steps_of(last.id)) if last else 0
 
+    async def reconcile(self) -> int | None:
+        """Decide with the routes' latest answers, then ask the nodes what the decisions want to know."""
+        self._answers = self._ask_routes((), {})
+        until = await super().reconcile()
+        if self._questions:
+            probes = {id: probe for traffic in self._questions for id, probe in traffic.probes.items()}
+            self._questions.clear()
+            self._ask_routes(proxies(self.store.view()), probes)
+        return until
+
     async def write(self, writes: Sequence[Write]) -> None:
         """Write in turn with the API, which counts on the same names and quotas."""
         for first in range(0, len(writes), _IN_A_TURN):
@@ -69,11 +96,18 @@ class Deployer(Controller):
             return Plan()
         if releases[0].status.active and releases[0].generation < self._generation():
             return abandon(Context(releases[0], now, self._rng))
+        traffic = Traffic(self._answers, self.clock.now())
         if releases[0].status.active:
             if stopwatch is None or id != releases[0].id:
                 stopwatch = Stopwatch(self.clock, self.board.downtime.time)
             stopwatches[subject] = releases[0].id, stopwatch
-            return decide(view, Context(releases[0], now, self._rng), Term(stopwatch, self._began))
-        plan = watch(view, releases[0], now)
-        plan.merge(trim(view, releases, now))
+            plan = decide(view, Context(releases[0], now, self._rng), Term(stopwatch, self._began, traffic))
+        else:
+            plan = watch(view, releases[0], now)
+            plan.merge(trim(view, releases, now))
+            if releases[0].routes and now < releases[0].ended_at + WATCHED:
+                traffic.next_look = _COUNT_INTERVAL
+        if traffic.next_look:
+            plan.wake(now + traffic.next_look, traffic.next_look)
+            self._questions.append(traffic)
         return plan

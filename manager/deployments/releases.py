@@ -72,7 +72,9 @@ def inherited_steps(view: View, heir: Deployment) -> list[DeploymentStep]:
 def in_force(releases: Sequence[Deployment]) -> Deployment | None:
     """Return the newest release of a history that was not wholly taken back."""
     back = (DeploymentStatus.ROLLED_BACK, DeploymentStatus.CANCELLED)
-    return next((each for each in releases if not (each.rolls_back and each.status in back)), None)
+    return next(
+        (each for each in releases if each.kept or not (each.rolls_back and each.status in back)), None
+    )
 
 
 def last_good(releases: Sequence[Deployment]) -> Deployment | None:
@@ -122,7 +124,8 @@ def released_steps(view: View, stack: str) -> dict[tuple[StepKind, str], Deploym
         back = release.status in (DeploymentStatus.ROLLED_BACK, DeploymentStatus.ROLLING_BACK)
         for step in reversed(view.steps_of(release.id)):
             stays = step.state is StepState.APPLIED or (step.state is StepState.FAILED and step.since > 0)
-            if stays and not (step.follows or step.recorded) and (step.one_way or not back):
+            taken_back = back and not step.one_way and step.name not in release.kept
+            if stays and not (step.follows or step.recorded or taken_back):
                 steps.setdefault((step.object_kind, step.name), step)
         if release.first:
             break

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import ChangeReport, Progress, Release, Serving, StepReport
 from cluster.objects import Deployment, DeploymentStep, Service
-from cluster.objects.deployment import DeploymentStatus, StepState
+from cluster.objects.deployment import DeploymentStatus, RouteDoubt, StepState
 from cluster.values.timestamps import rfc3339
 from manager.data.overlap import finishing_notes
 from manager.deployments.context import Standing
@@ -37,6 +37,8 @@ def row(deployment: Deployment) -> Release:
         subject=deployment.subject,
         restores=0 if deployment.status is DeploymentStatus.REVERTED else deployment.restores,
         rolls_back=deployment.rolls_back,
+        kept=list(deployment.kept),
+        failing=list(deployment.failing),
     )
 
 
@@ -51,6 +53,10 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
     elif is_newest:  # an optional migration's failure is not stored
         surveyed = forward(view, deployment, now).standings if any(step.optional for step in steps) else {}
         standings = {id: each for id, each in surveyed.items() if each.progress is Progress.SKIPPED}
+    for step in steps if status.active else ():
+        if doubt := deployment.doubted.get(step.object_id):
+            text = "waits for its route to answer without server errors"
+            standings[step.id] = Standing(Progress.RUNNING, text, upgrading=doubt is RouteDoubt.UPGRADING)
     steps = [*steps, *(step for step in inherited_steps(view, deployment) if step.state is StepState.STUCK)]
     public = [
         each for each in services_of(view, deployment.stack) if takes_traffic(each.spec) and not is_job(each)
@@ -103,6 +109,7 @@ def step_report(step: DeploymentStep, standing: Standing) -> StepReport:
         image=step.service.task_template.image if step.service else "",
         migration=step.migration,
         follows=step.follows,
+        upgrading=standing.upgrading,
         written=step.since > 0 or (not step.changed and step.state is not StepState.PENDING),
         changes=[
             ChangeReport(field=c.field, how=c.how, key=c.key, old=c.old, new=c.new, by_hand=c.by_hand)

@@ -23,6 +23,8 @@ from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
 from manager.admission.data_loss import Level
 from manager.deployments import expiry
 from manager.deployments.context import Context
+from manager.deployments.judging.data import upgrading_task
+from manager.deployments.judging.keeping import downgrade_warnings
 from manager.deployments.planner import Planner
 from manager.deployments.releases import (
     history,
@@ -119,6 +121,7 @@ def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: P
     empty = [each for level, each in losses if level is Level.EMPTY]
     told = [each.message for level, each in losses if level is not Level.EMPTY]
     told += (*unmounted(planner.view, left_out), *planner.warnings)
+    told += downgrade_warnings(view, deployment, planner.steps)
     releases = history(view, stack) if present and not (restores or wanted.backup) else []
     warnings = (*_crash_warning(releases), *told[:_MAX_TOLD])
     steps, refusals = planner.steps, planner.refusals
@@ -340,6 +343,8 @@ def cancel(tx: Transaction, stack: str, number: int, by: str) -> Deployment:
         raise NotFound(f"stack {stack} has no release {number}")
     if not deployment.status.active:
         raise Conflict(f"release {number} of stack {stack} has ended already: it is {deployment.status}")
-    if not deployment.cancelled_by and deployment.status is not DeploymentStatus.ROLLING_BACK:
+    awaits_upgrade = any(upgrading_task(tx, step) for step in tx.steps_of(deployment.id))
+    has_effect = deployment.status is not DeploymentStatus.ROLLING_BACK or awaits_upgrade
+    if has_effect and not deployment.cancelled_by:
         tx.update(deployment := replace(deployment, cancelled_by=by or "somebody"))
     return deployment

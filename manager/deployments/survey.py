@@ -4,9 +4,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from cluster.api.deployments import Progress
-from cluster.objects import Deployment, DeploymentStep, Service
+from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import Stage, StepAction, StepKind, StepState, Wait
-from manager.deployments.context import Standing
+from manager.deployments.context import DONE, Standing
+from manager.deployments.judging.data import upgrading_task
+from manager.deployments.judging.keeping import keeping
 from manager.deployments.releases import history, inherited
 from manager.deployments.steps import kind_of
 from manager.orchestrator.readiness import readiness
@@ -25,6 +27,14 @@ class Survey:
     standings: dict[str, Standing] = field(default_factory=dict)
     due: list[DeploymentStep] = field(default_factory=list)
     blocked: set[str] = field(default_factory=set)
+    goes_back: bool = False
+    kept: set[str] = field(default_factory=set)
+    """The way back leaves these steps as they are."""
+
+    @property
+    def upgrading(self) -> list[DeploymentStep]:
+        """Return the steps that wait for a task which may be upgrading its data."""
+        return [step for step in self.steps if self.standings[step.id].upgrading]
 
     def having(self, *progress: Progress) -> list[DeploymentStep]:
         """Return the steps that have got so far."""
@@ -42,6 +52,9 @@ def forward(view: View, deployment: Deployment, now: int) -> Survey:
     survey = Survey(view.steps_of(deployment.id))
     for step in survey.steps:
         standing = stored_standing(step) or kind_of(step).standing(view, step, now)
+        may_be_taken_back = deployment.rolls_back and standing.progress is Progress.RUNNING
+        if may_be_taken_back and (task := upgrading_task(view, step)):
+            standing = _upgrading(standing, task)
         waiting = step.state is StepState.PENDING and standing.progress is not Progress.FAILED
         survey.standings[step.id] = Standing(Progress.PENDING) if waiting else standing
     stage, holders = _open_stage(survey)
@@ -62,6 +75,10 @@ def forward(view: View, deployment: Deployment, now: int) -> Survey:
         if step.object_kind is StepKind.SERVICE:
             latest[step.name] = step
     return survey
+
+
+def _upgrading(standing: Standing, task: Task) -> Standing:
+    return standing._replace(progress=Progress.RUNNING, task=task, upgrading=True)
 
 
 def _open_stage(survey: Survey) -> tuple[Stage, list[DeploymentStep]]:
@@ -120,21 +137,27 @@ def backward(view: View, deployment: Deployment, now: int) -> Survey:
     network is made anew when the services have their old specs, and that new networks, secrets and configs go
     last. An inherited release follows as soon as nothing is left to write for the one after it.
     """
-    survey = Survey(())
-    for release in (deployment, *inherited(history(view, deployment.stack), deployment)):
+    releases = (deployment, *inherited(history(view, deployment.stack), deployment))
+    kept, upgrading = keeping(view, deployment, [s for each in releases for s in view.steps_of(each.id)])
+    survey = Survey((), goes_back=True, kept=kept)
+    for release in releases:
         steps = view.steps_of(release.id)
         survey.steps = [*survey.steps, *steps]
-        survey.standings |= {step.id: _standing_back(view, step, now) for step in steps}
+        for step in steps:
+            if task := upgrading.get(step.id):
+                survey.standings[step.id] = _upgrading(kind_of(step).standing(view, step, now), task)
+            else:
+                survey.standings[step.id] = DONE if step.id in kept else _standing_back(view, step, now)
         if todo := [step for step in survey.having(Progress.UNDOING) if step.state is not StepState.UNDONE]:
             break
-    busy = survey.having(Progress.UNDOING)
+    busy = [*survey.having(Progress.UNDOING), *survey.upgrading]
     stopping = any(step.object_kind is StepKind.SERVICE and step.action is StepAction.CREATE for step in busy)
     changing = any(step.object_kind is StepKind.SERVICE for step in busy)
     for step in reversed(todo):
         if step.object_kind is StepKind.SERVICE:
             waits = stopping and step.action is StepAction.REMOVE
         elif step.action is StepAction.REPLACE:
-            waits = any(each.object_kind is StepKind.SERVICE for each in todo)
+            waits = bool(upgrading) or any(each.object_kind is StepKind.SERVICE for each in todo)
         else:
             waits = changing and step.action is StepAction.CREATE
         if not waits:

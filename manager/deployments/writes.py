@@ -118,6 +118,24 @@ class SetStatus(Change):
 
 
 @dataclass(frozen=True)
+class NoteRoutes(Change):
+    """This change stores a deployment with what it has learnt of its routes."""
+
+    deployment: Deployment
+
+    def overtaken(self, tx: Transaction) -> bool:
+        """Return whether it was cancelled or superseded since."""
+        return _is_stale(tx, self.deployment)
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change."""
+        tx.update(self.deployment)
+
+    def __str__(self) -> str:
+        return f"release {self.deployment.number}: note its routes"
+
+
+@dataclass(frozen=True)
 class Trim(Change):
     """This change replaces an ended deployment's object by a smaller one, or deletes it."""
 

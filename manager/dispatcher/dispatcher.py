@@ -25,7 +25,7 @@ from cluster.protocol.messages import (
     SessionRedirect,
     Welcome,
 )
-from cluster.protocol.usage import NodeUsage, Trial
+from cluster.protocol.usage import NodeUsage, Probe, Trial
 from cluster.seams import SECOND, Clock, Random
 from cluster.states import NodeState
 from cluster.system.turns import Pace
@@ -34,6 +34,7 @@ from manager.controller.loop import ControlLoop
 from manager.dispatcher.activation import ServiceActivity
 from manager.dispatcher.channel import Channel, ChannelClosed, PeerIdentity
 from manager.dispatcher.liveness import SLOWEST, heartbeat_period
+from manager.dispatcher.queries.answers import Answers
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
 from manager.dispatcher.registration import is_valid_hello, register
@@ -230,6 +231,10 @@ class Dispatcher(ControlLoop):
         """Return these nodes' resource usage by node id, with the connection counts of the given tasks. The
         call requests new values, which a later call returns. The result is empty on a follower."""
         return self._term.inquiries.usage(tasks) if self._term is not None else {}
+
+    def answers(self, node_ids: Collection[str], probes: Mapping[str, Probe]) -> Mapping[str, Answers]:
+        """Return the routes' recent answers by service id, and request new ones; empty on a follower."""
+        return self._term.inquiries.answers(node_ids, probes) if self._term is not None else {}
 
     def counters(self) -> Mapping[str, NodeUsage]:
         """Return all nodes' recent usage counters by node id, and request new ones; empty on a follower."""

@@ -10,14 +10,16 @@ from cluster.seams import SECOND
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
 from manager.deployments.kinds.services import interference
-from manager.deployments.releases import history, last_good, newest
+from manager.deployments.releases import history, in_force, last_good, newest
 from manager.deployments.report import serving
 from manager.deployments.safe_defaults import takes_traffic
 from manager.explain.formatting import many
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.snapshot import group
-from manager.problems.services import SETBACK_SHOWN, tasks_key
+from manager.orchestrator.updates.request_errors import mostly_fail
+from manager.problems.services import SETBACK_SHOWN, of_service, service_kind, tasks_key
 from manager.problems.snapshot import Detector, Snapshot
+from manager.problems.standing import Standing
 from manager.store import View
 from manager.store.tables import stack_of
 
@@ -46,6 +48,16 @@ UNDONE = _kind(
     ended="Stack {subject} goes on as its failed deployment has left it.",
     hold=5 * SECOND,
 )
+ANSWERS_ERRORS = service_kind(
+    "route-errors",
+    level=Level.CRITICAL,
+    meaning="A service's tasks run, and most requests to its routes get a server error (5xx).",
+    cure=f"`shoal service logs NAME` may say why. {_WAY_BACK}",
+    ended="The routes of service {subject} no longer answer mostly with server errors.",
+    hold=30 * SECOND,
+    explained=False,
+)
+_LATEST_REQUESTS, _MIN_ERRORS = 20, 5
 
 
 def _detect(snapshot: Snapshot) -> Iterator[Problem]:
@@ -58,6 +70,31 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
             and (problem := _of_release(snapshot, release))
         ):
             yield problem
+    for standing in snapshot.standings:
+        if standing.service.id in snapshot.observed.answers and (problem := _of_answers(snapshot, standing)):
+            yield problem
+
+
+def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
+    service, stack = standing.service, stack_of(standing.service)
+    releases = history(snapshot.view, stack)
+    if not standing.running or standing.http_faults or (releases and releases[0].status.active):
+        return None  # another problem names the cause, or the deployment judges the route
+    # Errors from before the present tasks or the last release say nothing about them.
+    answers = snapshot.observed.answers[service.id].since(min(task.running_at for task in standing.running))
+    requests = answers.latest(_LATEST_REQUESTS, heard_after=releases[0].ended_at if releases else 0)
+    if requests.failed < _MIN_ERRORS or not mostly_fail(requests):
+        return None
+    name = service.spec.name
+    text = f"Service {name} answers most requests with a server error (5xx)."
+    advice = f"`shoal service logs {name}` may say why."
+    if release := in_force(releases):
+        text += f" Stack {stack} runs release {release.number}."
+        if good := last_good(releases[releases.index(release) :]):
+            # After a release that was taken back, a plain rollback would only return to the present one.
+            option = "" if release is releases[0] else f" --release {good.number}"
+            advice += f" `shoal rollback --stack {stack}{option}` returns to release {good.number}."
+    return of_service(service, ANSWERS_ERRORS, "answers", text, advice)
 
 
 def _of_release(snapshot: Snapshot, release: Deployment) -> Problem | None:
@@ -73,6 +110,7 @@ def _of_release(snapshot: Snapshot, release: Deployment) -> Problem | None:
         kind, text = LEFT_DOWN, f"{subject} has failed, and left {_named(services)} down."
     elif now - release.ended_at < SETBACK_SHOWN:
         undone = ", and was rolled back" if release.status is DeploymentStatus.ROLLED_BACK else ""
+        undone += f" except for {', '.join(release.kept)}" if undone and release.kept else ""
         kind, text, services = UNDONE, f"{subject} has failed{undone}.", [each for _, each in steps]
         advice = (
             f"`shoal releases --stack {release.stack} {release.number}` says why. Deploy a corrected release."
@@ -135,6 +173,8 @@ def _is_left_down(view: View, step: DeploymentStep, service: Service, now: int) 
 
 
 def _outcome(snapshot: Snapshot, told: Told) -> str:
+    if told.kind == ANSWERS_ERRORS.name:
+        return ""
     if all(stack_of(each.service) != told.stack for each in snapshot.standings):
         return f"Stack {told.stack} was removed."
     release = newest(snapshot.view, told.stack)
@@ -143,4 +183,4 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
     return ""
 
 
-DETECTOR = Detector((CRASHES, LEFT_DOWN, UNDONE), _detect, _outcome)
+DETECTOR = Detector((CRASHES, LEFT_DOWN, UNDONE, ANSWERS_ERRORS), _detect, _outcome)

@@ -17,6 +17,8 @@ from shoal.deploy.result import Failure, Result, Status
 
 _WAIT_SECONDS = 1.0
 """A wait is told once it has had the same reason for so long."""
+_UPGRADE_SECONDS = 10.0
+"""A start that takes longer than this may be an upgrade of data."""
 _MAX_WAITS = 10
 _MAX_FAILURES = 3
 _WRITTEN = {"create": "created", "update": "updated", "replace": "made anew", "remove": "removed"}
@@ -61,10 +63,20 @@ class News:
                     self._waits[position] = step.message, now
                 if line := self.wait_line(step, now - self._waits[position][1]):
                     waiting.append((step.progress is Progress.PENDING, position, line))
+                if step.upgrading and now - self._waits[position][1] >= _UPGRADE_SECONDS:
+                    yield position, _upgrade_line(release, step)
         if release.status == "rolling-back":
             cause = release.message.partition("\n")[0]
             yield -1, f"release {release.number} is being rolled back: {cause}"
         yield from ((position, line) for _, position, line in sorted(waiting)[:_MAX_WAITS])
+
+
+def _upgrade_line(release: Release, step: StepReport) -> str:
+    return (
+        f"service {step.name} may be upgrading its data, so only --timeout would stop it. "
+        f"`shoal service logs {step.name}` shows what it does. "
+        f"`shoal cancel --stack {release.stack}` goes back, even in the middle of an upgrade"
+    )
 
 
 def follow(
@@ -97,6 +109,9 @@ def follow(
     result.status = Status.UNCHANGED if now.unchanged else _STATUSES.get(now.status, Status.FAILED)
     if result.status not in (Status.DEPLOYED, Status.UNCHANGED):
         result.error, result.failures = "\n".join(_ending(engine, now)), list(failures.values())
+    elif now.failing and not now.unchanged:
+        result.warnings += now.message.splitlines()
+    result.kept = now.kept
     canaries = [step.name for step in now.steps if step.progress is Progress.CANARY]
     result.next = [f"shoal release {verb} {name}" for name in canaries for verb in ("promote", "abort")]
     return now
@@ -170,19 +185,28 @@ def _ending(engine: Engine, release: Release) -> Iterator[str]:
     if release.status in ("canary", "superseded"):
         return
     services = [step for step in release.steps if step.kind == "service" and step.action != "keep"]
-    left = any(
-        step.written and step.progress is not Progress.UNDONE and not step.migration for step in services
-    )
-    if release.rolls_back and not left:
+    left = {
+        step.name
+        for step in services
+        if step.written and step.progress is not Progress.UNDONE and not step.migration
+    }
+    if release.rolls_back and left.issubset(release.kept):
         ended = "has failed" if release.status == "failed" else f"is {release.status.replace('-', ' ')}"
-        yield f"Release {release.number} {ended}: the services are as before."
+        exception = f", except for {', '.join(release.kept)}" if release.kept else ""
+        yield f"Release {release.number} {ended}: the services are as before{exception}."
     if down := [each.service for each in release.serving if each.wanted and not each.running]:
         yield f"The site is DOWN: no task of {', '.join(down)} takes traffic."
+    elif release.failing:
+        yield f"Not working: {', '.join(release.failing[:_MAX_WAITS])}. The site may be DOWN."
     elif serving := [each for each in release.serving if each.wanted][:_MAX_WAITS]:
         counts = (f"{each.service} with {each.running} of {each.wanted} tasks" for each in serving)
         yield f"The site is up: {', '.join(counts)}."
-    if left and release.status != "rolled-back":
+    for name in release.failing[:_MAX_FAILURES]:
+        yield f"`shoal service logs {name}` shows that service's output."
+    if release.kept or (left and release.status != "rolled-back"):
         with suppress(ShoalError):  # the cause matters more
             listed = deployments.releases(engine, release.stack)
             if listed and listed.rollback_to:
-                yield f"`shoal rollback --stack {release.stack}` goes back to release {listed.rollback_to}."
+                command = f"`shoal rollback --stack {release.stack}`"
+                risk = ", and puts the old version on that data" if release.kept else ""
+                yield f"{command} goes back to release {listed.rollback_to}{risk}."

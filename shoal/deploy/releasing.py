@@ -258,7 +258,7 @@ def _action(step: StepReport) -> str:
 
 def _migrates(release: Release) -> bool:
     return release.active and any(
-        step.migration and step.progress is Progress.RUNNING for step in release.steps
+        step.upgrading or (step.migration and step.progress is Progress.RUNNING) for step in release.steps
     )
 
 

@@ -62,3 +62,5 @@ class Result(msgspec.Struct, rename="pascal"):
     """These commands end the wait of a canary."""
     release: int = 0
     """The deployment has this number among the stack's releases; 0: it has none."""
+    kept: list[str] = []
+    """The rollback has left these services on the new version."""

@@ -6,7 +6,10 @@ import { badge, link, make, patch, Table } from "./elements.js";
 import { rollbackTargets } from "./rules.js";
 
 const KINDS = { deployed: "good", crashing: "bad", failed: "bad", "rolled-back": "bad" };
-const result = (row) => row.Status + (row.Restores ? `, rollback to ${row.Restores}` : "");
+const result = (row) =>
+  row.Status +
+  (row.Restores ? `, rollback to ${row.Restores}` : "") +
+  (row.Kept?.length ? `, kept ${row.Kept.join(" ")}` : "");
 const to = (text, ...which) => make("a", { href: `#/release/${which.map(encodeURIComponent).join("/")}` }, text);
 export const releasesOf = (stack, text) => to(text, stack);
 export const releaseBadge = (row) => badge(result(row), KINDS[row.Status] ?? "warn");

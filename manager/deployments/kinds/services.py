@@ -172,7 +172,13 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
         return Standing(Progress.RUNNING, text, task, ready=state.reached)
     progress = Progress.DONE if state.met else Progress.CANARY if state.canary else Progress.RUNNING
     return Standing(
-        progress, state.text, state.task, state.until, state.crashes - step.crashes, state.reached
+        progress,
+        state.text,
+        state.task,
+        state.until,
+        state.crashes - step.crashes,
+        state.reached,
+        state.works,
     )
 
 
@@ -256,10 +262,14 @@ def _undone(view: View, step: DeploymentStep, now: int) -> Standing:
     service = view.get(Service, step.id if step.action is StepAction.REMOVE else step.object_id)
     if service is None or not step.was_ready:
         return DONE
-    # The version that ran before needs no watching.
+    # The old version is on probation too, as the new one may have changed its data. But a task that has run
+    # all the while is not, so the monitoring period of the update is not waited for.
     watched = service.update_status is not None and not update_paused(service)
     state = readiness(view, replace(service, update_status=None) if watched else service, READY, now)
     if state.failed:
         return Standing(Progress.FAILED, f"service {step.name}: {state.failed}", state.task)
-    running = Standing(Progress.RUNNING, state.text, state.task, crashes=state.crashes, ready=state.reached)
-    return DONE if state.met or (state.until and not state.crashes) else running._replace(until=state.until)
+    if state.met:
+        return DONE
+    return Standing(
+        Progress.RUNNING, state.text, state.task, state.until, state.crashes, state.reached, state.works
+    )

@@ -15,8 +15,9 @@ from cluster.protocol.messages import (
     VolumeOrder,
     VolumeOutcome,
 )
-from cluster.protocol.usage import NodeUsage, Trial
+from cluster.protocol.usage import NodeUsage, Probe, Trial
 from cluster.seams import Clock, Random
+from manager.dispatcher.queries.answers import Answers
 from manager.dispatcher.queries.connectivity import Paths
 from manager.dispatcher.queries.diagnoses import Diagnoses
 from manager.dispatcher.queries.down_nodes import DownNodes
@@ -84,6 +85,7 @@ class Inquiries:
             connected=sessions.keys(),
             left=left,
             used=self._usages.look(sessions),
+            answers=self._usages.answers(),
             reached=reached,
             lost_ways=lost.plain,
             lost_tunnels=lost.encrypted,
@@ -100,6 +102,14 @@ class Inquiries:
         counts of the given tasks."""
         self._usages.connections = tasks
         return self.requests(tasks, self._usages.trials)
+
+    def answers(self, node_ids: Collection[str], probes: Mapping[str, Probe]) -> Mapping[str, Answers]:
+        """Return the routes' recent answers. Ask these nodes for new counts, and have the probes sent."""
+        for service_id, probe in probes.items():
+            self._usages.probe(service_id, probe)
+        if asked := [*node_ids, *(probe.node_id for probe in probes.values())]:
+            self.requests(asked, self._usages.trials)
+        return self._usages.answers()
 
     def counters(self) -> Mapping[str, NodeUsage]:
         """Return all nodes' recent usage counters, and ask them for updates."""

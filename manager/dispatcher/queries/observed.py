@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from cluster.protocol.reachability import NodePath
 from cluster.seams import SECOND, Clock
+from manager.dispatcher.queries.answers import Answers
 from manager.dispatcher.queries.down_nodes import Reached
 from manager.dispatcher.queries.usages import Used
 from manager.health import ClusterHealth
@@ -25,7 +26,7 @@ class Certificate(NamedTuple):
 
 
 class Observed(NamedTuple):
-    """These are the leader's observations, all by node id except `trouble`, `raft` and `managers`."""
+    """These are the leader's observations, most of them by node id."""
 
     trouble: str = ""
     """This says why the leader can't do all of its work, and what to do."""
@@ -48,6 +49,8 @@ class Observed(NamedTuple):
     raft: RaftStatus | None = None
     managers: ClusterHealth | None = None
     """This follows from the managers' latest reports."""
+    answers: Mapping[str, Answers] = {}
+    """The routes have answered so in the last minutes, by service id."""
 
 
 class Refusals:

@@ -5,8 +5,9 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from cluster.protocol.messages import UsageRequest
-from cluster.protocol.usage import NodeUsage, Rate, Trial, busy, rates, request_rates
+from cluster.protocol.usage import NodeUsage, Probe, Rate, Trial, busy, rates, request_rates
 from cluster.seams import MILLISECOND, SECOND, Clock
+from manager.dispatcher.queries.answers import AnswerLog, Answers
 from manager.dispatcher.session import Session
 
 ASK_AGAIN = 1500 * MILLISECOND
@@ -47,6 +48,16 @@ class Usages:
         """The connections of these tasks, by node, are counted too."""
         self.trials: Mapping[str, Trial] = {}
         """Nodes count the HTTP requests of these trials apart, by service id."""
+        self._probes: dict[str, dict[str, Probe]] = {}
+        self._answers = AnswerLog()
+
+    def probe(self, service_id: str, probe: Probe) -> None:
+        """Send a probe with the next request to its node."""
+        self._probes.setdefault(probe.node_id, {})[service_id] = probe
+
+    def answers(self) -> Mapping[str, Answers]:
+        """Return how the routes have answered lately, by service id."""
+        return self._answers.recent(self._clock.now())
 
     def look(self, sessions: Mapping[str, Session]) -> Mapping[str, Used]:
         """Return the known usage, and ask these nodes for new samples, which the next call returns."""
@@ -56,7 +67,11 @@ class Usages:
             if session.usage and node_id not in self._asked:
                 self._asked[node_id] = now
                 session.send(
-                    UsageRequest(connections=self.connections.get(node_id, ()), trials=dict(self.trials))
+                    UsageRequest(
+                        connections=self.connections.get(node_id, ()),
+                        trials=dict(self.trials),
+                        probes=self._probes.pop(node_id, {}),
+                    )
                 )
         self._used = {id: used for id, used in self._used.items() if now - used.heard < _KEPT}
         return {id: used for id, used in self._used.items() if now - used.heard < STALE}
@@ -65,6 +80,7 @@ class Usages:
         """Record a node's usage sample."""
         known = self._used.get(node_id)
         before = known.usage if known is not None else None
+        self._answers.add(before, usage, self._clock.now())
         self._used[node_id] = Used(
             usage,
             busy(before, usage),

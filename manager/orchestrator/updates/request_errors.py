@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from cluster.extensions.canary import release
 from cluster.extensions.http import is_routed
 from cluster.objects import Node, Service, Task
-from cluster.protocol.usage import NodeUsage, RequestUsage, Trial
+from cluster.protocol.usage import NodeUsage, RequestUsage, Trial, requests_between
 from cluster.seams import SECOND, Clock
 from cluster.states import TaskState, UpdateState
 from manager.controller.loop import PeriodicController
@@ -48,12 +48,7 @@ def awaits_requests(service: Service) -> bool:
 def between(before: Samples, now: Samples, service_id: str) -> RequestUsage:
     """Return a service's requests from one count of the nodes to the next. A node's numbers reach back to its
     proxy's start, so they say nothing where it has no earlier count, or has begun anew."""
-    deltas = []
-    for node_id in before.keys() & now.keys():
-        old, new = (each[node_id].requests.get(service_id, RequestUsage()) for each in (before, now))
-        if new.requests >= old.requests and new.failed >= old.failed:
-            deltas.append(RequestUsage(new.requests - old.requests, new.failed - old.failed))
-    return _sum(deltas)
+    return _sum(requests_between(before[id], now[id], service_id) for id in before.keys() & now.keys())
 
 
 def on_trial(before: Samples, now: Samples, service_id: str, trial: int, *, lenient: bool) -> RequestUsage:
@@ -91,6 +86,11 @@ def too_many(periods: Iterable[RequestUsage], limit: float) -> str:
     if total.requests < MIN_REQUESTS or total.failed <= limit * total.requests:
         return ""
     return f"{total.failed / total.requests:.0%} of its HTTP requests fail"
+
+
+def mostly_fail(usage: RequestUsage) -> bool:
+    """Return whether more than half of these requests have got a server error."""
+    return 2 * usage.failed > usage.requests
 
 
 @dataclass
@@ -141,9 +141,9 @@ class RequestErrors(PeriodicController):
             del self.reasons[id]
         if not services:
             return now + PERIOD
-        self._asked(_proxies(view), trials)
+        self._asked(proxies(view), trials)
         await self.clock.sleep(ANSWERED)
-        judge = partial(self._judge, view, self._asked(_proxies(view), trials))
+        judge = partial(self._judge, view, self._asked(proxies(view), trials))
         writes = []
         for service, write in self.each(services.values(), judge):
             writes += self.retries.guarded([(service.id, write)])
@@ -204,7 +204,8 @@ def _watched(service: Service) -> bool:
     return updating and is_routed(service.spec.labels) and release(service.spec.labels).errors < 1
 
 
-def _proxies(view: View) -> list[str]:
+def proxies(view: View) -> list[str]:
+    """Return the ids of the nodes that take HTTP requests."""
     ports = ((node.id, node.description) for node in view.all(Node))
     return [id for id, description in ports if description.http_port or description.https_port]
 

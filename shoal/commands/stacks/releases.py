@@ -61,6 +61,7 @@ def releases(session: Session, number: int | None, stack: str | None, form: str,
 def _row(release: Release) -> Record:
     subject = release.subject
     commit, dash, mark = release.commit.partition("-")
+    result = release.status + (f", rollback to {release.restores}" if release.restores else "")
     return Record(
         {
             "Release": str(release.number),
@@ -68,7 +69,7 @@ def _row(release: Release) -> Record:
             "User": release.user,
             "Commit": commit[:_COMMIT_WIDTH] + dash + mark,
             "Subject": f"{subject[: _SUBJECT_WIDTH - 1]}…" if len(subject) > _SUBJECT_WIDTH else subject,
-            "Result": release.status + (f", rollback to {release.restores}" if release.restores else ""),
+            "Result": result + (f", kept {' '.join(release.kept)}" if release.kept else ""),
             "Message": release.message,
         }
     )

@@ -28,6 +28,7 @@ from shoal.daemon.membership import Membership, MembershipStore
 from worker.agent.agent import Agent, NodeEvents
 from worker.agent.execution.task_executor import TaskExecutor
 from worker.agent.find_leader import SessionClosed
+from worker.agent.route_probes import probe_all
 from worker.agent.session import Session
 from worker.agent.state import AgentState
 from worker.agent.transport import TLSConnector
@@ -307,8 +308,10 @@ class AgentRunner:
 
     async def _count(self, request: UsageRequest) -> NodeUsage:
         trials = await self._network.http_trials(request.trials)
+        probed = await probe_all(self._network, request.probes)
         usage = await asyncio.to_thread(count, self._engine, self._clock, frozenset(request.connections))
-        return replace(usage, requests=by_service(await self._network.http_requests()), trials=trials)
+        requests = by_service(await self._network.http_requests())
+        return replace(usage, requests=requests, trials=trials, probed=probed)
 
     def _describe(self) -> NodeDescription:
         settings = self._engine.settings()

@@ -41,7 +41,7 @@ from manager.controller.board import Board
 from manager.data.claims import ClaimController
 from manager.data_moves import nodes as moves
 from manager.data_moves.controller import DataMover
-from manager.deployments.controller import Deployer
+from manager.deployments.controller import AskRoutes, Deployer
 from manager.orchestrator.failover import TaskFailover
 from manager.orchestrator.orchestrator import Orchestrator
 from manager.orchestrator.reaper import Reaper
@@ -88,6 +88,7 @@ class Live:
         self.starts: Counter[tuple[str, str]] = Counter()
         self.each_tick: Callable[[], object] = lambda: None
         self.generation = 0
+        self.ask_routes: AskRoutes = lambda nodes, probes: {}
         self.pull: Callable[[Task], TaskStatus | None] = lambda _: None
         """A status from this overrules the one that a node reports of an image's pull."""
         self.amend: Callable[[Task, TaskStatus], TaskStatus] = lambda _, status: status
@@ -115,7 +116,7 @@ class Live:
             *(ClaimController(store, clock), TaskFailover(store, clock, lambda: scheduler.table)),
             DataMover(store, clock, rng, lambda *_: True),
             *(scheduler, Reaper(store, clock), VersionCollector(store, clock)),
-            Deployer(store, clock, rng, lambda: self.generation),
+            Deployer(store, clock, rng, lambda: self.generation, lambda *asked: self.ask_routes(*asked)),
             Remover(store, clock, rng, lambda *_: True),
             Expirer(store, clock, rng, lambda: self.generation),
         ]

@@ -128,7 +128,7 @@ async def test_a_slot_whose_task_went_with_a_removed_node_is_not_given_up(live: 
 
 
 async def test_a_service_that_has_just_gone_back_counts_as_one_that_works(live: Live) -> None:
-    await live.deploy(service("web", port=80))
+    await live.deploy(service("web", port=80, Spec={"RollbackConfig": {"Monitor": 30 * SECOND}}))
     release = await live.post(
         service("web", "v2", port=80), service("other", "long", Spec={"Mode": {"ReplicatedJob": {}}})
     )

@@ -8,8 +8,10 @@ from msgspec.structs import replace
 from cluster.objects import Deployment, DeploymentStep, Endpoint, Secret, Service, TakenPort, Task
 from cluster.objects.deployment import DeploymentStatus, StepState
 from cluster.objects.service import JobProblem, JobStatus, UpdateStatus
+from cluster.protocol.usage import RequestUsage
 from cluster.spec import EndpointSpec, PortConfig, ReplicatedJobMode, SecretSpec, ServiceMode
 from cluster.states import TaskReason, TaskState, UpdateState
+from manager.dispatcher.queries.answers import Answers, Count
 from manager.problems.services import SETBACK_SHOWN
 from tests.support.certificates import certificate
 from tests.unit.problems.cluster_cases import ROUTE
@@ -140,6 +142,15 @@ async def _(scene):
     yield
     await scene.status(listening=(80,))
     await release(scene, 2, DeploymentStatus.DEPLOYED)
+
+
+@case("route-errors", "no longer answer mostly")
+async def _(scene):
+    await release(scene, 1, DeploymentStatus.DEPLOYED)
+    await release(scene, 2, DeploymentStatus.DEPLOYED)
+    scene.observations["answers"] = {"web": Answers((Count(scene.now, scene.now + 1, RequestUsage(9, 8)),))}
+    yield
+    scene.observations["answers"] = {"web": Answers((Count(scene.now, scene.now + 1, RequestUsage(30, 8)),))}
 
 
 @case("port-taken", "No other program")

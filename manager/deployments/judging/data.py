@@ -1,0 +1,100 @@
+"""A new version may rewrite a service's data. This says which services have data, and when they may. Pure."""
+
+from cluster.extensions.readiness import readiness, ready_ports
+from cluster.objects import DeploymentStep, Service, Task
+from cluster.objects.deployment import StepKind, StepState
+from cluster.states import TaskReason, TaskState
+from cluster.values.cluster_images import is_cluster_image
+from cluster.volumes.task_data import data_of, data_of_spec, is_declared
+from manager.deployments.kinds.services import is_back, way_back
+from manager.failover.awaited import on_down_node
+from manager.orchestrator.jobs.job import is_job
+from manager.store import View
+
+
+def has_data(view: View, step: DeploymentStep) -> bool:
+    """Return whether a step's service writes data that outlives its tasks.
+
+    Data that is declared as shared does not count: two versions may use it at the same time.
+    """
+    spec, service = step.service, view.get(Service, step.object_id)
+    if spec is None or service is None or is_job(service):
+        return False
+    if any(mount.type == "cluster" and not mount.read_only for mount in spec.task_template.mounts):
+        return True
+    reported = (data for task in view.tasks_of_service(service.id) for data in data_of(task))
+    image_volumes = (data for data in reported if data.mount is None)
+    every = (*data_of_spec(service.id, spec), *image_volumes)
+    return any(data.written and not is_declared(spec.labels, data) for data in every)
+
+
+def is_database(view: View, step: DeploymentStep) -> bool:
+    """Return whether a node has recognised a database server's files in the service's data."""
+    return any(task.status.databases for task in view.tasks_of_service(step.object_id))
+
+
+def image_id(image: str) -> str:
+    """Return an image's digest, or its name if it has none: one build may have a name for each service."""
+    return image.rpartition("@")[2]
+
+
+def new_image(step: DeploymentStep) -> str:
+    """Return the `image_id` that a step gives its service; "" for other steps."""
+    return image_id(step.service.task_template.image) if step.service else ""
+
+
+def old_image(step: DeploymentStep) -> str:
+    """Return the `image_id` to which a step's service would go back, or ""."""
+    return image_id(way_back(step.before).spec.task_template.image) if step.before else ""
+
+
+def has_new_image(step: DeploymentStep) -> bool:
+    """Return whether a step gives an existing service another image."""
+    return step.service is not None and step.before is not None and new_image(step) != old_image(step)
+
+
+def is_built(step: DeploymentStep) -> bool:
+    """Return whether the service's image is built from the project's files."""
+    return step.service is not None and is_cluster_image(step.service.task_template.image)
+
+
+def upgrading_task(view: View, step: DeploymentStep) -> Task | None:
+    """Return a task of the step's version that may be upgrading its data. No default timer stops it."""
+    service = view.get(Service, step.object_id) if step.object_kind is StepKind.SERVICE else None
+    if service is None or step.state is not StepState.APPLIED or is_back(service):
+        return None
+    if not (step.changed or service.updating):
+        return None
+    starting = (
+        task
+        for task in view.tasks_of_service(service.id)
+        if _is_starting(task) and not on_down_node(view, task) and _may_be_upgrading(step, task)
+    )
+    task = next(starting, None)
+    return task if task is not None and has_data(view, step) else None
+
+
+def _is_starting(task: Task) -> bool:
+    """A prepared task that is told to run may have started before its node's report arrives."""
+    is_prepared = task.status.state is TaskState.READY and not task.status.error
+    return task.desired_state is TaskState.RUNNING and (
+        is_prepared or task.status.state is TaskState.STARTING
+    )
+
+
+def _may_be_upgrading(step: DeploymentStep, task: Task) -> bool:
+    """Most programs upgrade their data before they listen. One that answers an HTTP check is past that."""
+    reason, check = task.status.reason, readiness(task.service_labels)
+    has_ports = bool(ready_ports(task.service_labels))
+    # A node reports a failing check only once the awaited ports listen.
+    listens = has_ports and reason in (TaskReason.UNHEALTHY, TaskReason.NOT_READY)
+    if not listens:
+        return True
+    answers_http = reason == TaskReason.NOT_READY and not (check and check.command)
+    return not answers_http and may_upgrade_while_listening(step)
+
+
+def may_upgrade_while_listening(step: DeploymentStep) -> bool:
+    """Some servers listen at once, and are unhealthy or answer 503 until their data is upgraded. That is
+    expected of a newly pulled image. Of the project's own build, it is far more likely a bad release."""
+    return has_new_image(step) and not is_built(step)

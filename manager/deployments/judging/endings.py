@@ -1,0 +1,187 @@
+"""This gives a deployment's next status, with the message that explains it. Pure."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from cluster.api.deployments import Progress
+from cluster.objects import Deployment, DeploymentStep, Service, Task
+from cluster.objects.deployment import DeploymentStatus, RouteState, Stage, StepAction, StepKind, StepState
+from cluster.seams import SECOND
+from cluster.states import UpdateState
+from manager.deployments.judging.data import has_data
+from manager.deployments.judging.deadlines import TIMEOUT
+from manager.deployments.judging.routes import RouteFailure, serving_task
+from manager.deployments.kinds.services import interference, keeps_change
+from manager.deployments.releases import history, inherited
+from manager.deployments.survey import Survey
+from manager.orchestrator.readiness import readiness
+from manager.store import View
+
+_MAX_LISTED = 10
+_GIVEN_UP = (DeploymentStatus.FAILED, DeploymentStatus.CANCELLED, DeploymentStatus.ROLLED_BACK)
+
+
+class Ending(NamedTuple):
+    """These become the deployment's fields of the same names."""
+
+    status: DeploymentStatus
+    message: str = ""
+    kept: tuple[str, ...] = ()
+    failing: tuple[str, ...] = ()
+
+
+def after_failure(view: View, deployment: Deployment, failed: Sequence[DeploymentStep]) -> Ending | None:
+    """Return what the failed steps mean for the deployment; None if its other steps go on."""
+    reasons = _listed(step.error for step in failed)
+    overtaken = any(step.object_kind is StepKind.SERVICE and interference(view, step) for step in failed)
+    # A service that was broken before, and is left as it is, is no reason to take the others back.
+    broken = any((step.changed or step.was_ready) and not _file_forbids_rollback(step) for step in failed)
+    if deployment.rolls_back and (overtaken or broken):
+        return Ending(DeploymentStatus.ROLLING_BACK, reasons)
+    refused = any(step.object_kind is StepKind.IMAGE or (step.changed and not step.since) for step in failed)
+    return Ending(DeploymentStatus.FAILED, reasons) if overtaken or refused else None
+
+
+def after_last_step(
+    view: View, deployment: Deployment, survey: Survey, routes: Sequence[RouteFailure]
+) -> Ending:
+    """Return the end of a deployment that has nothing left to write or to wait for."""
+    blocked = [step for step in survey.steps if step.id in survey.blocked]
+    failed, canaries = survey.having(Progress.FAILED), survey.having(Progress.CANARY)
+    failing = _names(route.step for route in routes)
+    if canaries and not failed:
+        texts = [f"service {step.name}: {survey.standings[step.id].text}" for step in canaries]
+        after = ["After the promotion, the same command deploys the rest"] if blocked else []
+        return Ending(DeploymentStatus.CANARY, _listed([*texts, *after]))
+    if not failed and not blocked:
+        # These routes did not work before either. That is no fault of a release, but a rollback was in vain.
+        status = DeploymentStatus.FAILED if routes and deployment.restores else DeploymentStatus.DEPLOYED
+        return Ending(status, _listed(route.text for route in routes), failing=failing)
+    in_vain = (f"service {step.name} {survey.standings[step.id].text} in vain" for step in blocked[:1])
+    reasons = _listed([step.error for step in failed] or in_vain)
+    half_done = any(step.stage < Stage.CLEAN_UP for step in blocked)
+    if deployment.rolls_back and half_done and not any(map(_file_forbids_rollback, failed)):
+        return Ending(DeploymentStatus.ROLLING_BACK, reasons)
+    returned = failed and all(update_state(view, step) is UpdateState.ROLLBACK_COMPLETED for step in failed)
+    status = DeploymentStatus.ROLLED_BACK if returned else DeploymentStatus.FAILED
+    return Ending(status, "\n".join([reasons, *_versions_left(survey)]), failing=failing)
+
+
+def during_upgrade(survey: Survey, upgrading: Sequence[DeploymentStep]) -> Ending:
+    """Return the end of a deployment that waits no longer for an upgrade of data, and stops nothing."""
+    lines = [_listed(map(_left_running, upgrading)), *_versions_left(survey)]
+    return Ending(DeploymentStatus.FAILED, "\n".join(lines), failing=_names(upgrading))
+
+
+def after_rollback(
+    view: View, deployment: Deployment, survey: Survey, routes: Sequence[RouteFailure], now: int
+) -> Ending:
+    """Return the end of a deployment that has been taken back as far as it can be."""
+    stuck = [step for step in survey.steps if step.state is StepState.STUCK]
+    kept = [step for step in survey.steps if step.id in survey.kept and step.service]
+    broken = [each for each in routes if deployment.routes[each.step.object_id] is not RouteState.FAILING]
+    errors = [*(step.error for step in stuck), *(route.text for route in broken)]
+    faults = [f"The way back has failed, too: {error}" for error in errors]
+    faults += map(_left_running, survey.upgrading)
+    faults += [
+        f"Not taken back: service {step.name} stays on the new version, with what somebody else has changed"
+        for step in survey.steps
+        if step.id not in survey.kept and keeps_change(view, step)
+    ]
+    also = [
+        f"Release {each.number} was still on trial, and is taken back with it"
+        for each in inherited(history(view, deployment.stack), deployment)
+    ]
+    lines = [deployment.message, *also[:_MAX_LISTED], *faults[:_MAX_LISTED]]
+    lines += _not_undone(view, survey, kept, stuck)
+    failing = [step for step in stuck if step.before is not None]
+    failing += [step for step in survey.steps if step.was_ready and _is_down(view, step, now)]
+    failing += [route.step for route in routes]
+    status = DeploymentStatus.FAILED if faults else _status_after_rollback(deployment, survey.steps)
+    return Ending(status, "\n".join(lines), _names(kept), _names(e for e in failing if not e.follows))
+
+
+def with_running_migrations(view: View, deployment: Deployment, ending: Ending) -> Ending:
+    """Add to a failure's message which migrations are left to finish."""
+    running = [
+        step.name
+        for step in (view.steps_of(deployment.id) if ending.status in _GIVEN_UP else ())
+        if step.migration and not all(map(_is_over, view.tasks_of_service(step.object_id)))
+    ]
+    note = f"\nStill running at its end: {_listed(running, ', ')}. A migration is left to finish"
+    return ending._replace(message=ending.message + note) if running else ending
+
+
+def update_state(view: View, step: DeploymentStep) -> UpdateState | None:
+    """Return the state of the rolling update that a step has begun."""
+    service = view.get(Service, step.object_id) if step.action is StepAction.UPDATE else None
+    return service.update_status.state if service and service.update_status else None
+
+
+def _status_after_rollback(deployment: Deployment, steps: Sequence[DeploymentStep]) -> DeploymentStatus:
+    if deployment.cancelled_by:
+        return DeploymentStatus.CANCELLED
+    if any(step.migration and step.state is StepState.FAILED for step in steps):
+        return DeploymentStatus.FAILED
+    undone = (step for step in steps if step.state is StepState.UNDONE)
+    took_services_back = any(step.object_kind is StepKind.SERVICE or step.old_network for step in undone)
+    return DeploymentStatus.ROLLED_BACK if took_services_back else DeploymentStatus.FAILED
+
+
+def _not_undone(
+    view: View, survey: Survey, kept: Sequence[DeploymentStep], stuck: Sequence[DeploymentStep]
+) -> Iterator[str]:
+    if names := _names(step for step in stuck if has_data(view, step)):
+        yield (
+            f"The new version may have changed the data of {_listed(names, ', ')}. If the old one refuses "
+            "that data, run `shoal deploy` with a corrected new version, or restore a backup"
+        )
+    if kept:
+        yield (
+            f"Kept on the new version: {_listed(_names(kept), ', ')}. "
+            "The old version may not be able to read the data that the new one has written"
+        )
+    if jobs := _names(s for s in survey.steps if s.one_way and s.service and s.since and s.changed):
+        yield f"Not undone: the work of {_listed(jobs, ', ')}, as no job is run backwards"
+
+
+def _is_down(view: View, step: DeploymentStep, now: int) -> bool:
+    service = view.get(Service, step.object_id)
+    if service is None or step.one_way or serving_task(view, step):
+        return False
+    return not readiness(view, service, now=now).works
+
+
+def _left_running(step: DeploymentStep) -> str:
+    return (
+        f"service {step.name} is not ready after {TIMEOUT // SECOND} s, and is left running, as it may be "
+        "upgrading its data. Once it is ready, `shoal deploy` completes the release"
+    )
+
+
+def _versions_left(survey: Survey) -> list[str]:
+    """Say what a failure leaves on which version, if nothing is taken back."""
+    ahead = [step.name for step in survey.having(Progress.DONE) if step.changed and step.service]
+    unwritten = survey.having(Progress.PENDING)
+    behind = [step.name for step in unwritten if step.changed and step.object_kind is StepKind.SERVICE]
+    lists = {"These have the new version": ahead, "These are left as they were": behind}
+    return [f"{text}: {_listed(names, ', ')}" for text, names in lists.items() if names]
+
+
+def _file_forbids_rollback(step: DeploymentStep) -> bool:
+    config = step.service.update_config if step.service and not step.follows else None
+    return config is not None and config.failure_action != "rollback"
+
+
+def _is_over(task: Task) -> bool:
+    return task.status.state.terminal or task.desired_state.stops
+
+
+def _names(steps: Iterable[DeploymentStep]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(step.name for step in steps))
+
+
+def _listed(texts: Iterable[str], separator: str = "\n") -> str:
+    distinct = list(dict.fromkeys(texts))
+    more = [f"and {len(distinct) - _MAX_LISTED} more"] if len(distinct) > _MAX_LISTED else []
+    return separator.join([*distinct[:_MAX_LISTED], *more])

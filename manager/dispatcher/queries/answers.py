@@ -1,0 +1,82 @@
+"""The leader remembers how each service's HTTP routes have answered lately.
+
+It reads that from the nodes' usage samples, whoever has asked for them. Times are the leader's, in Unix ns.
+"""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from cluster.protocol.usage import NodeUsage, RequestUsage, requests_between
+from cluster.seams import SECOND
+
+REMEMBERED = 300 * SECOND
+_SAME_ROUND = 2 * SECOND
+"""Counts that are this close are taken together, so that no single node speaks for a route."""
+_MAX_ENTRIES = 200
+_TRIM_INTERVAL = 5 * SECOND
+
+
+class Count(NamedTuple):
+    """One node has routed these requests between two of its samples."""
+
+    began: int
+    ended: int
+    usage: RequestUsage
+
+
+class Answers(NamedTuple):
+    """These are one service's answers, the oldest first. Each of `probes` is a time and an HTTP status."""
+
+    counts: tuple[Count, ...] = ()
+    probes: tuple[tuple[int, int], ...] = ()
+
+    def since(self, time: int) -> "Answers":
+        """Return the answers that were certainly given after a time."""
+        return Answers(
+            tuple(count for count in self.counts if count.began >= time),
+            tuple(probe for probe in self.probes if probe[0] >= time),
+        )
+
+    def latest(self, requests: int, heard_after: int = 0) -> RequestUsage:
+        """Sum up the newest counts, going back until they have this many requests."""
+        total = failed = 0
+        for count in reversed(self.counts):
+            has_enough = total >= requests and count.ended < self.counts[-1].ended - _SAME_ROUND
+            if has_enough or count.ended <= heard_after:
+                break
+            total, failed = total + count.usage.requests, failed + count.usage.failed
+        return RequestUsage(total, failed)
+
+
+class AnswerLog:
+    """The log has the answers by service id. Its values are immutable, as decisions may run in threads."""
+
+    def __init__(self) -> None:
+        self._answers: dict[str, Answers] = {}
+        self._trimmed_at = 0
+
+    def add(self, before: NodeUsage | None, usage: NodeUsage, now: int) -> None:
+        """Record what a node has counted since its sample `before`, and what its probes have got."""
+        self._trim(now)
+        for service_id in usage.requests.keys() | usage.probed.keys():
+            counts, probes = self._answers.get(service_id, Answers())
+            if before is not None and (routed := requests_between(before, usage, service_id)).requests:
+                counts += (Count(now - (usage.at - before.at), now, routed),)
+            if service_id in usage.probed:
+                probes += ((now, usage.probed[service_id]),)
+            if counts or probes:
+                self._answers[service_id] = Answers(counts[-_MAX_ENTRIES:], probes[-_MAX_ENTRIES:])
+
+    def recent(self, now: int) -> Mapping[str, Answers]:
+        """Return the answers of the last minutes."""
+        self._trim(now)
+        return dict(self._answers)
+
+    def _trim(self, now: int) -> None:
+        if now < self._trimmed_at:  # the clock was set back, so old answers would pass for new ones
+            self._answers = {}
+        elif now < self._trimmed_at + _TRIM_INTERVAL:
+            return
+        kept = ((id, answers.since(now - REMEMBERED)) for id, answers in self._answers.items())
+        self._answers = {id: answers for id, answers in kept if answers.counts or answers.probes}
+        self._trimmed_at = now

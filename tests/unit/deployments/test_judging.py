@@ -1,0 +1,229 @@
+"""A release is judged by its answers, and neither a timer nor a rollback makes data worse."""
+
+from collections.abc import Callable, Collection, Mapping
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.objects import Node, Task, TaskStatus
+from cluster.protocol.usage import NodeUsage, Probe, RequestUsage
+from cluster.seams import SECOND
+from cluster.states import TaskReason, TaskState
+from manager.dispatcher.queries.answers import AnswerLog, Answers
+from manager.dispatcher.queries.usages import ASK_AGAIN
+from tests.unit.deployments.live import PATH, Json, Live, service
+from tests.unit.deployments.shop import preview, secret, with_secret
+from tests.unit.deployments.test_following import deploy
+
+ROUTE = {"Labels": {"shoal.http.host": "shop.example.org", "shoal.http.port": "80"}}
+
+
+def volume(name: str) -> Json:
+    return {"Mounts": [{"Type": "volume", "Source": f"shop_{name}", "Target": "/data"}]}
+
+
+def db(image: str) -> Json:
+    return service("db", image, port=5432, Container=volume("db"))
+
+
+def site(image: str, database: str = "db7") -> list[Json]:
+    return [
+        service("proxy", "nginx", Spec=ROUTE, DependsOn="web"),
+        service("web", image, port=8000, Container=volume("uploads"), DependsOn="db"),
+        service("worker", image, Container=volume("uploads")),
+        db(database),
+    ]
+
+
+async def skip(live: Live, seconds: int) -> None:
+    await live.run(3)
+    for _ in range(seconds // 20):
+        await live.clock.advance(20 * SECOND)
+        await live.run(0)
+
+
+class Ingress:
+    """The proxy gets `visits` requests for each sample. It answers 502 without web, and 500 for a bad one."""
+
+    def __init__(self, live: Live, visits: int) -> None:
+        self._live, self._visits, self._log = live, visits, AnswerLog()
+        self._sample = NodeUsage(at=live.clock.monotonic())
+        self.status: Callable[[], int] = self._status_of_web
+
+    async def open(self, *services: Json) -> "Ingress":
+        node = self._live.view.get(Node, "host1")
+        opened = replace(node, description=replace(node.description, http_port=80))
+        await self._live.store.update(lambda tx: tx.update(opened))
+        await self._live.deploy(*services)
+        self._live.ask_routes = self._ask
+        return self
+
+    def _status_of_web(self) -> int:
+        images = self._live.images().get("web")
+        return 502 if not images else 500 if "bad" in min(images) else 200
+
+    def _ask(self, nodes: Collection[str], probes: Mapping[str, Probe]) -> Mapping[str, Answers]:
+        clock, before = self._live.clock, self._sample
+        if nodes and clock.monotonic() - before.at >= ASK_AGAIN:
+            id, status = self._live.service("proxy").id, self.status()
+            old = before.requests.get(id, RequestUsage())
+            new = RequestUsage(old.requests + self._visits, old.failed + self._visits * (status >= 500))
+            self._sample = NodeUsage(
+                clock.monotonic(), requests={id: new}, probed=dict.fromkeys(probes, status)
+            )
+            self._log.add(before, self._sample, clock.now())
+        return self._log.recent(clock.now())
+
+
+@pytest.mark.parametrize("visits", [0, 1, 50])
+async def test_errors_behind_a_proxy_take_the_application_back_but_not_its_database(
+    live: Live, visits: int
+) -> None:
+    await Ingress(live, visits).open(*site("v1"))
+    posted = await live.post(*site("bad", "db8"))
+    await live.run(5)
+    await live.elect()
+    release = await live.ended(posted, 30)
+    assert (release["Status"], release["Kept"], release["Failing"]) == ("rolled-back", ["shop_db"], [])
+    assert "the route of service shop_proxy answers with server errors" in release["Message"]
+    assert live.images() == {"proxy": {"nginx"}, "web": {"v1"}, "worker": {"v1"}, "db": {"db8"}}
+
+
+@pytest.mark.parametrize("visits", [0, 1, 50])
+async def test_neither_a_gap_nor_a_stray_error_fails_or_delays_a_release(live: Live, visits: int) -> None:
+    ingress = await Ingress(live, visits).open(*site("v1"))
+    posted = await live.post(*site("slow"))
+    while live.images().get("web") != {"slow"}:
+        await live.run(0)
+    statuses = iter([200, 500])
+    ingress.status = lambda: next(statuses, 200)
+    assert (await live.ended(posted, 8))["Status"] == "deployed"
+
+
+@pytest.mark.parametrize("visits", [0, 5])
+async def test_a_route_that_was_broken_fails_no_release_but_a_rollback(live: Live, visits: int) -> None:
+    await Ingress(live, visits).open(*site("bad"))
+    release = await live.deploy(*site("bad2"))
+    assert (release["Status"], release["Failing"]) == ("deployed", ["shop_proxy"])
+    assert (await live.roll_back())["Status"] == "failed"
+    assert live.images()["web"] == {"bad"}
+
+
+async def test_a_site_that_still_answers_errors_after_the_rollback_is_not_called_up(live: Live) -> None:
+    ingress = await Ingress(live, 3).open(*site("v1"))
+    ingress.status = lambda: 500 if live.starts["web", "v2"] else 200
+    result, _ = await deploy(live, *site("v2"))
+    assert result.status.exit_code == 1
+    assert "The way back has failed, too: the route" in result.error
+    assert "The site is up" not in result.error
+
+
+async def test_a_server_may_answer_503_while_it_upgrades_its_data(live: Live) -> None:
+    old, new = (service("proxy", image, Spec=ROUTE, Container=volume("home")) for image in ("v1", "v2"))
+    ingress = await Ingress(live, 1).open(old)
+    ingress.status = lambda: 503 if live.starts["proxy", "v2"] else 200
+    posted = await live.post(new)
+    await skip(live, 200)
+    assert (await live.api.ok("GET", f"{PATH}/2"))["Steps"][-1]["Upgrading"]
+    ingress.status = lambda: 200
+    assert (await live.ended(posted))["Status"] == "deployed"
+
+
+async def test_an_old_version_that_crashes_soon_after_its_start_is_not_back(live: Live) -> None:
+    await live.deploy(db("db7"))
+
+    def refuse_data(task: Task, status: TaskStatus) -> TaskStatus:
+        ran = task.running and live.clock.now() - task.running_at > 2 * SECOND
+        return TaskStatus(state=TaskState.FAILED) if ran and live.starts["db", "crash"] else status
+
+    live.amend = refuse_data
+    release = await live.deploy(db("crash"))
+    assert (release["Status"], release["Failing"]) == ("failed", ["shop_db"])
+    assert "may have changed the data of shop_db" in release["Message"]
+
+
+@pytest.mark.parametrize("web", ["v1", "deaf", "crash"])
+async def test_no_default_timer_stops_an_upgrade(live: Live, web: str) -> None:
+    await live.deploy(db("db7"), service("web", port=80))
+    posted = await live.post(db("deaf8"), service("web", web, port=80, DependsOn="db"))
+    await skip(live, 640)
+    release = await live.ended(posted, 5)
+    assert release["Status"] == "failed"
+    assert "shop_db is not ready after 600 s, and is left running" in release["Message"]
+    assert (live.starts["db", "db7"], live.starts["db", "deaf8"]) == (1, 1)
+    assert (await live.roll_back())["Status"] == "deployed"
+    assert live.images() == {"db": {"db7"}, "web": {"v1"}}
+
+
+@pytest.mark.parametrize("web", ["v1", "crash"])
+@pytest.mark.parametrize("timeout", [0, 20])
+async def test_a_cancel_or_a_timeout_does_stop_it(live: Live, web: str, timeout: int) -> None:
+    await live.deploy(db("db7"), service("web"))
+    posted = await live.post(db("deaf8"), service("web", web, DependsOn="db"), Timeout=timeout)
+    await live.run(10)
+    if not timeout:
+        await live.api.ok("POST", f"{PATH}/2/cancel")
+    assert (await live.ended(posted, 40))["Status"] == ("rolled-back" if timeout else "cancelled")
+    assert live.images() == {"db": {"db7"}, "web": {"v1"}}
+
+
+@pytest.mark.parametrize(("reason", "waits"), [(TaskReason.NOT_READY, False), (TaskReason.UNHEALTHY, True)])
+async def test_a_task_that_answers_its_readiness_check_is_not_upgrading(
+    live: Live, reason: TaskReason, waits: bool
+) -> None:
+    await live.deploy(db("db7"))
+
+    def hold(task: Task, status: TaskStatus) -> TaskStatus:
+        is_new = task.spec.image == "db8" and status.state is TaskState.RUNNING
+        return replace(status, state=TaskState.STARTING, reason=reason) if is_new else status
+
+    live.amend = hold
+    await live.post(db("db8"))
+    await skip(live, 60)
+    await live.run(10)
+    assert bool(live.view.active_deployments()) is waits
+
+
+@pytest.mark.parametrize("timeout", [0, 30])
+async def test_a_grace_period_does_not_count(live: Live, timeout: int) -> None:
+    patient = {"StopGracePeriod": 1800 * SECOND, **volume("jobs")}
+    await live.deploy(service("worker", Container=patient))
+    live.amend = lambda task, status: task.status if task.spec.image == "v1" else status
+    posted = await live.post(service("worker", "v2", Container=patient), Timeout=timeout)
+    await skip(live, 700)
+    live.amend = lambda _, status: status
+    assert (await live.ended(posted))["Status"] == "deployed"
+
+
+@pytest.mark.parametrize("image", ["db8", "slow8"])
+async def test_a_database_stays_with_what_it_needs_until_a_person_takes_it_back(
+    live: Live, image: str
+) -> None:
+    def keyed(image: str, **more: str) -> Json:
+        wanted = with_secret("db", image, port=5432, **more)
+        wanted["Spec"]["TaskTemplate"]["ContainerSpec"] |= volume("db")
+        return wanted
+
+    await live.deploy(keyed("db7"), service("web"), **secret("old"))
+    upgraded = keyed(image, DependsOn="helper"), service("helper", "h1")
+    result, _ = await deploy(live, *upgraded, service("web", "crash", DependsOn="db"), **secret("new"))
+    assert (result.status.exit_code, result.kept) == (3, ["shop_helper", "shop_db"])
+    assert "as before, except for shop_helper, shop_db." in result.error
+    again = await preview(live, *upgraded, service("web"), **secret("new"))
+    assert {step["Action"] for step in again["Steps"]} == {"keep"}
+    plan = await live.api.ok("POST", "/shoal/stacks/shop/rollback?dry-run=1", {})
+    assert "service shop_db gets an older image" in str(plan["Warnings"])
+    assert (await live.roll_back())["Status"] == "deployed"
+    assert "older image" not in str((await preview(live, *upgraded, **secret("new")))["Warnings"])
+
+
+@pytest.mark.parametrize("path", [f"{PATH}/2/cancel", "/shoal/services/shop_web/abort"])
+async def test_a_cancel_or_an_abort_downgrades_no_database(live: Live, path: str) -> None:
+    canary = {"Labels": {"shoal.release.canary": "1"}}
+    await live.deploy(db("db7"), service("web", replicas=2, Spec=canary))
+    posted = await live.post(db("db8"), service("web", "v2", replicas=2, Spec=canary))
+    await live.run(3 if "cancel" in path else 10)
+    await live.api.ok("POST", path)
+    await live.run(1)
+    assert (await live.ended(posted))["Kept"] == ["shop_db"]
+    assert live.images() == {"db": {"db8"}, "web": {"v1"}}
