@@ -111,7 +111,8 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     waits for a crashing one, as `stack deploy` does. `Backup` is for an admin's restore from the backup of
     that id: it takes the place of any deployment, writes the specs as they are, and is never rolled back.
     With `Partial`, the stack's other services stay as they are and belong to the release, so that a rollback
-    to it gives the whole stack. Without `Expires`, the stack's expiry ends.
+    to it gives the whole stack. Without `Expires`, the stack's expiry ends. With `NoBackup`, no backup
+    is taken before a service with data gets another image.
     """
 
     services: list[WantedService] = []
@@ -128,6 +129,7 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     backup: _Short = ""
     partial: bool = False
     expires: WantedExpiry | None = None
+    no_backup: bool = False
 
     @property
     def objects(self) -> int:

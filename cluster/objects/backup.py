@@ -8,6 +8,7 @@ from cluster.values.task_output import with_quote
 
 BACKUP, CHECK = "backup", "check"
 NOT_SET_UP = "backups are not set up: run `shoal backup setup REPOSITORY`"
+ID_LENGTH = 12
 MAX_LINES = 20
 """A run keeps this many warnings, and as many of the parts that it left out."""
 CANCELLED = "it was cancelled"
@@ -102,6 +103,7 @@ class BackupRun(Record, frozen=True):
     `damaged`: the first warning says that the repository was. `quotes` has what dumps printed, each at the
     index of its warning. A `cancelled` run goes on until it has removed what it stored.
     `causes` has the keys of the parts that failed, or the type of the `error`.
+    With a `stack`, it is a release's restore point: it has only that stack's data, and `needs` these volumes.
     """
 
     id: str = ""
@@ -118,6 +120,8 @@ class BackupRun(Record, frozen=True):
     progress: BackupProgress | None = None
     cancelled: bool = False
     causes: tuple[str, ...] = ()
+    stack: str = ""
+    needs: tuple[str, ...] = ()
 
     @property
     def quoting_warnings(self) -> list[str]:
@@ -145,6 +149,7 @@ class Backups(Record, frozen=True):
     of the newest without a failed part. A restored cluster is `paused`: it may be a trial beside the
     original, and must not expire that one's backups. `broken_off_at` is when a run was last given up.
     `damage` is what a check has found wrong with the repository's data; it stays until a check passes.
+    `restore_points` has the last runs for releases, oldest first. They count for nothing else here.
     """
 
     settings: BackupSettings = BackupSettings()
@@ -159,6 +164,7 @@ class Backups(Record, frozen=True):
     broken_off_at: int = 0
     damage: str = ""
     volumes: tuple[VolumeBackup, ...] = ()
+    restore_points: tuple[BackupRun, ...] = ()
 
     def last(self, kind: str) -> BackupRun | None:
         """Return the latest run of a kind that is over."""

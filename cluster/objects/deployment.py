@@ -52,6 +52,22 @@ class RouteDoubt(StrEnum):
     UPGRADING = "upgrading"
 
 
+class RestorePoint(Record, frozen=True):
+    """A deployment backs its stack up before it changes anything. That is no step, as 0.3.0 could not read
+    another kind of step."""
+
+    volumes: tuple[str, ...] = ()
+    """The backup must have these, as services write them with a new image."""
+    uncovered: tuple[str, ...] = ()
+    """Those services also write this data, which backups leave out."""
+    backup: str = ""
+    """The run of this id was asked for last."""
+    attempts: int = 0
+    stored: bool = False
+    error: str = ""
+    """The run has failed for this reason, which may name the repository and is hidden from teams."""
+
+
 class Deployment(StoreObject, frozen=True):
     """A deployment has a number within its stack. `message` says why it has its status."""
 
@@ -95,6 +111,7 @@ class Deployment(StoreObject, frozen=True):
     """Its rollback has left the services of these names on the new version, for their data's sake."""
     failing: tuple[str, ...] = ()
     """The services of these names, or their routes, did not work when it ended."""
+    restore_point: RestorePoint | None = None
 
     @property
     def rolls_back(self) -> bool:

@@ -27,6 +27,8 @@ PARTIAL_RETRIES = 2
 """A backup with warnings is tried again only so often: each attempt is stored, and displaces an older one."""
 MAX_LINE_LENGTH = 800
 MAX_VOLUMES = 2000
+_RESULTS_KEPT = 5
+"""So many results of restore points stay in the record. A deployment reads its own at once."""
 BROKEN_OFF = "it broke off, because its manager was stopped or lost"
 AFTER_FAILURE = "after-failure"
 """A run that was stopped has this cause while no run has succeeded since one failed."""
@@ -78,6 +80,8 @@ def claimed(view: View, backups: Backups, node_id: str, leads: bool, new_id: str
 def ended(backups: Backups, result: RunResult, now: int, *, with_causes: bool = False) -> Backups:
     """Return the record after the running backup or check has ended. Causes need format 4."""
     assert backups.running is not None
+    if backups.running.stack:
+        return _restore_point_ended(backups, backups.running, result, now)
     before = backups.last(backups.running.kind)
     again = (result.error or result.warnings) and not backups.running.cancelled
     run = replace(
@@ -113,6 +117,15 @@ def ended(backups: Backups, result: RunResult, now: int, *, with_causes: bool = 
         complete_at=run.started_at if result.complete else backups.complete_at,
         volumes=tuple(volumes.values())[:MAX_VOLUMES],
     )
+
+
+def _restore_point_ended(backups: Backups, run: BackupRun, result: RunResult, now: int) -> Backups:
+    """A restore point that lacks a part has failed. The schedule and its results stay as they are."""
+    lacking = sorted(set(run.needs) - {each.name for each in result.volumes})
+    faults = result.warnings or [f"it has left out volume {name}" for name in lacking]
+    error = (result.error or "; ".join(faults))[:MAX_LINE_LENGTH]
+    over = replace(run, progress=None, needs=(), ended_at=now, error=error)
+    return replace(backups, running=None, restore_points=(*backups.restore_points, over)[-_RESULTS_KEPT:])
 
 
 def cancelled(view: View, backups: Backups, now: int) -> Backups:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
-from cluster.objects import Deployment, DeploymentStep, Node, Service, Task
+from cluster.objects import Cluster, Deployment, DeploymentStep, Node, Service, Task
 from cluster.protocol.usage import Probe
 from cluster.seams import SECOND, Clock, Random
 from manager.controller.base import Controller
@@ -14,6 +14,7 @@ from manager.deployments.decide import Term, abandon, decide
 from manager.deployments.judging.routes import Traffic
 from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.releases import history, newest
+from manager.deployments.restore_points.taking import awaits_backup, drop_needless_runs, take_backup
 from manager.dispatcher.queries.answers import Answers
 from manager.orchestrator.updates.request_errors import proxies
 from manager.store import Event, Store, View
@@ -31,7 +32,7 @@ class Deployer(Controller):
     """This controller decides about one stack at a time."""
 
     name = "deployments"
-    watches = (Deployment, DeploymentStep, Service, Task, Node)
+    watches = (Deployment, DeploymentStep, Service, Task, Node, Cluster)
     works_on = (Deployment, DeploymentStep)
 
     def __init__(
@@ -97,6 +98,10 @@ class Deployer(Controller):
         if releases[0].status.active and releases[0].generation < self._generation():
             return abandon(Context(releases[0], now, self._rng))
         traffic = Traffic(self._answers, self.clock.now())
+        if (cancellation := drop_needless_runs(view, releases[0])).steps:
+            return cancellation
+        if awaits_backup(view, releases[0], now):  # without its stopwatch, so all waits begin anew afterwards
+            return take_backup(view, Context(releases[0], now, self._rng))
         if releases[0].status.active:
             if stopwatch is None or id != releases[0].id:
                 stopwatch = Stopwatch(self.clock, self.board.downtime.time)

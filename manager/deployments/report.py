@@ -11,6 +11,7 @@ from cluster.values.timestamps import rfc3339
 from manager.data.overlap import finishing_notes
 from manager.deployments.context import Standing
 from manager.deployments.releases import inherited_steps, newest, services_of
+from manager.deployments.restore_points.reporting import message_of, with_backup_step, without_backup_error
 from manager.deployments.safe_defaults import takes_traffic
 from manager.deployments.survey import backward, final_standing, forward
 from manager.failover.awaited import on_down_node
@@ -29,7 +30,7 @@ def row(deployment: Deployment) -> Release:
         number=deployment.number,
         status=deployment.status,
         active=deployment.status.active,
-        message=deployment.message,
+        message=message_of(deployment),
         created_at=rfc3339(deployment.created_at),
         ended_at=rfc3339(deployment.ended_at) if deployment.ended_at else "",
         user=deployment.user,
@@ -63,11 +64,12 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
     ]
     has_just_ended = is_newest and not status.active
     finishing = finishing_notes(view, services_of(view, deployment.stack)) if has_just_ended else ()
+    reports = [step_report(step, standings.get(step.id) or final_standing(step)) for step in steps]
     return replace(
         row(deployment),
         warnings=list(deployment.warnings),
         finishing=list(finishing),
-        steps=[step_report(step, standings.get(step.id) or final_standing(step)) for step in steps],
+        steps=with_backup_step(view, deployment, reports, now),
         serving=[serving(view, each, now) for each in public],
     )
 
@@ -76,6 +78,8 @@ def within(view: View, release: Release, deployment: Deployment, stacks: tuple[s
     """Return a release as a team of these stacks sees it: without others' services that share its secrets."""
     steps = (*view.steps_of(deployment.id), *inherited_steps(view, deployment)) if stacks else ()
     hidden = {step.name for step in steps if step.before is not None and not may_see(step.before, stacks)}
+    if stacks:
+        release = without_backup_error(release, deployment)
     if not hidden:
         return release
 

@@ -37,6 +37,7 @@ from manager.deployments.releases import (
     services_of,
 )
 from manager.deployments.restarts import is_only_restarted
+from manager.deployments.restore_points.planning import plan_restore_point
 from manager.deployments.safe_defaults import is_safe
 from manager.deployments.steps import kind_of
 from manager.planning.volumes import planned_losses, unmounted
@@ -59,6 +60,7 @@ class Planned:
     refusals: list[Refusal]
     empty_volumes: list[Refusal]
     left_out: list[Service]
+    restore_point_lines: list[str]
 
 
 async def plan(
@@ -128,14 +130,16 @@ def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: P
     if last is not None and is_unfinished(last) and deployment.rolls_back:
         steps = _with_first_versions(steps, [*view.steps_of(last.id), *inherited_steps(view, last)])
         refusals = refusals or ([] if restores else _left_on_trial(present, steps, last))
+    point, point_lines = plan_restore_point(view, deployment, steps, declined=wanted.no_backup)
     return Planned(
-        replace(deployment, warnings=warnings, repeats=_repeated(releases, steps)),
+        replace(deployment, warnings=warnings, repeats=_repeated(releases, steps), restore_point=point),
         steps,
         view,
         planner.view,
         refusals,
         [Refusal(kind=each.kind, name=each.name, message=each.message) for each in empty],
         left_out,
+        point_lines,
     )
 
 

@@ -217,7 +217,8 @@ def _not_running(view: View, backups: Backups, now: int) -> Iterator[Problem]:
         advice = "No backup begins meanwhile. `shoal backup cancel` ends it."
         yield late(text, advice)._replace(causes=("running",))
     elif running is None:
-        free = max(run.ended_at if run else 0 for run in (backups.last_backup, backups.last_check))
+        runs = (backups.last_backup, backups.last_check, *backups.restore_points)
+        free = max(run.ended_at if run else 0 for run in runs)
         if (delay := now - max(free, next_time(backups, BACKUP))) > LATE:
             where = host(view, pinned) if pinned else "the leader"
             yield late(f"A backup is overdue by {span(delay)}.", f"See the log of shoald on {where}.")

@@ -8,7 +8,7 @@ import msgspec
 
 from cluster.system.state_files import json_of, read_or_report, write_durably
 from cluster.values.cluster_images import short
-from shoal.backup.manifest import MANIFEST_TAG, Manifest, Missing, read_manifest
+from shoal.backup.manifest import Manifest, Missing, is_manifest, read_manifest
 from shoal.backup.restic import Repository, Snapshot, Stored
 
 
@@ -34,6 +34,7 @@ class Entry(msgspec.Struct, frozen=True):
     parts: tuple[Part, ...] = ()
     failed: tuple[Missing, ...] = ()
     left_out: tuple[Missing, ...] = ()
+    stack: str = ""
 
     def has(self, key: str) -> bool:
         """Return whether the backup has the part with this key."""
@@ -55,7 +56,7 @@ class Entry(msgspec.Struct, frozen=True):
 
 async def list_backups(repository: Repository, snapshots: Sequence[Snapshot], cache: Path) -> list[Entry]:
     """Return the backups among these snapshots, oldest first. `cache` is a folder for this repository."""
-    manifests = [each.id for each in snapshots if MANIFEST_TAG in (each.tags or ())]
+    manifests = [each.id for each in snapshots if is_manifest(each)]
     entries = [entry for id in manifests if (entry := await _entry(repository, id, cache / id))]
     with contextlib.suppress(OSError):
         for file in cache.iterdir():
@@ -89,4 +90,12 @@ def _summary(manifest: Manifest) -> Entry:
         *(part(i.key, "image", short(i.id), i.stored, stack=i.stack) for i in manifest.images),
         *(part(d.key, "dump", d.service, d.stored, stack=d.stack) for d in manifest.dumps),
     )
-    return Entry(manifest.id, manifest.cluster_id, manifest.time, parts, manifest.failed, manifest.left_out)
+    return Entry(
+        manifest.id,
+        manifest.cluster_id,
+        manifest.time,
+        parts,
+        manifest.failed,
+        manifest.left_out,
+        manifest.stack,
+    )

@@ -17,6 +17,8 @@ VERSION = 1
 TAG = "shoal"
 """Every snapshot has this tag, `cluster=ID` and `backup=ID`."""
 MANIFEST_TAG = "manifest"
+RESTORE_POINT_TAG = "restore-point"
+"""The manifest of one stack's backup has this tag instead, so that no release takes it for a whole backup."""
 MANIFEST_FILE = "manifest.json"
 STATE_FILE = "cluster.backup"
 
@@ -112,6 +114,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """A manifest lists a backup's parts.
 
     `state` is a file of `shoal cluster backup`, encrypted with the repository's passphrase.
+    With a `stack`, it is a release's restore point, and has only that stack's data.
     """
 
     version: int = VERSION
@@ -124,6 +127,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     dumps: tuple[DumpPart, ...] = ()
     failed: tuple[Missing, ...] = ()
     left_out: tuple[Missing, ...] = ()
+    stack: str = ""
 
     @property
     def parts(self) -> list[Stored]:
@@ -149,19 +153,30 @@ def tag_of(snapshot: Snapshot, name: str) -> str:
     return next((tag.partition("=")[2] for tag in snapshot.tags or () if tag.startswith(f"{name}=")), "")
 
 
+def is_manifest(snapshot: Snapshot) -> bool:
+    """Return whether a snapshot is the manifest of a whole backup or of a restore point."""
+    return not {MANIFEST_TAG, RESTORE_POINT_TAG}.isdisjoint(snapshot.tags or ())
+
+
 async def write_manifest(repository: Repository, manifest: Manifest) -> Stored:
     """Store the manifest, which makes the backup count."""
 
     async def content() -> AsyncIterator[bytes]:
         yield msgspec.json.format(msgspec.json.encode(manifest))
 
-    marks = [*tags(manifest.cluster_id, manifest.id), MANIFEST_TAG]
+    marks = [*tags(manifest.cluster_id, manifest.id), RESTORE_POINT_TAG if manifest.stack else MANIFEST_TAG]
     return await repository.store(MANIFEST_FILE, content(), marks)
 
 
-async def manifest_snapshots(repository: Repository) -> list[Snapshot]:
-    """Return the snapshots of all clusters' manifests, oldest first."""
-    return await repository.snapshots([TAG, MANIFEST_TAG])
+async def manifest_snapshots(repository: Repository, chosen: str = "") -> list[Snapshot]:
+    """Return the manifests of all clusters' whole backups, oldest first. A restore point is among them only
+    if it is `chosen` by its id."""
+    whole = await repository.snapshots([TAG, MANIFEST_TAG])
+    if not chosen or any(tag_of(each, "backup") == chosen for each in whole):
+        return whole
+    points = await repository.snapshots([TAG, RESTORE_POINT_TAG])
+    named = [each for each in points if tag_of(each, "backup") == chosen]
+    return sorted([*whole, *named], key=lambda each: each.time)
 
 
 async def read_manifest(repository: Repository, snapshot: str) -> Manifest | None:
@@ -181,8 +196,8 @@ async def read_manifest(repository: Repository, snapshot: str) -> Manifest | Non
 
 
 async def find_manifest(repository: Repository, backup_id: str = "") -> Manifest:
-    """Return the backup with this id, or the newest one. Raises NotFound, ResticError."""
-    for snapshot in reversed(await manifest_snapshots(repository)):
+    """Return the backup with this id, or the newest whole one. Raises NotFound, ResticError."""
+    for snapshot in reversed(await manifest_snapshots(repository, backup_id)):
         wanted = backup_id in ("", tag_of(snapshot, "backup"))
         if wanted and (manifest := await read_manifest(repository, snapshot.id)):
             return manifest

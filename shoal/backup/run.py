@@ -31,7 +31,6 @@ from cluster.values.quantities import duration_text
 from cluster.values.task_output import quote_of
 from shoal.backup.catalog import Entry, list_backups
 from shoal.backup.manifest import (
-    MANIFEST_TAG,
     STATE_FILE,
     TAG,
     DumpPart,
@@ -40,6 +39,7 @@ from shoal.backup.manifest import (
     Missing,
     VolumePart,
     find_manifest,
+    is_manifest,
     stand_in,
     tag_of,
     tags,
@@ -51,6 +51,9 @@ from shoal.backup.settings import Opened
 
 SILENCE_SECONDS = 3600.0
 """A part fails if its node or its dump command sends nothing for this long."""
+RESTORE_POINT_LIFETIME = 14 * 24 * 3600 * SECOND
+"""A restore point stays until a whole backup is so much newer. No count limits them, as repeated attempts at
+a release would displace the one from before the first."""
 T = TypeVar("T")
 
 
@@ -69,6 +72,14 @@ class Inventory(NamedTuple):
     sources: list[Source]
     failed: list[Missing]
     left_out: list[Missing]
+
+    def of_stack(self, stack: str) -> "Inventory":
+        """Return only what belongs to a stack."""
+        return Inventory(
+            [each for each in self.sources if each.part.stack == stack],
+            [each for each in self.failed if each.stack == stack],
+            [each for each in self.left_out if each.stack == stack],
+        )
 
 
 class Contents(Protocol):
@@ -105,6 +116,8 @@ class Run:
 
     `damaged` says that a check has found damage. restic does not store again what it believes it has, so a
     new backup may share the damage, and must not displace an older one.
+
+    With a `stack` it stores a restore point. A release waits for that, so old backups are left for later.
     """
 
     id: str
@@ -116,6 +129,7 @@ class Run:
     after_break: bool = False
     damaged: bool = False
     control: Control = field(default_factory=Control)
+    stack: str = ""
 
     async def back_up(self, contents: Contents) -> RunResult:
         """Store a backup, then apply the retention. Raises ShoalError if there is no new backup."""
@@ -133,8 +147,9 @@ class Run:
         if self.damaged:
             warnings, quotes = [MAY_BE_DAMAGED, *warnings], ["", *quotes]
         try:
-            self._begin("the removal of old backups")
-            await self.control.unless_cancelled(self._expire())
+            if not self.stack:
+                self._begin("the removal of old backups")
+                await self.control.unless_cancelled(self._expire())
         except ShoalError as error:
             if not (self.control.cancelled.is_set() or (self.after_break and isinstance(error, Locked))):
                 warnings.append(f"removing old backups: {error}")
@@ -175,7 +190,8 @@ class Run:
                     f"backup {backup.id} has lost the snapshot of {lost[0].name}; "
                     f"to give it up, `restic forget` the snapshots with the tag backup={backup.id}"
                 )
-        for part in (await find_manifest(repository, own[-1].id)).parts if own else ():
+        whole = [each for each in own if not each.stack]
+        for part in (await find_manifest(repository, whole[-1].id)).parts if whole else ():
             async for _ in repository.verified(part):
                 pass
 
@@ -188,6 +204,8 @@ class Run:
         state = await self._store(STATE_FILE, contents.state(self.settings.store.passphrase))
         self._begin("the list of volumes")
         inventory = await contents.inventory()
+        if self.stack:
+            inventory = inventory.of_stack(self.stack)
         volumes, images, dumps, failed = [], [], [], list(inventory.failed)
         dumping: Counter[str] = Counter()
         for number, source in enumerate(inventory.sources, 1):
@@ -219,6 +237,7 @@ class Run:
             dumps=tuple(dumps),
             failed=tuple(failed),
             left_out=tuple(inventory.left_out),
+            stack=self.stack,
         )
 
     def _begin(self, part: str, number: int = 0, total: int = 0) -> int:
@@ -303,10 +322,14 @@ def kept(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:
     """Return the ids of the backups to keep, of one cluster's.
 
     Only periods that have a backup count, so nothing expires while backups fail. A part that failed in the
-    newest backup also keeps the newest backup that has it.
+    newest backup also keeps the newest backup that has it. Restore points take no other backup's place.
     """
-    newest_first = sorted(backups, key=lambda each: each.time, reverse=True)
+    newest_first = sorted(
+        (each for each in backups if not each.stack), key=lambda each: each.time, reverse=True
+    )
     ids = {each.id for each in newest_first[: max(1, keep.last)]}
+    oldest_point = newest_first[0].time - RESTORE_POINT_LIFETIME if newest_first else 0
+    ids.update(each.id for each in backups if each.stack and each.time >= oldest_point)
     periods: list[tuple[int, Callable[[datetime], object]]] = [
         (keep.daily, datetime.date),
         (keep.weekly, lambda time: time.isocalendar()[:2]),
@@ -329,4 +352,4 @@ def expired(snapshots: Sequence[Snapshot], cluster_id: str, keep: set[str]) -> l
     """
     own = (each for each in snapshots if tag_of(each, "cluster") == cluster_id)
     gone = (each for each in own if tag_of(each, "backup") not in keep)
-    return sorted(gone, key=lambda each: MANIFEST_TAG not in (each.tags or ()))
+    return sorted(gone, key=lambda each: not is_manifest(each))

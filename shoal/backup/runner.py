@@ -84,7 +84,18 @@ async def _result(
         opened = await open_store(settings.store, swarm.engine.data_root, settings.repository_id)
         await opened.repository.unlock()
         damaged = bool(record.damage)
-        run = Run(claimed.id, cluster_id, settings, opened, clock.now, confirm, after_break, damaged, control)
+        run = Run(
+            claimed.id,
+            cluster_id,
+            settings,
+            opened,
+            clock.now,
+            confirm,
+            after_break,
+            damaged,
+            control,
+            claimed.stack,
+        )
         return await (run.back_up(ClusterContents(swarm)) if claimed.kind == BACKUP else run.check())
     except ShoalError as error:
         return RunResult(error=str(error) or type(error).__name__, error_type=type(error).__name__)

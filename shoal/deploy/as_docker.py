@@ -67,6 +67,7 @@ class StackDeployment:
         allow_empty_volumes: bool,
         login: Callable[[str], str] = lambda image: "",
         timeout: float = 0,
+        no_backup: bool = False,
     ) -> None:
         self._engine, self._stack, self._name = engine, stack, stack.namespace.name
         self._resolve = resolve
@@ -84,6 +85,7 @@ class StackDeployment:
             supersede=True,
             timeout=timeout,
             allow_empty_volumes=allow_empty_volumes,
+            no_backup=no_backup,
         )
 
     def plan(self) -> PlanJson:

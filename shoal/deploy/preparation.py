@@ -74,6 +74,7 @@ class Choices:
     expires: int | None = None
     """The stack is removed so many ns after this deployment, whatever the files say."""
     allow_expiry: bool = False
+    no_backup: bool = False
 
 
 class Preparation:

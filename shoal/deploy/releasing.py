@@ -138,6 +138,7 @@ class Releasing(Preparation):
             allow_empty_volumes=choices.allow_empty_volumes,
             supersede=True,
             expires=self._expiry(),
+            no_backup=choices.no_backup,
         )
         with activity("the managers are making the plan"):
             preview = again(lambda: deployments.preview(self._engine, project.name, wanted, simulate=True))

@@ -16,6 +16,7 @@ from cluster.objects import Service
 from cluster.objects.backup import (
     BACKUP,
     CHECK,
+    ID_LENGTH,
     NOT_SET_UP,
     BackupProgress,
     BackupRun,
@@ -40,7 +41,6 @@ from manager.replicated_volumes.survey import survey
 from manager.store import Transaction, View
 from manager.store.format import allows, check_allows
 
-_ID_LENGTH = 12
 _RESTORING = "a restore is not finished: see `shoal restore status`"
 
 
@@ -69,6 +69,7 @@ async def inspect_backups(request: web.Request) -> web.Response:
             "Running": _shown(view, backups.running),
             "LastBackup": _shown(view, backups.last_backup),
             "LastCheck": _shown(view, backups.last_check),
+            "RestorePoints": [_shown(view, run) for run in backups.restore_points],
             "Volumes": [
                 {"Name": each.name, "Node": each.node, "Time": rfc3339(each.time)} for each in backups.volumes
             ],
@@ -104,11 +105,11 @@ async def ask_for_run(request: web.Request) -> web.Response:
             raise FailedPrecondition(
                 f"the backups' folder is on {host(view, pinned)}, which is down or no manager"
             )
-        waits = any(each.kind == run.kind for each in backups.asked)
+        waits = any(each.kind == run.kind and not each.stack for each in backups.asked)
         return backups if waits else replace(backups, asked=(*backups.asked, run))
 
     asked = _set_up(await _change(request, ask)).asked
-    return answer({"ID": next(each.id for each in asked if each.kind == run.kind)}, 202)
+    return answer({"ID": next(each.id for each in asked if each.kind == run.kind and not each.stack)}, 202)
 
 
 @documented(returns=Json)
@@ -224,7 +225,7 @@ async def _change(
 
 
 def _new_id(request: web.Request) -> str:
-    return new_id(request.app[ACCESS].rng)[:_ID_LENGTH]
+    return new_id(request.app[ACCESS].rng)[:ID_LENGTH]
 
 
 def _set_up(backups: Backups | None) -> Backups:
@@ -239,6 +240,7 @@ def _shown(view: View, run: BackupRun | None) -> Json | None:
     return {
         "ID": run.id,
         "Kind": run.kind,
+        "Stack": run.stack,
         "Node": host(view, run.node_id) if run.node_id else "",
         "StartedAt": rfc3339(run.started_at) if run.started_at else None,
         "EndedAt": rfc3339(run.ended_at) if run.ended_at else None,

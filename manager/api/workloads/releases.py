@@ -31,6 +31,7 @@ from manager.deployments.rollback import Rollback, rollback
 from manager.deployments.safe_defaults import is_safe
 from manager.deployments.steps import kind_of
 from manager.deployments.survey import final_standing
+from manager.planning.comparison import printable
 from manager.planning.proposal import Applied
 from manager.store import Transaction, View
 from manager.store.format import check_allows
@@ -104,11 +105,12 @@ def _unchanged(planned: submission.Planned, now: int) -> Release | None:
 async def _preview(request: web.Request, planned: submission.Planned, irreversible: list[str]) -> Preview:
     deployment = planned.deployment
     simulates = strict_flag(request, "simulate") and not planned.refusals
+    lines = await computed(request, planned.after, partial(plan_lines, planned.steps))
     return Preview(
         revision=revision(planned.before, deployment.stack),
         safe=deployment.safe,
         steps=[step_report(step, final_standing(step)) async for step in pace(request).each(planned.steps)],
-        lines=await computed(request, planned.after, partial(plan_lines, planned.steps)),
+        lines=[*lines, *map(printable, planned.restore_point_lines)],
         refusals=planned.refusals,
         empty_volumes=planned.empty_volumes,
         warnings=list(deployment.warnings),

@@ -41,7 +41,8 @@ class _Volume(NamedTuple):
 
 
 def cluster_plan(backups: Sequence[Manifest], state: View) -> Restore:
-    """Return the restore of everything. `state` is the backup's."""
+    """Return the restore of everything. `state` is the backup's. Raises InvalidArgument."""
+    _check_scope(backups[0], None)
     everyone = tuple(service.spec.name for service in state.all(Service))
     labelled = [
         RestoreStep(kind=StepKind.NODE, name=host, host=host, labels=dict(node.spec.labels))
@@ -56,6 +57,7 @@ def cluster_plan(backups: Sequence[Manifest], state: View) -> Restore:
 
 def stack_plan(backups: Sequence[Manifest], state: View, stack: str, present: Sequence[str]) -> Restore:
     """Return the restore of a stack, whose services are now those named `present`. Raises NotFound."""
+    _check_scope(backups[0], stack)
     names = {service.spec.name for service in state.all(Service) if stack_of(service) == stack}
     if not names:
         raise NotFound(f"backup {backups[0].id} has no stack {stack}")
@@ -70,6 +72,15 @@ def stack_plan(backups: Sequence[Manifest], state: View, stack: str, present: Se
     steps = [*_images(backups, state, stack), *_parts(backups, state, stack, everyone), definitions]
     steps += dump_steps(backups, state, stack)
     return _plan(f"stack {stack}", backups, state, steps)
+
+
+def _check_scope(backup: Manifest, stack: str | None) -> None:
+    """Raise InvalidArgument if a restore point is to bring back another stack, or (None) the cluster."""
+    if backup.stack not in ("", stack):
+        raise InvalidArgument(
+            f"backup {backup.id} is a release's restore point, and has only the data of stack "
+            f"{backup.stack}. Leave out --backup for the newest whole backup"
+        )
 
 
 def concerns_stack(missing: Missing, state: View, stack: str) -> bool:

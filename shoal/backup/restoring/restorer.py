@@ -313,7 +313,8 @@ class Restorer:
 
         What it lacks is reported, as far as that `concerns` the restore, or the `stack` if one is given.
         """
-        snapshots, membership = await manifest_snapshots(self._repository), self._swarm.membership()
+        snapshots = await manifest_snapshots(self._repository, asked.backup or "")
+        membership = self._swarm.membership()
         if not asked.backup:
             own = [
                 each for each in snapshots if membership and tag_of(each, "cluster") == membership.cluster_id

@@ -247,7 +247,9 @@ def _row(entry: Json) -> Record:
 
 def backup_status(entry: Json) -> str:
     """Return what a listed backup lacks, or "complete"."""
-    return ", ".join(f"{len(entry[key])} {word}" for word, key in _LACKS if entry[key]) or "complete"
+    scope = [f"only stack {entry['Stack']}"] if entry.get("Stack") else []
+    lacks = [f"{len(entry[key])} {word}" for word, key in _LACKS if entry[key]]
+    return ", ".join([*scope, *lacks]) or "complete"
 
 
 def _time(text: str) -> str:
@@ -283,4 +285,7 @@ def _show(entry: Json) -> None:
             lines.append((name, f"{_time(run['StartedAt'])}, {outcome}"))
             lines += [("  Failed", line) for line in run["Warnings"]]
             lines += [("  Left out", line) for line in run["LeftOut"]]
+    for run in {each["Stack"]: each for each in entry.get("RestorePoints", ())}.values():
+        outcome = ended_by(run["Error"]) if run["Error"] else f"backup {run['ID']}"
+        lines.append(("For release", f"{_time(run['StartedAt'])}, stack {run['Stack']}, {outcome}"))
     print_line(*(f"{name + ':':<13}{text}" for name, text in lines))

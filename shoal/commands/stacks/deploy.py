@@ -90,6 +90,7 @@ def _lifetime(text: str) -> int:
     help="Remove the stack so long after this deployment, as 7d.",
 )
 @flag("--allow-expiry", "Go on although the stack or its data has lived without an expiry")
+@flag("--no-backup", "Take no backup before a service with data gets another image")
 @resolve_option(default=CHANGED)
 @wait_option("--timeout", "How long to wait for each dependency, and for the rollout", "10m")
 @empty_volumes_option

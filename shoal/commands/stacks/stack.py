@@ -94,7 +94,7 @@ def read_stack(
 
 
 def _stored(
-    session: Session, loaded: Stack, options: Options, has_timeout: bool = False
+    session: Session, loaded: Stack, options: Options, has_timeout: bool = False, no_backup: bool = False
 ) -> StackDeployment | None:
     """Return the deployment for the leader to carry out; None where the client has to."""
     if (releases := deployments.releases(session.engine, loaded.namespace.name)) is None:
@@ -109,6 +109,7 @@ def _stored(
             allow_empty_volumes=session.allow_empty_volumes,
             login=options.auth,
             timeout=timeout_of(options.timeout if has_timeout else None),
+            no_backup=no_backup,
         )
     except TooLarge as error:
         check_plain(error, safe=releases.safe)
@@ -136,6 +137,7 @@ def show_preview(session: Session, loaded: Stack, prune: bool, form: str, resolv
 @empty_volumes_option
 @new_reading_option
 @commands_option
+@flag("--no-backup", "Take no backup before a service with data gets another image")
 @flag("--dry-run", "Only show what would happen, as `shoal plan stack` does")
 @flag("-q --quiet", "Print only warnings and errors")
 @pass_session
@@ -154,6 +156,7 @@ def deploy(
     allow_commands: bool,
     dry_run: bool,
     quiet: bool,
+    no_backup: bool = False,
 ) -> None:
     """Create or update stack NAME from Compose files; unchanged services go on.
 
@@ -178,7 +181,7 @@ def deploy(
         warn=lambda line: eprint(f"warning: {line}"),
     )
     try:
-        if (stored := _stored(session, loaded, options, is_given("timeout"))) is None:
+        if (stored := _stored(session, loaded, options, is_given("timeout"), no_backup)) is None:
             deploy_from_client(session.engine, loaded, options, quiet=quiet)
             return
         release = stored.write(options.tell)

@@ -94,6 +94,7 @@ def _shown(entry: "Entry") -> Json:
         "ID": entry.id,
         "ClusterID": entry.cluster_id,
         "Time": rfc3339(entry.time),
+        "Stack": entry.stack,
         "Parts": [
             {
                 "Kind": part.kind,

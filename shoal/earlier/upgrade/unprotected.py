@@ -16,6 +16,7 @@ from shoal.earlier.upgrade.releases import Release
 BOOKKEEPING = {
     "AuditRecord": "*",
     "BackupRun": "*",
+    "Backups": "restore_points",
     "Cluster": "acme_state format heartbeat_fixed host_names restore",
     "DataClaim": "*",
     "DataMove": "*",

@@ -1,0 +1,106 @@
+"""The plan says whether a release gets a restore point, and which data has none. Pure."""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cluster.extensions.backup import DUMP
+from cluster.objects import Deployment, DeploymentStep, Service
+from cluster.objects.backup import Backups
+from cluster.objects.deployment import RestorePoint
+from cluster.spec import Mount
+from cluster.volumes.backup import VolumeSource
+from cluster.volumes.task_data import DataKind, data_of_spec
+from manager.deployments.judging.data import has_data, has_new_image, is_built
+from manager.deployments.releases import history
+from manager.deployments.restore_points.reporting import restore_advice
+from manager.deployments.restore_points.taking import backups_of
+from manager.deployments.writers import written_sources
+from manager.planning.comparison import listed
+from manager.replicated_volumes.survey import survey
+from manager.replicated_volumes.users import volume_names
+from manager.store import View
+
+
+class PlannedPoint(NamedTuple):
+    """A release takes this restore point, or none. `lines` are for its plan."""
+
+    point: RestorePoint | None
+    lines: list[str]
+
+
+def plan_restore_point(
+    view: View, deployment: Deployment, steps: Sequence[DeploymentStep], *, declined: bool
+) -> PlannedPoint:
+    """Plan the backup for the services with data that get another pulled image, unless it is `declined`."""
+    pulling = (step for step in steps if has_new_image(step) and not is_built(step))
+    services = [step.before for step in pulling if step.before and has_data(view, step)]
+    if not services or deployment.backup:
+        return PlannedPoint(None, [])
+    names = listed([each.spec.name for each in services])
+    if reason := _why_none(deployment, backups_of(view), declined=declined):
+        line = f"There is no restore point for the data of {names}, whose image changes: {reason}."
+        return PlannedPoint(None, [line, *_earlier_point(view, deployment)])
+
+    volumes = _written_volumes(view, services)
+    covered = [each for each in volumes if not each.left_out and each.stack == deployment.stack]
+    uncovered = sorted(
+        {f"volume {each.name}" for each in volumes if each not in covered}.union(
+            *map(_never_covered, services)
+        )
+    )
+    lines = []
+    if uncovered:
+        lines.append(
+            f"There is no restore point for {listed(uncovered)}, which the stack's backups leave out."
+        )
+    if not covered and not any(DUMP.get(each.spec.labels) for each in services):
+        return PlannedPoint(None, lines or [f"There is no restore point for {names}: no volume is in use."])
+    needed = sorted({each.name for each in covered if each.expected})
+    first = f"A backup of the stack is taken first, as the image of {names} changes (--no-backup skips it)."
+    return PlannedPoint(RestorePoint(volumes=tuple(needed), uncovered=tuple(uncovered)), [first, *lines])
+
+
+def _why_none(deployment: Deployment, backups: Backups | None, *, declined: bool) -> str:
+    if deployment.restores:  # the site may be down, and a database that does not run gives no dump
+        return "a rollback waits for no backup"
+    if backups is None:
+        return "backups are not set up"
+    if backups.paused:
+        return "backups are paused until `shoal backup setup`"
+    if not deployment.safe:
+        return "only a stack with the safe defaults is backed up first"
+    return "--no-backup is given" if declined else ""
+
+
+def _earlier_point(view: View, deployment: Deployment) -> list[str]:
+    """For a rollback, name the first restore point that was taken after the release to which it goes."""
+    later = (
+        each for each in reversed(history(view, deployment.stack)) if 0 < deployment.restores < each.number
+    )
+    return list(filter(None, map(restore_advice, later)))[:1]
+
+
+def _written_volumes(view: View, services: Sequence[Service]) -> list[VolumeSource]:
+    written = {source for each in services for source in written_sources(view, each.spec, each.id)}
+    mounts = (pair for each in services for pair in volume_names(each.id, each.spec).items())
+    devices = {name for name, mount in mounts if _mounts_device(mount)}
+    return [
+        replace(each, left_out="its node leaves it out") if each.name in devices else each
+        for each in survey(view).volumes
+        if each.name in written and not each.left_behind
+    ]
+
+
+def _mounts_device(mount: Mount) -> bool:
+    driver = mount.volume_options.driver_config if mount.volume_options else None
+    return driver is not None and bool((driver.options or {}).get("device"))
+
+
+def _never_covered(service: Service) -> Iterator[str]:
+    """Yield the bound folders and cluster volumes that a service writes."""
+    yield from (str(each) for each in data_of_spec(service.id, service.spec) if each.kind is DataKind.FOLDER)
+    for mount in service.spec.task_template.mounts:
+        if mount.type == "cluster" and not mount.read_only:
+            yield f"cluster volume {mount.source}"

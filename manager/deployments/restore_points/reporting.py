@@ -1,0 +1,79 @@
+"""A release's report shows its backup as a step, and after a failure the command that restores it. Pure."""
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import Progress, Release, StepReport
+from cluster.objects import Deployment
+from cluster.objects.backup import BACKUP
+from cluster.objects.deployment import DeploymentStatus, RestorePoint, StepAction, StepKind
+from manager.deployments.restore_points.taking import awaits_backup, backups_of
+from manager.planning.comparison import listed
+from manager.store import View
+
+_GONE_WRONG = (
+    DeploymentStatus.FAILED,
+    DeploymentStatus.ROLLED_BACK,
+    DeploymentStatus.CANCELLED,
+    DeploymentStatus.CRASHING,
+)
+
+
+def restore_advice(deployment: Deployment) -> str:
+    """Say how to return to a release's restore point; "" if it has none."""
+    point = deployment.restore_point
+    if point is None or not point.stored:
+        return ""
+    command = f"shoal restore stack {deployment.stack} --backup {point.backup}"
+    lacks = f" It does not bring back {listed(list(point.uncovered))}." if point.uncovered else ""
+    return (
+        f"To return to the images and the data from before release {deployment.number}, an admin runs "
+        f"`{command}`. That sets aside what was written since.{lacks}"
+    )
+
+
+def message_of(deployment: Deployment) -> str:
+    """Return a release's message, with the way to its restore point if it has gone wrong."""
+    advice = restore_advice(deployment) if deployment.status in _GONE_WRONG else ""
+    return "\n".join(filter(None, (deployment.message, advice)))
+
+
+def without_backup_error(release: Release, deployment: Deployment) -> Release:
+    """Return a release as a team sees it, which may know nothing of the repository."""
+    point = deployment.restore_point
+    if point is None or not point.error:
+        return release
+    instead = "`shoal backup status` tells an operator why"
+    return replace(release, message=release.message.replace(point.error, instead))
+
+
+def with_backup_step(
+    view: View, deployment: Deployment, steps: list[StepReport], now: int
+) -> list[StepReport]:
+    """Return the reports of a release's steps, with one for its backup after those of the images."""
+    if (point := deployment.restore_point) is None:
+        return steps
+    backup = StepReport(
+        kind=BACKUP, name=point.backup or deployment.stack, action=StepAction.CREATE, id=point.backup
+    )
+    if point.stored:
+        backup = replace(backup, progress=Progress.DONE, written=True)
+    elif point.error:
+        backup = replace(backup, progress=Progress.FAILED)
+    elif awaits_backup(view, deployment, now):
+        backup = replace(backup, progress=Progress.RUNNING, message=_wait(view, point))
+        steps = [replace(each, message="") if each.progress is Progress.PENDING else each for each in steps]
+    images = sum(each.kind == StepKind.IMAGE for each in steps)
+    return [*steps[:images], backup, *steps[images:]]
+
+
+def _wait(view: View, point: RestorePoint) -> str:
+    backups, cluster = backups_of(view), view.cluster()
+    if cluster is not None and cluster.restore is not None:
+        return "waits for the end of a restore, which `shoal restore status` shows"
+    if backups is None or (running := backups.running) is None:
+        return "is about to begin; nothing changes until it is stored"
+    if running.id != point.backup:
+        return f"waits for the {running.kind} that runs, which `shoal backup status` shows"
+    if (progress := running.progress) is None or not progress.total:
+        return "is being taken; nothing changes until it is stored"
+    return f"is being taken: part {progress.number} of {progress.total}"

@@ -1,0 +1,143 @@
+"""The leader asks for a release's backup, and holds the release until that is stored. Pure.
+
+The run joins the queue of all backups, so a manager's shoald makes it, with their limits and no user's role.
+"""
+
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from cluster.api.deployments import Progress
+from cluster.ids import new_id
+from cluster.objects import Deployment
+from cluster.objects.backup import CANCELLED, GAVE_WAY, ID_LENGTH, NOT_SET_UP, BackupRun, Backups
+from cluster.objects.deployment import DeploymentStatus, RestorePoint, Stage, StepState
+from manager.backup.schedule import BROKEN_OFF, can_run
+from manager.controller.plan import Change, Plan
+from manager.deployments.context import Context
+from manager.deployments.kinds import pulls
+from manager.explain.formatting import host
+from manager.store import Transaction, View
+
+ATTEMPTS = 3
+"""A backup that breaks off, as with its manager, is begun so often."""
+
+
+def backups_of(view: View) -> Backups | None:
+    """Return the cluster's record of backups, if they are set up."""
+    return cluster.backups if (cluster := view.cluster()) else None
+
+
+def awaits_backup(view: View, deployment: Deployment, now: int) -> bool:
+    """Return whether a deployment has its images, and goes on only with its restore point.
+
+    A leader of 0.3.0 does not wait. Once that has changed something, it is too late for the backup.
+    """
+    if not _wants_backup(deployment):
+        return False
+    steps = view.steps_of(deployment.id)
+    if any(step.since for step in steps if step.stage is not Stage.PULL):
+        return False
+    return all(
+        step.state is StepState.APPLIED and pulls.standing(view, step, now).progress is Progress.DONE
+        for step in steps
+        if step.stage is Stage.PULL
+    )
+
+
+def _wants_backup(deployment: Deployment) -> bool:
+    goes_on = deployment.status is DeploymentStatus.RUNNING and not deployment.cancelled_by
+    return goes_on and deployment.restore_point is not None and not deployment.restore_point.stored
+
+
+def take_backup(view: View, context: Context) -> Plan:
+    """Decide about a deployment that `awaits_backup`."""
+    deployment, backups, plan = context.deployment, backups_of(view), Plan()
+    point = deployment.restore_point
+    assert point is not None
+    error = _result(backups, point) if backups and point.backup else None
+    if error == "":
+        plan.do(SetRestorePoint(deployment, replace(point, stored=True)))
+    elif obstacle := _obstacle(view, backups):
+        plan.do(SetRestorePoint(deployment, replace(point, error=obstacle)))
+    elif not point.backup or (error in (BROKEN_OFF, GAVE_WAY) and point.attempts < ATTEMPTS):
+        run = BackupRun(id=new_id(context.rng)[:ID_LENGTH], stack=deployment.stack, needs=point.volumes)
+        plan.do(SetRestorePoint(deployment, replace(point, backup=run.id, attempts=point.attempts + 1), run))
+    elif error:
+        plan.do(SetRestorePoint(deployment, replace(point, error=error)))
+    return plan
+
+
+def _result(backups: Backups, point: RestorePoint) -> str | None:
+    """Return why the run has failed, "" if it has succeeded, and None while it waits or runs."""
+    if any(run and run.id == point.backup for run in (backups.running, *backups.asked)):
+        return None
+    return next((run.error for run in backups.restore_points if run.id == point.backup), CANCELLED)
+
+
+def _obstacle(view: View, backups: Backups | None) -> str:
+    if backups is None or backups.paused:
+        return NOT_SET_UP
+    if (pinned := backups.settings.node_id) and not can_run(view, pinned):
+        return f"the backups' folder is on {host(view, pinned)}, which is down or no manager"
+    return ""
+
+
+def drop_needless_runs(view: View, newest: Deployment) -> Plan:
+    """Cancel a stack's backups for which its newest deployment does not wait, as after `shoal cancel`."""
+    plan, point = Plan(), newest.restore_point
+    awaited = point.backup if point and _wants_backup(newest) else ""
+    if (backups := backups_of(view)) is not None:
+        for run in filter(None, (backups.running, *backups.asked)):
+            if run.stack == newest.stack and run.id != awaited and not run.cancelled:
+                plan.do(CancelRun(run.id))
+    return plan
+
+
+@dataclass(frozen=True)
+class SetRestorePoint(Change):
+    """This change records how far a restore point is, and asks for a `run`. An error stops the deployment."""
+
+    deployment: Deployment
+    point: RestorePoint
+    run: BackupRun | None = None
+
+    def overtaken(self, tx: Transaction) -> bool:
+        """Return whether the deployment was cancelled or superseded since."""
+        stored = tx.get(Deployment, self.deployment.id)
+        return stored is None or stored.version != self.deployment.version
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change."""
+        deployment = replace(self.deployment, restore_point=self.point)
+        if self.point.error:  # its way back is empty, unless it has taken the place of a canary's release
+            message = (
+                f"the backup before this release has failed: {self.point.error}\n"
+                "Remove the cause and deploy again, or add --no-backup to deploy without a restore point"
+            )
+            deployment = replace(deployment, status=DeploymentStatus.ROLLING_BACK, message=message)
+        tx.update(deployment)
+        if self.run is not None and (cluster := tx.cluster()) and (backups := cluster.backups):
+            tx.update(replace(cluster, backups=replace(backups, asked=(*backups.asked, self.run))))
+
+    def __str__(self) -> str:
+        return f"release {self.deployment.number}: restore point {self.point.backup}"
+
+
+@dataclass(frozen=True)
+class CancelRun(Change):
+    """This change takes a backup out of the queue, or tells it to end."""
+
+    run_id: str
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change."""
+        if (cluster := tx.cluster()) is None or (backups := cluster.backups) is None:
+            return
+        running, asked = backups.running, tuple(run for run in backups.asked if run.id != self.run_id)
+        if running is not None and running.id == self.run_id:
+            running = replace(running, cancelled=True)
+        tx.update(replace(cluster, backups=replace(backups, running=running, asked=asked)))
+
+    def __str__(self) -> str:
+        return f"cancel backup {self.run_id}"

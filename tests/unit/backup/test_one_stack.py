@@ -1,0 +1,44 @@
+"""A release's restore point has one stack's data, and never stands for a whole backup."""
+
+from datetime import UTC
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.errors import InvalidArgument
+from cluster.objects.backup import BackupSettings, Retention
+from shoal.backup.catalog import Entry
+from shoal.backup.manifest import MANIFEST_TAG, RESTORE_POINT_TAG, Manifest
+from shoal.backup.restic import Stored
+from shoal.backup.restoring.plan import cluster_plan, stack_plan
+from shoal.backup.run import Run, kept
+from tests.unit.backup.runs import DAY, Contents, Sink, confirm
+from tests.unit.backup.samples import state
+
+
+def test_restore_points_stay_for_two_weeks_and_displace_nothing():
+    points = [Entry(f"day {day}", "c", day * DAY, stack="shop") for day in (5, 6, 21, 99)]
+    keep = Retention(last=1, daily=1, weekly=0, monthly=0)
+    assert kept([Entry("whole", "c", 20 * DAY), *points], keep, UTC) == {"whole", "day 6", "day 21", "day 99"}
+    assert len(kept(points, keep, UTC)) == 4
+
+
+async def test_it_stores_no_other_data_and_is_not_tagged_as_whole():
+    tags = set()
+
+    async def store(name, chunks, marks):
+        tags.update(marks)
+        return await Sink().store(name, chunks, marks)
+
+    opened = SimpleNamespace(repository=SimpleNamespace(store=store))  # it can neither list nor forget
+    result = await Run("b", "c", BackupSettings(), opened, int, confirm, stack="shop").back_up(Contents("db"))
+    assert (result.volumes, result.warnings) == ((), ())
+    assert tags & {MANIFEST_TAG, RESTORE_POINT_TAG} == {RESTORE_POINT_TAG}
+
+
+def test_it_restores_neither_the_cluster_nor_another_stack():
+    point = Manifest(id="b", cluster_id="c", time=0, state=Stored("", 0, ""), stack="shop")
+    with pytest.raises(InvalidArgument, match="only the data of stack shop"):
+        cluster_plan([point], state())
+    with pytest.raises(InvalidArgument, match="only the data of stack shop"):
+        stack_plan([point], state(), "blog", [])

@@ -1,0 +1,141 @@
+"""A release backs its stack up before a service with data gets another image."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.objects import TaskStatus
+from cluster.objects.backup import BackupRun, Backups
+from cluster.states import TaskState
+from manager.backup.schedule import BROKEN_OFF
+from tests.unit.deployments.live import CI, PATH, Json, Live, migration, service
+from tests.unit.deployments.shop import preview
+
+VOLUME = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
+DEVICE = {
+    "VolumeOptions": {"DriverConfig": {"Name": "local", "Options": {"type": "ext4", "device": "/dev/x"}}}
+}
+STORED = {"Complete": True, "Volumes": [{"name": "shop_data", "node": "host1"}]}
+
+
+def db(image: str, mount: Json = VOLUME, **more: Any) -> Json:
+    return service("db", image, Container={"Mounts": [mount]}, **more)
+
+
+def backups(live: Live) -> Backups:
+    return live.view.cluster().backups
+
+
+async def set_backups(live: Live, record: Backups | None) -> None:
+    await live.store.update(lambda tx: tx.update(replace(tx.cluster(), backups=record)))
+
+
+async def begin_run(live: Live) -> BackupRun:
+    await live.run(2)
+    (run,) = backups(live).asked
+    await set_backups(live, replace(backups(live), asked=(), running=run))
+    return run
+
+
+async def end_run(live: Live, result: Json) -> str:
+    run = await begin_run(live)
+    await live.api.ok("POST", f"/shoal/backup/runs/{run.id}/result", result)
+    return run.id
+
+
+@pytest.fixture
+async def shop(live: Live) -> Live:
+    await set_backups(live, Backups())
+    await live.deploy(db("v1"), migration(Migration=True))
+    return live
+
+
+async def test_the_backup_comes_between_pulls_and_changes_and_outlasts_deadline_and_leader(
+    shop: Live,
+) -> None:
+    starts, shop.pull = shop.starts.copy(), lambda _: TaskStatus(state=TaskState.PREPARING)
+    wanted = {"Services": [db("v2"), migration("v2", Migration=True)], "Timeout": 15}
+    release = await shop.api.ok("POST", PATH, wanted, **CI)
+    await shop.run(2)
+    assert not backups(shop).asked
+    shop.pull = lambda _: None
+    await end_run(shop, {"Error": BROKEN_OFF})
+    await shop.elect()
+    await shop.run(20)
+    step = (await shop.api.ok("GET", f"{PATH}/2"))["Steps"][1]
+    assert (step["Kind"], step["Progress"]) == ("backup", "running")
+    assert shop.starts == starts
+    await end_run(shop, STORED)
+    assert (await shop.ended(release))["Status"] == "deployed"
+    assert replace(backups(shop), restore_points=()) == Backups()
+
+
+async def test_a_failed_release_names_its_restore_point(shop: Live) -> None:
+    release = await shop.post(db("crash"))
+    id = await end_run(shop, STORED)
+    assert f"`shoal restore stack shop --backup {id}`" in (await shop.ended(release))["Message"]
+
+
+async def test_a_rollback_names_the_restore_point_and_waits_for_none(shop: Live) -> None:
+    release = await shop.post(db("v2"))
+    id = await end_run(shop, STORED)
+    await shop.ended(release)
+    assert (
+        f"--backup {id}"
+        in (await shop.api.ok("POST", "/shoal/stacks/shop/rollback?dry-run=1", {}))["Lines"][-1]
+    )
+    assert (await shop.roll_back())["Status"] == "deployed"
+
+
+@pytest.mark.parametrize(
+    ("result", "cause"),
+    [
+        ({"Error": "s3:bucket is full"}, "s3:bucket"),
+        (STORED | {"Warnings": ["a dump failed"]}, "a dump failed"),
+        ({"Complete": True}, "left out volume shop_data"),
+    ],
+)
+async def test_a_failed_backup_changes_nothing(shop: Live, result: Json, cause: str) -> None:
+    before, release = shop.service("db"), await shop.post(db("v2"))
+    await end_run(shop, result)
+    release = await shop.ended(release)
+    assert (release["Status"], shop.service("db")) == ("failed", before)
+    assert cause in release["Message"]
+    assert "--no-backup" in release["Message"]
+    for path in (PATH, f"{PATH}/2"):
+        assert cause not in str(await shop.api.ok("GET", path, **CI))
+    assert (await shop.deploy(db("v2"), NoBackup=True))["Status"] == "deployed"
+
+
+async def test_cancelling_the_release_ends_only_its_own_backup(shop: Live) -> None:
+    release = await shop.post(db("v2"))
+    await shop.run(2)
+    whole = (await shop.api("POST", "/shoal/backup/runs", {}))[1]["ID"]
+    await shop.api.ok("POST", f"{PATH}/2/cancel")
+    assert (await shop.ended(release))["Status"] == "cancelled"
+    assert [(run.id, run.stack) for run in backups(shop).asked] == [(whole, "")]
+
+
+@pytest.mark.parametrize(
+    ("record", "more", "said"),
+    [
+        (Backups(), {}, "is taken first"),
+        (Backups(), {"mount": VOLUME | DEVICE}, "no restore point for volume"),
+        (None, {}, "backups are not set up"),
+        (Backups(paused=True), {}, "backups are paused"),
+        (
+            Backups(),
+            {"mount": VOLUME | {"Type": "bind", "Source": "/srv"}},
+            "no restore point for folder /srv",
+        ),
+        (Backups(), {"Spec": {"Labels": {"shoal.backup.exclude": "/data"}}}, "no restore point for volume"),
+    ],
+)
+async def test_the_plan_says_whether_there_is_one(live: Live, record: Backups, more: Json, said: str) -> None:
+    await set_backups(live, record)
+    await live.deploy(db("v1", **more), service("web"))
+    assert said in (await preview(live, db("v2", **more), service("web")))["Lines"][-1]
+    assert "backup" not in str(
+        (await preview(live, db("v1", Recreate=True, **more), service("web", "v2")))["Lines"]
+    )
