@@ -38,7 +38,7 @@ class UpdateStatus(Record, frozen=True):
     judged: bool = False  # the new version has had enough HTTP requests to judge its errors
     cause: str = ""  # a completed automatic rollback began with this message
     automatic: bool = False  # this rollback began by itself
-    at_once: bool = False  # its network was made anew: all tasks stop together, whatever the spec says
+    at_once: bool = False  # for a new network or a restore, all tasks stop together, whatever the spec says
 
 
 class JobProblem(Record, frozen=True):
@@ -132,7 +132,7 @@ class Service(StoreObject, frozen=True, metaclass=Adaptable):
 
     @property
     def updates_at_once(self) -> bool:
-        """Return whether its tasks are on their way to a network that was made anew."""
+        """Return whether its tasks are on their way to a network that was made anew, or to restored data."""
         return self.updating and self.update_status is not None and self.update_status.at_once
 
     @property

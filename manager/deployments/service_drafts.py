@@ -54,6 +54,9 @@ def draft(
         spec = restarts.with_cron_retries(spec)
     if old is not None and _is_same(spec, old.spec):
         spec = old.spec
+        if deployment.backup and (update_paused(old) or restarts.lacks_tasks(tx, old, context.now)):
+            # It may have failed on the data that is replaced. Its stored login is newer than the backup's.
+            spec, wanted = restarts.forced(spec), replace(wanted, registry_auth="")
     elif old is not None and any(each.restart for each in member.dependents):
         spec = restarts.revised(spec, old)
     targets = (each.target for each in spec.task_template.networks or ())

@@ -21,12 +21,13 @@ from manager.data.databases import second_server
 from manager.deployments.context import DONE, Context, Standing
 from manager.deployments.safe_defaults import confined_task
 from manager.orchestrator.jobs.job import is_job
-from manager.orchestrator.readiness import READY, Readiness, failure_text, readiness
+from manager.orchestrator.readiness import READY, Readiness, failure_text, held_by_restore, readiness
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.rollout import as_good, returned
 from manager.orchestrator.snapshot import update_paused
 from manager.rbac.scoped import unscoped
 from manager.store import Transaction, View
+from manager.task_versions import same_version
 
 _BACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
 
@@ -55,15 +56,32 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
     if not step.follows:
         service = with_credential(service, old or service, step.registry_auth)
         service = replace(service, sent_objects=step.sent_objects)
-    if deployment.restores and service.rollout and service.last_good:  # a release that has run needs no trial
+    has_run = deployment.restores or deployment.backup
+    if has_run and service.rollout and service.last_good:  # such a version needs no trial
         service = replace(service, rollout=replace(service.rollout, promoted=ALL, promoted_at=context.now))
     if old is not None:
-        tx.update(service)
+        tx.update(_restored(tx, context, old, service) if deployment.backup else service)
     else:  # a rollback runs no migration, so its services wait for none
         tx.create(replace(service, may_start=0) if deployment.restores else service)
     subject = f"service {step.name}"
     told = (*warnings, *login_warnings(service, old))
     return [each if each.startswith(subject) else f"{subject}: {each}" for each in told]
+
+
+def _restored(tx: Transaction, context: Context, old: Service, service: Service) -> Service:
+    """Have all tasks that wait for a restore replaced at once, and never taken back: no task of a later
+    version may start on the restored data."""
+    is_held = service.spec.name in held_by_restore(unscoped(tx))
+    if not is_held or is_job(service) or same_version(old.spec, service.spec):
+        return service
+    status = UpdateStatus(
+        state=UpdateState.UPDATING,
+        started_version=tx.index,
+        started_at=context.now,
+        message=f"restored from backup {context.deployment.backup}",
+        at_once=True,
+    )
+    return replace(service, update_status=status)
 
 
 def _scaled(step: DeploymentStep, spec: ServiceSpec, present: ServiceSpec) -> ServiceSpec:

@@ -10,6 +10,7 @@ from cluster.errors import ShoalError
 from cluster.objects import Deployment, Network, Secret, Service
 from cluster.objects.formats import Format
 from cluster.objects.restore import Restore, RestoreStep, StepKind
+from cluster.states import TaskState
 from manager.store import View
 from shoal.backup.restoring.stack import restore_stack
 from tests.unit.api.proxy import Proxy
@@ -175,3 +176,34 @@ async def test_a_deployment_from_before_a_recovery_runs_no_migration(live: Live)
     assert (await live.deploy(migration("v2"), service("web", "v2", **AFTER_MIGRATION)))[
         "Status"
     ] == "deployed"
+
+
+async def test_no_replica_of_the_later_version_starts_on_restored_data(live: Live) -> None:
+    await live.deploy(service("db", replicas=3))
+    backup = live.view
+    await live.deploy(service("db", "v2", replicas=3))
+    await hold(live, "db")
+    await live.run(2)
+    await restore(live, backup)
+    await let_go(live)
+    assert (await live.ended({"Number": 3}))["Status"] == "deployed"
+    assert (live.images(), live.starts["db", "v2"]) == ({"db": {"v1"}}, 3)
+
+
+@pytest.mark.parametrize("restart", ["any", "none"])
+async def test_a_restore_starts_a_service_whose_way_back_has_failed(live: Live, restart: str) -> None:
+    policy = {"RestartPolicy": {"Condition": restart}}
+    await live.deploy(service("db", Template=policy))
+    backup, usual = live.view, live.amend
+    live.amend = lambda task, status: (
+        replace(status, state=TaskState.FAILED)
+        if status.state is TaskState.RUNNING and task.created_version > backup.index
+        else status
+    )
+    assert (await live.deploy(service("db", "v2", Template=policy)))["Status"] == "failed"
+    await hold(live, "db")
+    live.amend = usual
+    await restore(live, backup)
+    await let_go(live)
+    assert (await live.ended({"Number": 3}))["Status"] == "deployed"
+    assert live.images() == {"db": {"v1"}}
