@@ -38,6 +38,8 @@ class HostPort(msgspec.Struct, frozen=True):
     relayed: bool = False
     via: int = 0
     """If `host_ip` is an IPv6 address, the relay passes its clients on to this other port of 127.0.0.1."""
+    ipv4_only: bool = False
+    """The program does not listen by IPv6, so such clients are relayed even if the sandbox has IPv6."""
 
 
 class LinkedPort(msgspec.Struct, frozen=True):
@@ -98,6 +100,8 @@ class SandboxSpec(msgspec.Struct, frozen=True):
     allow: str = ""
     """`stack` and `allow` (the network policy) apply to a task until its service's record says otherwise."""
     linked: tuple[LinkedPort, ...] = ()
+    one_name_address: bool = False
+    """The host name has one network's address, to which the others lead (netplane.sandbox.name_address)."""
 
 
 class Sandbox(msgspec.Struct, frozen=True):
@@ -113,6 +117,7 @@ class Sandbox(msgspec.Struct, frozen=True):
     resolv_conf: str = ""
     hosts: str = ""
     ports: tuple[HostPort, ...] = ()  # as bound
+    name_address: str = ""  # a listener at this address is reached in all networks, as one at 0.0.0.0 is
 
 
 class LocalNetwork(msgspec.Struct, frozen=True):
@@ -266,7 +271,7 @@ class Published:
     at: tuple[str, ...] = ()
     """The port is open only on these addresses, subnets and interfaces; if empty, on all."""
     subnet6: str = ""
-    """This is the IPv6 subnet of the backends' network; if empty, the port is open on IPv4 only."""
+    """This is the IPv6 subnet of the backends' network; if empty, IPv6 clients can only be relayed."""
     proxy: str = ""
     """This PROXY protocol version tells the container its clients' addresses; if empty, none is used."""
     awaited: bool = False

@@ -391,6 +391,11 @@ class NetPlane:
         """Set the stack of a task's sandbox; releases before 0.2.0 noted none."""
         await self._attaching.tell_stack(sandbox_id, stack)
 
+    async def tell_ipv4_only(self, sandbox_id: str, targets: Collection[str]) -> None:
+        """Relay the IPv6 clients of the host ports that lead to these targets, such as "80:tcp"."""
+        # Shielded, as the rules and the record must change together, and watches are often cancelled.
+        await asyncio.shield(self._attaching.tell_ipv4_only(sandbox_id, targets))
+
     async def tell_links(self, sandbox_id: str, linked: tuple[LinkedPort, ...]) -> None:
         """Replace the ports of other sandboxes that a sandbox is linked to."""
         await self._attaching.tell_links(sandbox_id, linked)

@@ -51,6 +51,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     missing_data: tuple[str, ...] = ()  # those of its `claimed_data` that it waits for
     databases: dict[str, str] = {}  # by a mount's source, the server whose data the node has seen there
     finishing: bool = False  # it has got its stop signal, and has a long grace period to end in
+    ipv4_only: tuple[str, ...] = ()  # its ports, as "80:tcp", that take no IPv6 although its networks have it
 
     @property
     def known_reason(self) -> str:

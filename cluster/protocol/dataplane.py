@@ -84,6 +84,7 @@ class EndpointRecord(Record, frozen=True):
     early: bool = False  # its service has early discovery, and it is no one-off task
     unready: bool = False  # with early discovery: it runs and is to go on, but does not serve
     hostname: str = ""  # with early discovery: the one that its spec gives it, or that it keeps
+    ipv4_only: tuple[str, ...] = ()  # the `port_name`s of its own ports that take no IPv6
 
 
 class PublishedPort(Record, frozen=True):

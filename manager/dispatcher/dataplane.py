@@ -92,6 +92,7 @@ class DataplaneIndex:
         """
         self.retries = retries or Retries("dispatcher", SystemClock(), Board())
         self.admitted = set(admitted)
+        self._ipv4_only: dict[str, tuple[str, ...]] = {}  # as admitted tasks have reported it
         self.silent: set[str] = set()
         self.networks: dict[str, NetworkRecords] = {}
         peers = ((node.id, self._records(node, peer_record, None)) for node in view.all(Node))
@@ -137,10 +138,13 @@ class DataplaneIndex:
         """Return the networks in which the task has an endpoint."""
         return iter(self._of_task.get(task_id, {}))
 
-    def admit(self, view: View, task_id: str, *, serves: bool = True) -> Delta:
+    def admit(
+        self, view: View, task_id: str, *, serves: bool = True, ipv4_only: tuple[str, ...] = ()
+    ) -> Delta:
         """Mark a task as serving before the store says that it runs, or undo that; return the delta."""
         delta = Delta()
         (self.admitted.add if serves else self.admitted.discard)(task_id)
+        self._ipv4_only[task_id] = ipv4_only
         self._task(view, task_id, delta)
         return delta
 
@@ -288,7 +292,13 @@ class DataplaneIndex:
         task = view.get(Task, task_id)
         if task is None or task.status.state >= TaskState.RUNNING:
             self.admitted.discard(task_id)
-        compute = partial(endpoint_records, view, admitted=task_id in self.admitted)
+            self._ipv4_only.pop(task_id, None)
+        compute = partial(
+            endpoint_records,
+            view,
+            admitted=task_id in self.admitted,
+            ipv4_only=self._ipv4_only.get(task_id, ()),
+        )
         now: dict[str, EndpointRecord] = self._records(task, compute, {}) if task is not None else {}
         before = self._of_task.get(task_id, {})
         for network_id in _changed(before, now):

@@ -136,8 +136,13 @@ def _hostname(task: Task, node: Node | None) -> str:
     return task.host_name if task.host_name and has_data(task) else ""
 
 
-def endpoint_records(view: View, task: Task, *, admitted: bool = False) -> dict[str, EndpointRecord]:
-    """Return a task's endpoints by network id; none before it is assigned or after it has stopped."""
+def endpoint_records(
+    view: View, task: Task, *, admitted: bool = False, ipv4_only: tuple[str, ...] = ()
+) -> dict[str, EndpointRecord]:
+    """Return a task's endpoints by network id; none before it is assigned or after it has stopped.
+
+    `ipv4_only` is from the report of an `admitted` task, which is not stored yet.
+    """
     if not task.node_id or not TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING:
         return {}
     node = view.get(Node, task.node_id)
@@ -163,6 +168,7 @@ def endpoint_records(view: View, task: Task, *, admitted: bool = False) -> dict[
             early=early,
             unready=early and not may_serve and _started(task, node),
             hostname=_hostname(task, node) if early else "",
+            ipv4_only=ipv4_only or task.status.ipv4_only,
         )
         for attachment in task.networks
         if (held := attachment.addresses or _of_node(of_node.get(attachment.network_id, ())))

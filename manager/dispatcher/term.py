@@ -231,7 +231,11 @@ class Term:
             self._admissions.hold(session, update, now)
         else:
             self._admissions.drop(update.task_id)
-        self._touch(self._index.admit(self._view, update.task_id, serves=update.status.fit))
+        self._touch(
+            self._index.admit(
+                self._view, update.task_id, serves=update.status.fit, ipv4_only=update.status.ipv4_only
+            )
+        )
 
     def _beat(self, session: Session) -> None:
         """Answer a heartbeat, with the period as the operator wants it by now."""

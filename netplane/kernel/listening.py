@@ -43,6 +43,15 @@ def tcp_listeners() -> list[Bound]:
     return sockets + [each._replace(address="0.0.0.0") for each in any6 if each.port not in only6]
 
 
+def udp_listeners() -> list[Bound]:
+    """Return all UDP sockets that are not connected."""
+    sockets: list[Bound] = []
+    for name in ("udp", "udp6"):
+        with suppress(FileNotFoundError), Path("/proc/thread-self/net", name).open() as lines:
+            sockets += (each for each in _bound(lines) if each.state == _UNCONNECTED)
+    return sockets
+
+
 def listening(protocol: str, port: int) -> dict[str, int] | None:
     """Return the local addresses that listen on a port, 0.0.0.0 and :: included, each with its socket's inode
     (0: unknown). Return None if the kernel does not say."""

@@ -16,6 +16,7 @@ from cluster.protocol.dataplane import (
     EndpointRecord,
     NetworkRecord,
     PeerRecord,
+    PublishedPort,
     ServiceRecord,
     port_name,
 )
@@ -369,6 +370,9 @@ class ClusterRecords:
         backends = {kind: self.serving(*key, withdrawn, fresh, *kind) for kind in set(kinds)}
         subnet6 = network.subnets6[0].subnet if network.subnets6 else ""
         awaited = self.clients_wait(key) and not self.serving(*key, withdrawn, fresh)
+        # Waiting clients are held by the rules of IPv6, and meet the relay with their next try.
+        tasks = () if awaited else self.tasks(key)
+        ipv4_only = {name for each in tasks if each.serving for name in each.ipv4_only}
         ports = {
             (port.protocol, port.published): Published(
                 port.protocol,
@@ -376,7 +380,7 @@ class ClusterRecords:
                 port.target,
                 backends[kind],
                 port.at,
-                subnet6,
+                "" if ipv4_only and _needs_relay(port, ipv4_only) else subnet6,
                 port.proxy,
                 awaited,
             )
@@ -424,6 +428,11 @@ class ClusterRecords:
         """Return whether the address belongs to a task on the given node."""
         endpoints = self._endpoints.get(network_id, {})
         return any(endpoints[task].node_id == node_id for task in self._at.get((network_id, address), ()))
+
+
+def _needs_relay(port: PublishedPort, ipv4_only: Collection[str]) -> bool:
+    """Return whether a port's IPv6 clients go through the IPv4 relay. The PROXY protocol has its own."""
+    return port_name(port.protocol, port.target) in ipv4_only and not (port.proxy or port.at)
 
 
 def with_spans(ports: Mapping[PortKey, Published], service_id: str) -> dict[PortKey, Published]:

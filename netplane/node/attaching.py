@@ -7,6 +7,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cluster.errors import Forbidden
+from cluster.protocol.dataplane import port_name
 from netplane.errors import NotConnected
 from netplane.kernel import links
 from netplane.model import Attachment, Interface, LinkedPort, Mode, Sandbox, SandboxRecord
@@ -119,6 +120,16 @@ class Attacher:
         async with self._sandboxes.alone(sandbox_id) as before:
             if before is not None and not before.dns_port and before.spec.stack != stack:
                 await self._lead(before, replace(before, spec=replace(before.spec, stack=stack)))
+
+    async def tell_ipv4_only(self, sandbox_id: str, targets: Collection[str]) -> None:
+        """Relay the IPv6 clients of the host ports that lead to these targets, such as "80:tcp"."""
+        async with self._sandboxes.existing(sandbox_id) as before:
+            ports = tuple(
+                replace(each, ipv4_only=port_name(each.protocol, each.target) in targets)
+                for each in before.sandbox.ports
+            )
+            if ports != before.sandbox.ports:
+                await self._lead(before, replace(before, sandbox=replace(before.sandbox, ports=ports)))
 
     async def tell_links(self, sandbox_id: str, linked: tuple[LinkedPort, ...]) -> None:
         """Replace the ports of other sandboxes that a sandbox is linked to."""

@@ -31,6 +31,7 @@ from netplane.node.shared import Shared
 from netplane.node.taken_ports import TakenPorts
 from netplane.rules import walls
 from netplane.sandbox import builder, resolv
+from netplane.sandbox.name_address import lead_to, named_interface
 from netplane.sandbox.namespaces import Namespaces
 from netplane.sandbox.planning import describe, describe_plain, plan
 from netplane.sandbox.silence import end_silence, silence
@@ -138,6 +139,14 @@ class Lifecycle:
             )
             if isolated := [each.port for each in interfaces if by_id[each.network_id].isolated]:
                 await self._work.run(links.isolate_ports, isolated)
+            if (named := named_interface(spec, interfaces)) is not None:
+                try:
+                    await netns.inside(path, functools.partial(lead_to, named, interfaces))
+                except NetworkError as error:
+                    log.warning(
+                        "sandbox %s must listen on 0.0.0.0; is nft_socket missing? %s", spec.id, error
+                    )
+                    spec = replace(spec, one_name_address=False)
             ports = await self._reserve(spec, interfaces, by_id, undo)
             sandbox = describe(spec, path, interfaces, ports, host_dns, embedded=embedded)
             record = SandboxRecord(

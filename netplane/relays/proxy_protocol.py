@@ -25,6 +25,8 @@ VERSIONS = ("v1", "v2")
 MARK = 0x53485058
 """This packet mark identifies the connections that this process makes."""
 
+_BY_IPV4 = "127.83.72.4"
+"""Published ports are open at this address. At 127.0.0.1, a private program of the host may have the port."""
 _SIGNATURE = b"\r\n\r\n\0\r\nQUIT\n"
 _PROXIED_STREAM = {4: b"\x21\x11", 6: b"\x21\x21"}
 
@@ -50,7 +52,13 @@ def _source(address: str, second: int) -> str:
 async def _connect(version: str, client: Address, wanted: Address) -> Upstream:
     family = socket.AF_INET6 if ":" in wanted[0] else socket.AF_INET
     source = _source(wanted[0], int(time.monotonic()))
-    return Upstream(await connected(family, wanted, MARK, source), header(version, client, wanted))
+    try:
+        sock = await connected(family, wanted, MARK, source)
+    except ConnectionRefusedError:
+        if family == socket.AF_INET:
+            raise
+        sock = await connected(socket.AF_INET, (_BY_IPV4, wanted[1]), MARK)  # the program may have no IPv6
+    return Upstream(sock, header(version, client, wanted))
 
 
 if __name__ == "__main__":

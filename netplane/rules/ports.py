@@ -117,7 +117,7 @@ def open_host_ports(address: str, address6: str, ports: Sequence[HostPort]) -> s
     return "".join(
         f"add element {family} {TABLE} {name} {{ {key} : {to} . {port.target} }}\n"
         for port in ports
-        for family, to in zip(FAMILIES, (address, address6), strict=True)
+        for family, to in zip(FAMILIES, (address, "" if port.ipv4_only else address6), strict=True)
         for name, key in _host_port(family, port)
         if to
     ) + _relay_host_ports("add", address, ports)
@@ -128,7 +128,7 @@ def close_host_ports(address: str, address6: str, ports: Sequence[HostPort]) -> 
     return "".join(
         f"delete element {family} {TABLE} {name} {{ {key} }}\n"
         for port in ports
-        for family, to in zip(FAMILIES, (address, address6), strict=True)
+        for family, to in zip(FAMILIES, (address, "" if port.ipv4_only else address6), strict=True)
         for name, key in _host_port(family, port)
         if to
     ) + _relay_host_ports("delete", address, ports)

@@ -304,10 +304,11 @@ class HostTable:
         """Update a sandbox's host ports and anti-spoofing entries after its networks changed."""
         self._sandboxes[after.sandbox.id] = after
         commands = host_rules.change(self._guests([before]), self._guests([after]))
-        if entry(before) != entry(after):
+        leads_elsewhere = entry(before) != entry(after) or before.sandbox.ports != after.sandbox.ports
+        if leads_elsewhere:
             commands += self._close(before) + self._open(after)
         self._run(commands)
-        if entry(before) != entry(after):
+        if leads_elsewhere:
             self._rebalance_udp(udp_ports.numbers(after.sandbox.ports))
 
     # --- to look at ---------------------------------------------------------------------------------------

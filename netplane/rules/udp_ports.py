@@ -87,8 +87,9 @@ def targets(
     for own, ports in sandboxes:
         for port in ports:
             at = () if port.host_ip in ("", "0.0.0.0", "::") else (port.host_ip,)
+            forwarded = [each for each in own if each and not (port.ipv4_only and ":" in each)]
             for number in numbers([port]) & by_family.keys():
-                for each in filter(None, own):
+                for each in forwarded:
                     lead(number, str(ip_address(each)), port.target, at if number == port.published else ())
                 if port.via or port.relayed:
                     lead(number, redirect_address(port.via or number), 0, at if port.via else ())

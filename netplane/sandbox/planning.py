@@ -31,6 +31,7 @@ from netplane.networks.local import LocalNetworks
 from netplane.networks.records import bare
 from netplane.sandbox import resolv
 from netplane.sandbox.builder import FIRST_INDEX
+from netplane.sandbox.name_address import named_interface
 
 # The docker command writes it in lower case for services.
 _SYSCTL = re.compile(r"net\.(ipv4|ipv6|mpls)\.(conf|neigh)\.(?:IFNAME|ifname)\.([a-z0-9_]+)", re.ASCII)
@@ -235,9 +236,11 @@ def describe(
     gateway = exit_interface.gateway if exit_interface is not None else ""
     if exit_interface is None and exit_interface6 is not None:
         gateway = exit_interface6.gateway6
+    named = named_interface(spec, interfaces)
+    listed = [named] if named else interfaces
     addresses = [
         address
-        for address in (*(each.address for each in interfaces), *(each.address6 for each in interfaces))
+        for address in (*(each.address for each in listed), *(each.address6 for each in listed))
         if address
     ]
     return Sandbox(
@@ -251,6 +254,7 @@ def describe(
         resolv_conf=resolv.resolv_conf(spec.dns, host_dns, embedded=embedded),
         hosts=resolv.hosts(spec.hostname, addresses, spec.extra_hosts, gateway),
         ports=ports,
+        name_address=named.address if named else "",
     )
 
 

@@ -75,6 +75,9 @@ class FakeExecutor:
     async def listening(self, task: Task, *, wait: bool = False) -> Listening:
         return await self.opened.get() if wait else Listening(task.status.listening)
 
+    async def ipv4_only(self, task: Task, *, wait: bool = False) -> tuple[str, ...]:
+        return await asyncio.Future[tuple[str, ...]]() if wait else ()
+
     async def databases(self, task: Task, *, wait: bool = False) -> dict[str, str] | None:
         if wait and self.servers == task.status.databases:
             await asyncio.Event().wait()

@@ -154,6 +154,9 @@ class SimExecutor:
         answers = task.service_labels.get(DEFAULTS) and not behaviour_of(image_of(task)).deaf
         return Listening((80,) if answers else ())
 
+    async def ipv4_only(self, task: Task, *, wait: bool = False) -> tuple[str, ...]:
+        return await asyncio.Future[tuple[str, ...]]() if wait else ()
+
     async def databases(self, task: Task, *, wait: bool = False) -> dict[str, str] | None:
         return await asyncio.Future[None]() if wait else {}
 

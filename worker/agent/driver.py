@@ -245,6 +245,8 @@ class TaskDriver:
             return
         listening, loopback = await self._executor.listening(self._present)
         self.status = replace(self.status, ports=started.ports, listening=listening, loopback=loopback)
+        ipv4_only = await self._executor.ipv4_only(self._present)
+        self.status = replace(self.status, ipv4_only=ipv4_only)
         if has_standbys(self.task.service_labels):  # until its readiness check succeeds
             self.status = replace(self.status, ready=False)
             self._set(TaskState.RUNNING, "standby", TaskReason.STANDBY, container=started.container)
@@ -363,6 +365,12 @@ class TaskDriver:
             self.status = replace(self.status, databases=found | self.status.databases)
             self._report(self.task, self.status)
 
+    async def _watch_ipv4_only(self) -> None:
+        while True:
+            ports = await self._executor.ipv4_only(self._present, wait=True)
+            self.status = replace(self.status, ipv4_only=ports)
+            self._report(self.task, self.status)
+
     async def _watch_databases(self) -> None:
         while True:
             self._note_databases(await self._executor.databases(self._present, wait=True))
@@ -439,6 +447,8 @@ class TaskDriver:
         opened = asyncio.ensure_future(self._executor.listening(self._present, wait=True))
         changed = asyncio.ensure_future(self._change_or_deadline())
         watches: list[asyncio.Future[Any]] = [waiting, sick, turned, opened, changed]
+        if self.task.networks:
+            watches.append(asyncio.ensure_future(self._watch_ipv4_only()))
         if common_data(self.task):
             watches.append(asyncio.ensure_future(self._watch_databases()))
         try:
@@ -462,7 +472,7 @@ class TaskDriver:
                 self.status = replace(self.status, listening=listening, loopback=loopback)
                 self._report(self.task, self.status)
             elif not changed.done():
-                watches[-1].result()  # only an error ends the watch for databases
+                next(each for each in watches if each.done()).result()  # only an error ends the other watches
         finally:
             await _cancel(*watches)
 

@@ -113,6 +113,9 @@ class Executor(Protocol):
     async def listening(self, task: Task, *, wait: bool = False) -> Listening:
         """Return which ports listen now; with `wait`, once that differs from the task's status."""
 
+    async def ipv4_only(self, task: Task, *, wait: bool = False) -> tuple[str, ...]:
+        """Return the ports that listen by IPv4 alone; with `wait`, once the task's status says otherwise."""
+
     async def databases(self, task: Task, *, wait: bool = False) -> dict[str, str] | None:
         """Return `TaskStatus.databases` as it is now, or None if the container does not run. With `wait`,
         return once there is a database that the task's status lacks."""

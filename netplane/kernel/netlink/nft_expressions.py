@@ -17,6 +17,7 @@ _META_MARK, _META_IIF, _META_OIF, _META_L4PROTO = 3, 4, 5, 16
 _CT_STATE, _CT_DIRECTION, _CT_MARK, _CT_ZONE = 0, 1, 3, 17
 _LINK, _NETWORK, _TRANSPORT = 0, 1, 2
 _RANDOM = 1
+_SOCKET_TRANSPARENT = 0
 _DROP, _ACCEPT = 0, 1  # of linux/netfilter.h
 _CMP_LTE, _CMP_GTE = 3, 5
 _ESTABLISHED, _RELATED = 2, 4  # bits of a connection's state
@@ -109,6 +110,16 @@ def match_port_unreachable() -> bytes:
 def match_reply() -> bytes:
     """Match packets in a connection's reply direction."""
     return _expression("ct", n32(1, _REG), n32(2, _CT_DIRECTION)) + _compare(b"\x01")
+
+
+def match_socket() -> bytes:
+    """Match packets for which a local socket exists. Loading any of its keys fails without one."""
+    return _expression("socket", n32(1, _SOCKET_TRANSPARENT), n32(2, _REG))
+
+
+def load_address(ip: str) -> bytes:
+    """Load an IPv4 address."""
+    return _expression("immediate", n32(1, _REG), nested(2, attribute(1, socket.inet_aton(ip))))
 
 
 def load_connection_mark() -> bytes:
@@ -225,7 +236,7 @@ def destination_nat(ip: str, port: int) -> bytes:
     """DNAT the connection to an address and port."""
     port_register = _REG + 1
     return (
-        _expression("immediate", n32(1, _REG), nested(2, attribute(1, socket.inet_aton(ip))))
+        load_address(ip)
         + _expression("immediate", n32(1, port_register), nested(2, attribute(1, struct.pack(">H", port))))
         + _expression("nat", n32(1, 1), n32(2, IP), n32(3, _REG), n32(5, port_register))
     )

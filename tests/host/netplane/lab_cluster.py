@@ -1,5 +1,7 @@
 """A cluster of network planes, which are told what managers would tell them."""
 
+from typing import Any
+
 from msgspec.structs import replace
 
 from cluster.objects import Subnet
@@ -95,7 +97,17 @@ class Cluster:
         chain = "nft list chain ip6 shoal relaying"
         eventually("the way to the relay is there", lambda: "redirect" in self.hosts[0].run(chain))
 
-    def task(self, name: str, host: int, number: int, service: str = "web", *, ingress: bool = True) -> str:
+    def task(
+        self,
+        name: str,
+        host: int,
+        number: int,
+        service: str = "web",
+        *,
+        ingress: bool = True,
+        listens_at: str = "",
+        **spec: Any,
+    ) -> str:
         """Create a task's sandbox with a server in it, and tell every host of it; its namespace's path."""
         place = self.hosts[host - 1]
         networks = [APP, *([INGRESS] if ingress else [])]
@@ -107,9 +119,10 @@ class Cluster:
                 attachments=tuple(Attachment(each, addresses[each]) for each in networks),
                 task_id=name,
                 service_id=service,
+                **spec,
             )
         )
-        self.lab.serve(place.pid, name, sandbox["netns"])
+        self.lab.serve(place.pid, f"{name}@{listens_at}", sandbox["netns"])
         records = tuple(
             EndpointRecord(
                 network_id=each,

@@ -10,7 +10,8 @@ from pathlib import Path
 
 
 def serve(name: str, port: int) -> None:
-    """TCP and UDP, IPv4 and IPv6: say who serves and whom; then echo."""
+    """TCP and UDP, IPv4 and IPv6: say who serves and whom; then echo. NAME@ADDRESS listens only there."""
+    name, _, address = name.partition("@")
 
     def greeting(client: tuple[str, int]) -> bytes:
         return f"{name} {client[0].removeprefix('::ffff:')} {client[1]}\n".encode()
@@ -19,7 +20,7 @@ def serve(name: str, port: int) -> None:
         sock = socket.socket(socket.AF_INET6, kind)
         sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.bind(("::", port))
+        sock.bind((f"::ffff:{address}" if address else "::", port))
         return sock
 
     def talk(connection: socket.socket, client: tuple[str, int]) -> None:

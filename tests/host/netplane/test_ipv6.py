@@ -4,6 +4,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from msgspec.structs import replace
 
 from cluster.objects import Subnet
 from cluster.protocol.dataplane import DataplaneChanges, EndpointRecord, NetworkRecord, address6_for
@@ -242,3 +243,25 @@ def test_ipv6_comes_back_with_the_mtu(lab: Lab) -> None:
     assert cluster.through(1)[0].startswith("t1 ")
     assert cluster.ask("t1", six(VIP))[0].startswith("t1 ")
     assert lab.peer(cluster.client, "ask", "2001:db8::1", PORT, 1, "tcp", 0)[0].startswith(f"t1 {OUTSIDE} ")
+
+
+def test_a_program_at_its_host_names_address_answers_all_clients(lab: Lab) -> None:
+    cluster = Cluster(lab, 2)
+    six_underlay(cluster)
+    netns = cluster.task("t1", 2, 10, listens_at="10.0.1.10", one_name_address=True)
+    cluster.task("neighbour", 1, 11, service="other")
+    reported = replace(cluster.endpoints[f"t1/{INGRESS}"], ipv4_only=("80:tcp", "80:udp"))
+    cluster.tell(DataplaneChanges(endpoints=(reported,)))
+    cluster.await_relay()
+    for kind in ("tcp", "udp"):
+        assert cluster.ask("neighbour", "10.0.1.10", kind=kind)[0].startswith("t1 ")
+        for host in (1, 2):
+            assert cluster.through(host, kind=kind)[0].split()[:2] == ["t1", "192.0.2.99"]
+        assert lab.peer(cluster.client, "ask", "2001:db8::1", PORT, 1, kind, 0)[0].startswith("t1 ")
+
+    # A UDP client that came too early is not left with a translation that a later server does not expect.
+    assert cluster.ask("neighbour", "10.0.0.10", 81, kind="udp", source_port=4000) == [
+        "ConnectionRefusedError"
+    ]
+    lab.serve(cluster.hosts[1].pid, "late", netns, 81)
+    assert cluster.ask("neighbour", "10.0.0.10", 81, kind="udp", source_port=4000)[0].startswith("late ")

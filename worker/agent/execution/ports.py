@@ -170,4 +170,5 @@ class TaskPorts:
         if sandbox is None:
             return []
         ways = [ingress] if ingress else [id for id, gateway in sandbox.gateways.items() if gateway]
-        return [address.partition("/")[0] for id in ways if (address := sandbox.addresses.get(id))]
+        addresses = [address.partition("/")[0] for id in ways if (address := sandbox.addresses.get(id))]
+        return [sandbox.name_address, *addresses] if sandbox.name_address else addresses

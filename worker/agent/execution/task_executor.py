@@ -25,6 +25,7 @@ from cluster.spec import ContainerSpec, PortConfig
 from cluster.states import TaskReason, TaskState
 from cluster.telemetry.tracing import Tracer, of_task
 from cluster.values.ports import Protocol
+from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.host_names import mounts_data
 from cluster.volumes.replicated import volumes_of
 from cluster.volumes.task_data import DataKind, data_of
@@ -45,6 +46,7 @@ from worker.agent.execution.databases import new_databases, present_databases
 from worker.agent.execution.draining import Drainer
 from worker.agent.execution.files import TaskFiles
 from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
+from worker.agent.execution.ipv4_only import ipv4_only_ports
 from worker.agent.execution.node_access import Access, granted, wants_devices
 from worker.agent.execution.ports import TaskPorts
 from worker.agent.execution.readiness import readiness_of
@@ -278,6 +280,13 @@ class TaskExecutor:
         ports = await self._task_ports.more_listening(task, state.started_at if state else 0)
         return ports or await asyncio.Future[Listening]()
 
+    async def ipv4_only(self, task: Task, *, wait: bool = False) -> tuple[str, ...]:
+        """Return the ports that listen by IPv4 alone; with `wait`, once the task's status says otherwise."""
+        ports = await ipv4_only_ports(self.network, self.clock, task, wait=wait)
+        if ports is None and wait:
+            await asyncio.Future[None]()
+        return ports or ()
+
     async def databases(self, task: Task, *, wait: bool = False) -> dict[str, str] | None:
         """Return the databases in the mounts that replicas share; with `wait`, once there is a new one."""
         if wait:
@@ -421,6 +430,7 @@ class TaskExecutor:
                 stack=(task.service_labels or {}).get(STACK, ""),
                 allow=network_policy(task.service_labels),
                 extra_hosts=extra_hosts(spec),
+                one_name_address=DEFAULTS in task.service_labels,
                 user_namespace=owner.path if owner else None,
             )
         )
