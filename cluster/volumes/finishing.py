@@ -4,8 +4,8 @@ from cluster.extensions.options import Labels
 from cluster.objects import Task
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.spec.effective import stop_grace_period
-from cluster.values.stack_label import OVERLAPS
-from cluster.volumes.task_data import data_of, is_declared
+from cluster.values.stack_label import OVERLAPS, STACK
+from cluster.volumes.task_data import data_of, has_partner, is_declared
 
 
 def has_long_grace(spec: TaskSpec) -> bool:
@@ -30,3 +30,17 @@ def owns_data(task: Task, labels: Labels) -> bool:
 def makes_way(old: Task, labels: Labels) -> bool:
     """Return whether a successor with these service labels may start although the old task still runs."""
     return old.status.finishing and OVERLAPS in (labels or ()) and not owns_data(old, labels)
+
+
+def written_together(one: Task, other: Task) -> set[str]:
+    """Return the data that one file has given to the different services of two tasks, such as uploads."""
+    if one.service_name == other.service_name or one.service_labels.get(STACK) != other.service_labels.get(
+        STACK
+    ):
+        return set()
+    return {
+        data.source
+        for task, partner in ((one, other), (other, one))
+        for data in data_of(task)
+        if has_partner(task.service_labels, data, partner.service_name)
+    }

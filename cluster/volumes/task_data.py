@@ -15,7 +15,7 @@ from cluster.extensions.options import Labels
 from cluster.extensions.storage.data import SHARED
 from cluster.objects import ContainerStatus, Task
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
-from cluster.values.stack_label import STACK
+from cluster.values.stack_label import ANY_PARTNER, SHARES, STACK
 from cluster.volumes import replicated
 from cluster.volumes.local_data import local_volumes
 
@@ -99,6 +99,12 @@ def is_declared(labels: Labels, data: Data) -> bool:
     """Return whether a service lists this data as shared."""
     names = (data.source, data.mount.source, data.mount.target.rstrip("/")) if data.mount else (data.source,)
     return not (SHARED.get(labels) or frozenset()).isdisjoint(names)
+
+
+def has_partner(labels: Labels, data: Data, partner: str) -> bool:
+    """Return whether a service's file lets the service named `partner` write this data, too."""
+    shares, mount = (labels or {}).get(SHARES, "").split("\t"), data.mount
+    return mount is not None and any(f"{each}:{mount.source}" in shares for each in (partner, ANY_PARTNER))
 
 
 def mount_key(mount: Mount) -> str:

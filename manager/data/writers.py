@@ -9,15 +9,14 @@ from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Service, Task
 from cluster.spec import ContainerSpec, ServiceSpec
 from cluster.states import TaskState
-from cluster.values.stack_label import SHARES, STACK
+from cluster.values.stack_label import STACK
 from cluster.volumes.finishing import makes_way
-from cluster.volumes.task_data import Data, data_of, data_of_spec, is_declared
+from cluster.volumes.task_data import Data, data_of, data_of_spec, has_partner, is_declared
 from manager.store import View
 
 MAX_PARTNERS = 32
 """Data with more writers in one file is open to `ANY_PARTNER` of their stack: a label for each pair of them
 would grow with the square of their number."""
-ANY_PARTNER = "*"
 
 
 class Writer(NamedTuple):
@@ -52,15 +51,8 @@ def may_share(one: Use, other: Use) -> bool:
         return True
     if stack_in(one.labels) != stack_in(other.labels):
         return any(stack_in(each.labels) and each.data.is_unowned for each in (one, other))
-    return _names(one, other) or _names(other, one)
-
-
-def _names(use: Use, partner: Use) -> bool:
-    """Return whether a service's file has that very partner on its data."""
-    shares = (use.labels or {}).get(SHARES, "").split("\t")
-    mount = use.data.mount
-    return mount is not None and any(
-        f"{each}:{mount.source}" in shares for each in (partner.service, ANY_PARTNER)
+    return has_partner(one.labels, one.data, other.service) or has_partner(
+        other.labels, other.data, one.service
     )
 
 

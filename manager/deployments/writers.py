@@ -9,10 +9,10 @@ from cluster.extensions.autoscaling import replicas, scaling
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import DeploymentStep, Service
 from cluster.spec import ServiceSpec
-from cluster.values.stack_label import SHARES
+from cluster.values.stack_label import ANY_PARTNER, SHARES
 from cluster.volumes.task_data import data_of_spec
 from manager.data.databases import second_server, sharing_warnings
-from manager.data.writers import ANY_PARTNER, MAX_PARTNERS
+from manager.data.writers import MAX_PARTNERS
 from manager.deployments.members import runs_once
 from manager.replicated_volumes.users import MAX_SLOTS
 from manager.store import View

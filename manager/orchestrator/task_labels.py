@@ -10,7 +10,7 @@ from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.payload import is_template, payload_bytes
 from cluster.template.labels import labels_read
-from cluster.values.stack_label import DEFAULTS, OVERLAPS
+from cluster.values.stack_label import DEFAULTS, OVERLAPS, SHARES
 from manager.store import View
 
 SPARE = 2048
@@ -29,7 +29,9 @@ def task_labels(spec: ServiceSpec, view: View | None) -> dict[str, str]:
     named = labels_read((*_texts(msgspec.to_builtins(spec.task_template)), *_payloads(spec, view)))
     if named is None:
         return labels
-    kept = {key for key in labels if key in named or key in (STACK, DEFAULTS, OVERLAPS) or is_carried(key)}
+    kept = {
+        key for key in labels if key in named or key in (STACK, DEFAULTS, OVERLAPS, SHARES) or is_carried(key)
+    }
     left = SPARE
     for key in sorted(labels.keys() - kept, key=lambda key: (sizes[key], key)):
         if (left := left - sizes[key]) < 0:

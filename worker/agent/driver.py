@@ -19,7 +19,7 @@ from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskReason, TaskState
 from cluster.values.task_output import quote_of
 from cluster.volumes.databases import common_data, database_in, protected_data
-from cluster.volumes.finishing import has_long_grace, makes_way
+from cluster.volumes.finishing import has_long_grace, makes_way, written_together
 from cluster.volumes.local_data import local_names
 from cluster.volumes.replicated import volumes_of
 from cluster.volumes.task_data import Data, data_of, is_declared
@@ -399,7 +399,8 @@ class TaskDriver:
         if not other.task.service_id:  # only its container is left of it, so it may write anything
             return True
         theirs = {each.source for each in data_of(other._present) if each.written}
-        return bool(own & theirs) or self._has_volumes_of(other)
+        contested = (own & theirs) - written_together(task, other.task)
+        return bool(contested) or self._has_volumes_of(other)
 
     def _has_volumes_of(self, other: "TaskDriver") -> bool:
         """Return whether this task gets the volumes that the node has named for another of its slot."""

@@ -15,6 +15,7 @@ from cluster.objects.task import MACHINE_STOPS
 from cluster.seams import SECOND, SystemClock
 from cluster.spec import ContainerSpec, Mount, TaskSpec
 from cluster.states import TaskReason, TaskState
+from cluster.values.stack_label import OVERLAPS, SHARES
 from netplane.errors import PortUnavailable, PortUnusable
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.executor import FakeExecutor
@@ -462,6 +463,8 @@ def guarded(id: str, service: str, others: list[TaskDriver], path: str = "/srv/d
     [
         ("/srv/db/", {}, True),
         ("/srv/other", {}, False),
+        ("/srv/db", {SHARES: "postgres:/srv/db"}, False),
+        ("/srv/db", {SHARES: "backup:/srv/db"}, True),
         ("/srv/db", {SHARED.label: "/data"}, False),
         ("/srv/db", {GUARD.label: "false"}, False),
     ],
@@ -479,6 +482,24 @@ async def test_a_guarded_task_starts_after_a_writer_that_was_dropped(
     assert ("start new" not in new.executor.calls) is waits
     old.executor.stop_gate.set()
     await new.until(TaskState.RUNNING)
+    await cancel_and_wait(*(each.running for each in (old, new) if each.running))
+
+
+@pytest.mark.parametrize("labels", [{}, {OVERLAPS: "true"}])
+async def test_only_a_marked_worker_starts_beside_its_finishing_predecessor(labels: dict[str, str]) -> None:
+    drivers: list[TaskDriver] = []
+    old = guarded("old", "worker", drivers)
+    await old.until(TaskState.RUNNING)
+    patient = ContainerSpec(mounts=list(old.task.spec.mounts), stop_grace_period=1800 * SECOND)
+    old.executor.stop_gate = asyncio.Event()
+    old.driver.update(
+        replace(old.task, spec=TaskSpec(container_spec=patient), desired_state=TaskState.SHUTDOWN)
+    )
+    await settle()
+    assert old.driver.status.finishing
+    new = guarded("new", "worker", drivers, **labels)
+    await settle()
+    assert ("start new" in new.executor.calls) is bool(labels)
     await cancel_and_wait(*(each.running for each in (old, new) if each.running))
 
 
