@@ -7,6 +7,8 @@ import logging
 from collections.abc import Sequence
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.ids import new_container_id
 from cluster.seams import MILLISECOND, SECOND, Clock, Random
@@ -63,14 +65,22 @@ def probe_command(check: HealthCheck) -> list[str]:
     return list(check.test[1:])
 
 
+def _in_start_period(health: Health, check: HealthCheck, since_start: int) -> bool:
+    return (health.status is HealthStatus.STARTING or health.early) and since_start < check.start_period
+
+
+def after_early_success(health: Health, probe: HealthProbe) -> Health:
+    """Return the health after a probe ahead of the schedule has succeeded. Its failure never counts."""
+    return Health(status=HealthStatus.HEALTHY, log=(*health.log, probe)[-KEPT_PROBES:], early=True)
+
+
 def after_probe(health: Health, probe: HealthProbe, check: HealthCheck, since_start: int) -> Health:
     """Return the health after one more probe, which began `since_start` after the container."""
     kept = (*health.log, probe)[-KEPT_PROBES:]
     if probe.exit_code == 0:
         return Health(status=HealthStatus.HEALTHY, failing_streak=0, log=kept)
-    starting = health.status is HealthStatus.STARTING
-    if starting and since_start < check.start_period:
-        return Health(status=HealthStatus.STARTING, failing_streak=health.failing_streak, log=kept)
+    if _in_start_period(health, check, since_start):
+        return replace(health, log=kept)
     streak = health.failing_streak + 1
     status = HealthStatus.UNHEALTHY if streak >= check.retries else health.status
     return Health(status=status, failing_streak=streak, log=kept)
@@ -78,7 +88,7 @@ def after_probe(health: Health, probe: HealthProbe, check: HealthCheck, since_st
 
 def pause_before_probe(health: Health, check: HealthCheck, since_start: int) -> int:
     """Return the delay in ns before the next probe, `since_start` after the container started."""
-    if health.status is HealthStatus.STARTING and since_start < check.start_period:
+    if _in_start_period(health, check, since_start):
         return min(check.interval, check.start_interval)
     return check.interval
 

@@ -1,6 +1,7 @@
 """A readiness check decides whether a task gets connections. Unlike a health check, it replaces no task."""
 
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -11,11 +12,17 @@ from cluster.extensions.parsers import boolean, number, time
 from cluster.seams import SECOND
 from cluster.spec import EndpointSpec, ServiceSpec
 from cluster.values.ports import port as port_number
+from cluster.values.stack_label import EXPOSE
 
 PREFIX = "shoal.ready."
 NAMES = ("cmd", "http", "interval", "timeout", "retries")
 CMD, HTTP, INTERVAL, TIMEOUT, RETRIES = (PREFIX + name for name in NAMES)
 PORTS, STANDBYS = PREFIX + "ports", PREFIX + "standbys"
+OBSERVES_PORTS = "observed-ports"
+"""A node with this feature obeys `Task.expectation`. Earlier ones wait only for the ports of the label."""
+MAX_PORTS = 32
+"""So many of a task's exposed ports count, and so many of those that it serves."""
+_EXPOSED = re.compile(r"([1-9][0-9]{0,4})(/tcp)?")
 _PAGE = re.compile(r":?([0-9]{1,5})(/[!-~]*)?")
 
 
@@ -47,6 +54,16 @@ def has_standbys(labels: Labels) -> bool:
 def ready_ports(labels: Labels) -> tuple[int, ...]:
     """Return the TCP ports on which a new task must listen before it counts as running, in rising order."""
     return READINESS.by_label[PORTS].get(labels) or ()
+
+
+def tcp_ports(exposed: Iterable[str]) -> list[int]:
+    """Return the single TCP ports among entries such as `80` and `53/udp`. No program opens a whole range."""
+    return sorted({int(match[1]) for match in map(_EXPOSED.fullmatch, exposed) if match})[:MAX_PORTS]
+
+
+def exposed_ports(labels: Labels) -> list[int]:
+    """Return the TCP ports that a service's file exposes."""
+    return tcp_ports((labels or {}).get(EXPOSE, "").split(","))
 
 
 def routed_ports(spec: ServiceSpec) -> set[int]:

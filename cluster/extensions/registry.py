@@ -11,6 +11,7 @@ from typing import Any
 
 import cluster.extensions
 from cluster.extensions.options import NAMESPACE, PORT_SUFFIX, Extension, Fault, Labels, Option
+from cluster.extensions.readiness import OBSERVES_PORTS
 from cluster.rbac import SHARED
 from cluster.spec import ServiceSpec
 
@@ -24,7 +25,7 @@ EXTENSIONS: tuple[Extension, ...] = tuple(
     )
 )
 OPTIONS = {option.label: option for extension in EXTENSIONS for option in extension.options}
-NODE_FEATURES = tuple(sorted({option.node_feature for option in OPTIONS.values()} - {""}))
+NODE_FEATURES = tuple(sorted({option.node_feature for option in OPTIONS.values()} - {""} | {OBSERVES_PORTS}))
 """A node of this version announces these features."""
 BOOKKEEPING = frozenset((SHARED, "shoal.migrate.replicas", "shoal.stack.depends-on"))
 """These labels of a service are no options: RBAC, `shoal migrate` and older stacks have them."""

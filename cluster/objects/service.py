@@ -94,6 +94,16 @@ class Rollout(Record, frozen=True):
         return self.promoted or self.canary
 
 
+class Served(Record, frozen=True):
+    """A task's own program was seen to open these TCP `ports` to other hosts, as it started."""
+
+    ports: tuple[int, ...] = ()
+    declared: tuple[int, ...] = ()
+    """A port stands here once each if it is published or routed, if the file exposes it, and if the image
+    does. So a successor can tell that one of these has dropped it."""
+    in_volume: bool = False  # it listened on a Unix socket in a volume or bound folder
+
+
 class Service(StoreObject, frozen=True, metaclass=Adaptable):
     """A service declares what runs. `spec_version` is the Raft index at which the spec last changed."""
 
@@ -118,6 +128,7 @@ class Service(StoreObject, frozen=True, metaclass=Adaptable):
     """The logins that it had for other registries, newest first, for a rollback to their images."""
     stopped: bool = False  # it runs no task, whatever its spec asks: manager.orchestrator.stopping
     started_version: int = 0  # it was last started in the state of this version
+    served: Served | None = None  # what its tasks served, kept when it was scaled to zero
 
     @property
     def login(self) -> str:

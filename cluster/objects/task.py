@@ -5,7 +5,7 @@ from typing import ClassVar
 from cluster import earlier_messages
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.node import Node
-from cluster.objects.service import Endpoint
+from cluster.objects.service import Endpoint, Served
 from cluster.released.structs import Adaptable
 from cluster.spec import DriverConfig, GenericResource, Limits, PortConfig, TaskSpec
 from cluster.states import OBSTACLES, TaskReason, TaskState
@@ -52,6 +52,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     databases: dict[str, str] = {}  # by a mount's source, the server whose data the node has seen there
     finishing: bool = False  # it has got its stop signal, and has a long grace period to end in
     ipv4_only: tuple[str, ...] = ()  # its ports, as "80:tcp", that take no IPv6 although its networks have it
+    served: Served | None = None  # only in a safe stack, once it runs
 
     @property
     def known_reason(self) -> str:
@@ -70,7 +71,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
 
     @property
     def confined(self) -> bool:
-        """Return whether the task's outer ports listen, but only on loopback."""
+        """Return whether the task's awaited ports listen, but only on loopback."""
         return bool(self.loopback) and not self.listening
 
     @property
@@ -123,6 +124,17 @@ class OneOff(Record, frozen=True):
     """Its terminal begins with these rows and columns."""
 
 
+class Expectation(Record, frozen=True):
+    """The managers tell a new task's node what it can't see there, but needs to judge readiness."""
+
+    served: Served | None = None  # by its predecessors
+    is_release: bool = False  # it replaces another version
+    is_called: bool = False  # other services depend on it; only told if no served port is known
+    host: str = ""  # its readiness check asks for this host name
+    https: bool = False  # clients reach that name by HTTPS
+    is_host_guessed: bool = False  # the name is of a wildcard, or of a route to another port or service
+
+
 class Task(StoreObject, frozen=True, metaclass=Adaptable):
     """A task is one run of a service's container on a node; it is never restarted, only replaced.
 
@@ -169,6 +181,7 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
     claimed_data: tuple[str, ...] = ()  # volumes and folders that its node must have, and may not make anew
     of_pattern: bool = False  # a pattern made its stack a team's: an older node would not isolate it
     host_name: str = ""  # its container has this name if it has data (manager.data.host_names)
+    expectation: Expectation | None = None
 
     @property
     def lacks_data(self) -> bool:

@@ -8,17 +8,17 @@ from cluster.api.deployments import SAFE
 from cluster.extensions import discovery
 from cluster.extensions.container import privilege_labels
 from cluster.extensions.http import http_routes
-from cluster.extensions.readiness import PORTS, published_targets, ready_ports, routed_ports
+from cluster.extensions.readiness import OBSERVES_PORTS, PORTS, ready_ports, routed_ports
 from cluster.extensions.registry import OPTIONS
 from cluster.extensions.storage.data import GUARD
 from cluster.extensions.task_ends import HEALTH_ACTION, RESTART_LOST
 from cluster.networks.drivers import HOST
-from cluster.objects import Node, Service, Task
+from cluster.objects import Node, Service
 from cluster.spec import ServiceSpec, UpdateConfig
 from cluster.spec.stored_form import with_defaults
 from cluster.states import NodeState
 from cluster.validation.handover import port_claim
-from cluster.values.stack_label import DEFAULTS
+from cluster.values.stack_label import DEFAULTS, EXPOSE
 from manager.deployments.members import runs_once
 from manager.store import View
 from manager.task_versions import same_version
@@ -59,16 +59,26 @@ def with_safe_defaults(
                 return same
         return _labelled(spec, _supported(view, labels))
     spec = _with_updates(_labelled(spec, _supported(view, {**labels, RESTART_LOST: "always"})), called)
-    listening = _listening(view, old) if old else set()
     needed = routed_ports(spec) | {port for claim, port in _targets(spec).items() if claim in answered}
-    # What was learnt since is no reason to replace tasks. Traffic for a port that they may lack is one.
-    if old is not None and is_safe([old]) and needed <= listening | routed_ports(old.spec):
-        had = old.spec.labels or {}
-        same = _labelled(spec, {label: had[label] for label in _OF_TASKS if label in had})
+    proven = _listening(view, old) | routed_ports(old.spec) if old else routed_ports(spec)
+    if old is not None and is_safe([old]) and needed <= proven:
+        same = _labelled_as(spec, old.spec)
         if same_version(old.spec, stored(same)):
             return same
-    ports = ",".join(map(str, sorted(needed | (published_targets(spec) & listening))))
-    return _labelled(spec, _supported(view, {HEALTH_ACTION: "unready", **({PORTS: ports} if ports else {})}))
+    labels = {HEALTH_ACTION: "unready"}
+    # Nodes see for themselves where a task must listen, unless traffic that works is led to a new port.
+    # The label also replaces the tasks, which are not known to listen there.
+    if needed and not (needed <= proven and _all_nodes_know(view, OBSERVES_PORTS)):
+        labels[PORTS] = ",".join(map(str, sorted(needed)))
+    return _labelled(spec, _supported(view, labels))
+
+
+def _labelled_as(spec: ServiceSpec, old: ServiceSpec) -> ServiceSpec:
+    """Return the spec with the labels that the running tasks have: a default is no reason to replace them,
+    and 0.3.0's not having stored `expose` is no reason for a release."""
+    had = old.labels or {}
+    own = {label: value for label, value in (spec.labels or {}).items() if label != EXPOSE or label in had}
+    return replace(spec, labels={label: had[label] for label in _OF_TASKS if label in had} | own)
 
 
 def takes_traffic(spec: ServiceSpec) -> bool:
@@ -82,12 +92,14 @@ def _labelled(spec: ServiceSpec, labels: dict[str, str]) -> ServiceSpec:
 
 def _supported(view: View, labels: dict[str, str]) -> dict[str, str]:
     """Leave out what would keep the tasks from a worker of an earlier release."""
-    engines = [node.description.engine for node in view.all(Node) if node.status.state is NodeState.READY]
     features = {label: OPTIONS[label].node_feature for label in labels if label in OPTIONS}
-    lacking = {
-        label for label, each in features.items() if each and any(each not in e.knows for e in engines)
-    }
+    lacking = {label for label, each in features.items() if each and not _all_nodes_know(view, each)}
     return {label: value for label, value in labels.items() if label not in lacking}
+
+
+def _all_nodes_know(view: View, feature: str) -> bool:
+    up = (node for node in view.all(Node) if node.status.state is NodeState.READY)
+    return all(feature in node.description.engine.knows for node in up)
 
 
 def answering(view: View, services: Iterable[Service]) -> frozenset[str]:
@@ -99,14 +111,6 @@ def answering(view: View, services: Iterable[Service]) -> frozenset[str]:
         for claim, target in _targets(service.spec).items()
         if target in ports
     )
-
-
-def confined_task(view: View, service: Service) -> Task | None:
-    """Return a task of a safe stack whose published ports listen only on loopback, if at all."""
-    if not is_safe([service]) or PORTS in (service.spec.labels or {}):
-        return None
-    running = (task for task in view.tasks_of_service(service.id) if task.running)
-    return next((task for task in running if task.status.confined), None)
 
 
 def _targets(spec: ServiceSpec) -> dict[str, int]:

@@ -25,7 +25,7 @@ from manager.deployments.context import Context
 from manager.deployments.local_volumes import with_volume_marks
 from manager.deployments.members import Member, runs_once
 from manager.deployments.releases import needs_of
-from manager.deployments.safe_defaults import confined_task, takes_traffic, with_safe_defaults
+from manager.deployments.safe_defaults import takes_traffic, with_safe_defaults
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.jobs.job_outcome import silent_hosts
 from manager.orchestrator.readiness import CRASH, readiness
@@ -154,7 +154,7 @@ def _step(view: View, context: Context, spec: ServiceSpec, old: Service | None) 
         step,
         action=StepAction.KEEP if same else StepAction.UPDATE,
         before=None if same else _before(old),
-        was_ready=state.works and confined_task(view, old) is None,
+        was_ready=state.works,
         had_ended=restarts.has_ended(view, old),
         crashes=state.crashes if same else 0,
     )

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from cluster.objects import Rollout, Service, Task, TaskStatus, UpdateStatus
+from cluster.objects.service import Served
 from cluster.spec import ServiceSpec
 from cluster.states import TaskState, UpdateState
 from manager.audit.records import record_own
@@ -121,6 +122,22 @@ class Delete(Change):
 
     def __str__(self) -> str:
         return f"{self.task.id}: delete"
+
+
+@dataclass(frozen=True)
+class KeepServed(Change):
+    """This change notes in a service where its tasks listened, before the last of them is deleted."""
+
+    service: Service
+    served: Served
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change, unless the service is gone."""
+        if (service := tx.get(Service, self.service.id)) is not None:
+            tx.update(replace(service, served=self.served))
+
+    def __str__(self) -> str:
+        return "keep the ports that its tasks served"
 
 
 @dataclass(frozen=True)

@@ -10,6 +10,8 @@ from cluster.extensions.depends_on import COMPLETED, HEALTHY, STARTED
 from cluster.extensions.parsers import share
 from cluster.objects import Node, Service, Task
 from cluster.seams import SECOND
+from cluster.spec import ContainerSpec
+from cluster.spec.effective import stop_grace_period
 from cluster.states import Availability, NodeState, RestartCondition, TaskReason, TaskState, UpdateState
 from manager.constraint.enforcer import unfit
 from manager.failover.awaited import on_down_node
@@ -204,9 +206,27 @@ def _behind(view: View, service: Service, state: Readiness, behind: list[Slot]) 
     elif task.status.stands_by:
         why = NO_PRIMARY
     else:
-        where = f" on {node.display_name}" if node else ""
-        why = error_of(view.by_id(Node), cause) or task.status.state.word + where
+        why = error_of(view.by_id(Node), cause) or waits_for_stop(view, task) or _doing(task, node)
     return state._replace(text=f"{state.text} ({why})", task=cause, crashes=task.restarts.streak)
+
+
+def _doing(task: Task, node: Node | None) -> str:
+    """Return how far a task is. Docker's state `ready` means only that its container is prepared."""
+    status = task.status
+    doing = "about to start" if status.state is TaskState.READY else status.state.word
+    return f"{doing} on {node.display_name}" if node else doing
+
+
+def waits_for_stop(view: View, task: Task) -> str:
+    """Return which task of its slot must stop before this prepared one starts; "" if none."""
+    if task.status.state is not TaskState.READY or task.desired_state.stops or not task.node_id:
+        return ""
+    for old in view.tasks_of_service(task.service_id):
+        runs = TaskState.STARTING <= old.status.state <= TaskState.RUNNING
+        if runs and old.desired_state.stops and old.slot_key == task.slot_key and not on_down_node(view, old):
+            grace = stop_grace_period(old.spec.container_spec or ContainerSpec())
+            return f"waiting for the old task {old.name} to stop; its grace period is {grace / SECOND:g} s"
+    return ""
 
 
 def _is_final(task: Task) -> bool:

@@ -13,13 +13,15 @@ from cluster.objects import Cluster, Node, Service, Task
 from cluster.spec import ClusterSpec
 from cluster.spec.effective import task_history_limit
 from cluster.states import TaskState
+from cluster.values.stack_label import DEFAULTS
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
+from manager.orchestrator.expectations import last_served
 from manager.orchestrator.jobs.job import is_job, of_iteration
 from manager.orchestrator.jobs.job_outcome import open_failure, present_run
 from manager.orchestrator.jobs.replicated_job import is_replicated_job, total_completions
 from manager.orchestrator.node_down import holds_addresses
-from manager.orchestrator.plan import Delete, Desire
+from manager.orchestrator.plan import Delete, Desire, KeepServed
 from manager.orchestrator.replicated import is_replicated, replicas
 from manager.orchestrator.snapshot import Slot, age
 from manager.store import Event, View
@@ -48,6 +50,10 @@ def reap(view: View, service_id: str) -> Plan:
         else:
             slots.setdefault(task.slot_key, []).append(task)
     plan.steps = [step for step in plan.steps if not _done(step[0])]
+    if service is not None and not slots and DEFAULTS in (service.spec.labels or ()):
+        served = last_served(view, service)
+        if served is not None and served != service.served:
+            plan.steps.insert(0, (KeepServed(service, served),))
     for (number, node_id), tasks in slots.items():
         if 0 <= limit < len(tasks):
             _trim(plan, service, Slot(number, node_id, tuple(sorted(tasks, key=age))), limit, kept)

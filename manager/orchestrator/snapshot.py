@@ -20,6 +20,7 @@ from cluster.objects import (
     TaskStatus,
     quota_of,
 )
+from cluster.objects.task import Expectation
 from cluster.objects.user import team_stacks
 from cluster.rbac import STACK, matches, patterns_of
 from cluster.seams import Random
@@ -31,6 +32,7 @@ from manager.constraint.enforcer import violation
 from manager.failover.awaited import NodesById, Waiting
 from manager.failover.data_node import LocalData
 from manager.orchestrator.data_moves import Carried, carried
+from manager.orchestrator.expectations import expectation
 from manager.orchestrator.task_labels import task_labels
 from manager.store import View
 from manager.store.persistent import PersistentMap
@@ -57,6 +59,15 @@ def goal(service: Service) -> TaskState:
 
 
 @dataclass(frozen=True)
+class _Shared:
+    """All new tasks of this service get these values."""
+
+    service: Service
+    labels: dict[str, str]
+    expectation: Expectation | None
+
+
+@dataclass(frozen=True)
 class TaskFactory:
     """The factory makes tasks; `rng` gives their ids. `log_driver` is the cluster's, for specs that name
     none. `view` has the secrets and configs; without it any of them may be a template that reads labels."""
@@ -68,9 +79,7 @@ class TaskFactory:
     bounded_logs: bool = False
     patterns: tuple[str, ...] = ()
     """These patterns of stacks are teams'."""
-    _labels: dict[str, tuple[Service, dict[str, str]]] = field(
-        default_factory=dict, init=False, compare=False, repr=False
-    )
+    _shared: dict[str, _Shared] = field(default_factory=dict, init=False, compare=False, repr=False)
 
     def of(self, cluster: Cluster | None) -> "TaskFactory":
         """Return the factory with the cluster's defaults for tasks."""
@@ -87,12 +96,13 @@ class TaskFactory:
         """Return the factory for decisions on a view."""
         return replace(self.of(view.cluster()), view=view)
 
-    def _labels_of(self, service: Service) -> dict[str, str]:
-        """Return the labels of the service's tasks, found once for all that a decision makes."""
-        known = self._labels.get(service.id)
-        if known is None or known[0] is not service:
-            known = self._labels[service.id] = service, task_labels(service.spec, self.view)
-        return known[1]
+    def _shared_by(self, service: Service) -> _Shared:
+        """Return what the service's tasks share, found once for all that a decision makes."""
+        known, view = self._shared.get(service.id), self.view
+        if known is None or known.service is not service:
+            expected = expectation(view, service) if view is not None and iteration(service) is None else None
+            known = self._shared[service.id] = _Shared(service, task_labels(service.spec, view), expected)
+        return known
 
     def new_task(
         self,
@@ -114,11 +124,13 @@ class TaskFactory:
         quota = quota_of(self.quotas, stack)
         allocated = service.endpoint or Endpoint()
         endpoint = msgspec.structs.replace(allocated, spec=service.spec.endpoint_spec or EndpointSpec())
+        shared = self._shared_by(service)
         return Task(
             id=new_id(self.rng),
             service_id=service.id,
             service_name=service.spec.name,
-            service_labels=self._labels_of(service),
+            service_labels=shared.labels,
+            expectation=shared.expectation,
             slot=slot,
             node_id=node_id,
             spec=task_spec(service),

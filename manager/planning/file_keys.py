@@ -24,7 +24,7 @@ from cluster.spec.base import Spec
 from cluster.validation.specs import mode_word
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.quantities import amount, duration_text
-from cluster.values.stack_label import DEFAULTS
+from cluster.values.stack_label import DEFAULTS, EXPOSE
 from cluster.volumes.local_options import with_mark
 
 RESTARTS = "restarts"
@@ -80,6 +80,7 @@ _KEYS = {
 """The key of a field, or of `PARENT.FIELD`, where it is not the field's name."""
 _LABEL_KEYS = {
     DEFAULTS: DEFAULTS_KEY,
+    EXPOSE: "expose",
     "shoal.depends-on": "depends_on",
     "shoal.container.device": "devices",
     "shoal.container.cgroupns": "cgroup",
@@ -134,7 +135,7 @@ def listing(spec: Spec, networks: Mapping[str, str] | None = None) -> Listing:
         for label, value in sorted((spec.labels or {}).items()):
             key, name = label_key(label)
             option = option_of(label)
-            shown = label == DEFAULTS or (option is not None and not option.sensitive)
+            shown = label in (DEFAULTS, EXPOSE) or (option is not None and not option.sensitive)
             listed.setdefault(key, {})[name] = Entry(value, value if shown else "")
         mode = replace(spec.mode, global_=None, global_job=None)
         spec = replace(spec, labels=None, mode=mode)

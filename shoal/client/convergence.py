@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cluster.earlier_messages import reason_in
-from cluster.states import TaskReason, TaskState
+from cluster.states import OBSTACLES, TaskReason, TaskState
 from shoal.client.answers import NodeJson, ServiceJson, StatusJson, TaskJson
 from shoal.client.task_ends import (
     STOPPED_UPDATES,
@@ -178,7 +178,7 @@ def _slot(key: SlotKey, task: TaskJson, nodes: Mapping[str, NodeJson], trouble: 
     if is_down and state != _COMPLETE:
         state, error, held = "pending", f"node {host} is down", False
     name = (host or key[1]) if key[1] else str(key[0])
-    unready = state == "starting" and reason_in(trouble) in (TaskReason.NOT_LISTENING, TaskReason.UNHEALTHY)
+    unready = state == "starting" and reason_in(trouble) in OBSTACLES
     unplaced = state == "pending" and not held and (trouble.get("State") == state or is_down)
     return Slot(name, state, host, "" if state in ("running", _COMPLETE) else error, held, unready, unplaced)
 

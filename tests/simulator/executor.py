@@ -5,7 +5,6 @@ from collections.abc import Callable
 from typing import Any
 
 from cluster.errors import ShoalError
-from cluster.extensions.readiness import ready_ports
 from cluster.objects import ContainerStatus, Task
 from cluster.protocol.dataplane import DataplaneChanges
 from cluster.seams import MILLISECOND, SECOND, Clock
@@ -19,6 +18,7 @@ from tests.simulator.readiness import is_ready
 from tests.simulator.runtime import SimRuntime
 from worker.agent.execution.cluster_volumes import ClusterVolumes
 from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
+from worker.agent.execution.port_rules import PortRules, Sockets
 from worker.agent.executor import (
     ContainerPresence,
     Ended,
@@ -136,9 +136,9 @@ class SimExecutor:
             except HookFailed as error:
                 self.machine.world.checks.containers.hook_failed(task)
                 raise TaskFailed(str(error), (await self.stop(task)).container) from error
-        if ready_ports(task.service_labels):
+        if missing := PortRules(task).missing(Sockets()):
             blocked(Obstacle(TaskReason.NOT_LISTENING, "nothing listens on its port"))
-            if behaviour_of(image_of(task)).deaf:
+            if behaviour_of(image_of(task)).deaf and missing.limit is None:
                 await self.wait(task)
             await self._work(LISTENS_AFTER)
             blocked(None)

@@ -1,6 +1,7 @@
 """Drives one task from assignment to removal, through `task_machine.next_action`."""
 
 import asyncio
+import dataclasses
 import logging
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator
 from typing import Any, TypeVar
@@ -29,6 +30,7 @@ from worker.agent.executor import (
     DataMissing,
     Ended,
     Executor,
+    Listening,
     NoImage,
     Obstacle,
     TaskFailed,
@@ -80,6 +82,7 @@ class TaskDriver:
         self._takes_over = False
         self._has_data = status.state >= TaskState.PREPARING  # until `_adopt` has looked
         self._first_since: int | None = None  # when it started, if no other replica had its data then
+        self._last_answer: Obstacle | None = None  # of the readiness check that took it out of traffic
         self._halting = False
         self._halted = asyncio.Event()
         if status.state.terminal:
@@ -243,15 +246,17 @@ class TaskDriver:
         if not verdict:
             await self._end_unhealthy()
             return
-        listening, loopback = await self._executor.listening(self._present)
-        self.status = replace(self.status, ports=started.ports, listening=listening, loopback=loopback)
+        self._note_listening(await self._executor.listening(self._present))
         ipv4_only = await self._executor.ipv4_only(self._present)
-        self.status = replace(self.status, ipv4_only=ipv4_only)
+        self.status = replace(self.status, ports=started.ports, ipv4_only=ipv4_only)
         if has_standbys(self.task.service_labels):  # until its readiness check succeeds
             self.status = replace(self.status, ready=False)
             self._set(TaskState.RUNNING, "standby", TaskReason.STANDBY, container=started.container)
         else:
             self._set(TaskState.RUNNING, started.message, started.reason, container=started.container)
+
+    def _note_listening(self, seen: Listening) -> None:
+        self.status = replace(self.status, listening=seen.ports, loopback=seen.loopback, served=seen.served)
 
     @property
     def _present(self) -> Task:
@@ -264,12 +269,13 @@ class TaskDriver:
 
     def _blocked(self, obstacle: Obstacle | None) -> None:
         """Report what keeps the container out of traffic, if that is news."""
-        if obstacle == self._obstacle:
+        if (obstacle and dataclasses.replace(obstacle, loopback=())) == self._obstacle:
             return
         if self.status.state is TaskState.RUNNING:
             self.status = replace(self.status, healthy=obstacle is None)
             self._set_running(obstacle)
         else:
+            self.status = replace(self.status, loopback=obstacle.loopback if obstacle else ())
             self._set_blocked(TaskState.STARTING, "starting", obstacle)
 
     def _set_running(self, obstacle: Obstacle | None) -> None:
@@ -277,6 +283,10 @@ class TaskDriver:
             self._set_blocked(TaskState.RUNNING, "unhealthy", obstacle)
         elif not self.status.ready and has_standbys(self.task.service_labels):
             self._set(TaskState.RUNNING, "standby", TaskReason.STANDBY)
+        elif answer := self._last_answer:
+            self._set(
+                TaskState.RUNNING, "started", error=f"{NOT_READY}, as {answer.error}", quote=answer.quote
+            )
         else:
             self._set(TaskState.RUNNING, "started", error="" if self.status.ready else NOT_READY)
 
@@ -465,12 +475,11 @@ class TaskDriver:
                 await self._clock.sleep(UNHEALTHY_GRACE)
                 await self._end_unhealthy()
             elif turned.done():
-                turned.result()
+                self._last_answer = turned.result()
                 self.status = replace(self.status, ready=not self.status.ready)
                 self._set_running(self._obstacle)
             elif opened.done():
-                listening, loopback = opened.result()
-                self.status = replace(self.status, listening=listening, loopback=loopback)
+                self._note_listening(opened.result())
                 self._report(self.task, self.status)
             elif not changed.done():
                 next(each for each in watches if each.done()).result()  # only an error ends the other watches

@@ -7,6 +7,7 @@ from typing import NamedTuple, Protocol
 
 from cluster.errors import ShoalError
 from cluster.objects import ContainerStatus, Task
+from cluster.objects.service import Served
 from cluster.spec import PortConfig
 from cluster.states import TaskReason
 
@@ -36,10 +37,11 @@ class TaskFailed(ShoalError):
 
 
 class Listening(NamedTuple):
-    """These are `TaskStatus.listening` and `TaskStatus.loopback`."""
+    """These are `TaskStatus.listening`, `loopback` and `served`."""
 
     ports: tuple[int, ...] = ()
     loopback: tuple[int, ...] = ()
+    served: Served | None = None
 
 
 @dataclass(frozen=True)
@@ -68,6 +70,8 @@ class Obstacle:
     reason: TaskReason
     error: str
     quote: str = ""
+    loopback: tuple[int, ...] = ()
+    """The task waits for these ports, which listen only on loopback."""
 
 
 ObstacleSink = Callable[[Obstacle | None], None]
@@ -120,8 +124,9 @@ class Executor(Protocol):
         """Return `TaskStatus.databases` as it is now, or None if the container does not run. With `wait`,
         return once there is a database that the task's status lacks."""
 
-    async def turned(self, task: Task, *, ready: bool) -> None:
-        """Return when the container's readiness differs from `ready`; never, if it has no readiness check."""
+    async def turned(self, task: Task, *, ready: bool) -> Obstacle | None:
+        """Return when the container's readiness differs from `ready`; never, if it has no readiness check.
+        The result is the last answer of a check that fails."""
 
     async def wait(self, task: Task) -> Ended:
         """Return when the container has ended."""

@@ -255,6 +255,8 @@ class Health(Struct, frozen=True):
     status: HealthStatus = HealthStatus.NONE
     failing_streak: int = 0
     log: tuple[HealthProbe, ...] = ()
+    early: bool = False
+    """Only a probe ahead of Docker's schedule has succeeded, which does not end the start period."""
 
 
 class ProcessIdentity(Struct, frozen=True):

@@ -19,7 +19,6 @@ from manager.admission.revisions import login_warnings, picked_up, with_credenti
 from manager.admission.services import Origin, admit
 from manager.data.databases import second_server
 from manager.deployments.context import DONE, Context, Standing
-from manager.deployments.safe_defaults import confined_task
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import READY, Readiness, failure_text, held_by_restore, readiness
 from manager.orchestrator.restart import ENDED_BY_ITSELF
@@ -184,10 +183,6 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
     if step.action is StepAction.CREATE and step.was_ready and state.crashes:
         text = f"service {step.name} has crashed, and its host names and ports worked before"
         return Standing(Progress.FAILED, text, _last_failure(view, step))
-    if state.met and (task := confined_task(view, service)):
-        text = f"port {task.status.loopback[0]} listens only on loopback (127.0.0.1), not on 0.0.0.0"
-        task = replace(task, status=replace(task.status, error=text))
-        return Standing(Progress.RUNNING, text, task, ready=state.reached)
     progress = Progress.DONE if state.met else Progress.CANARY if state.canary else Progress.RUNNING
     return Standing(
         progress,

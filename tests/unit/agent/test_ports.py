@@ -17,7 +17,9 @@ from netplane.kernel.netlink.tcp_diag import Connection, connections
 from netplane.model import Sandbox
 from netplane.plane import NetPlane
 from tests.fakes.clock import ManualClock
-from worker.agent.execution.ports import WATCHED_FOR, TaskPorts, accepts, why_closed
+from worker.agent.execution.port_rules import PortRules
+from worker.agent.execution.ports import WATCHED_FOR, Program, TaskPorts, accepts, why_closed
+from worker.agent.executor import Listening
 from worker.model.task_ids import container_id
 
 
@@ -68,6 +70,7 @@ class HostTask:
         self.task = Task(id="t", service_labels={"shoal.ready.ports": str(self.port)}, endpoint=endpoint)
         sandboxes = {container_id("t"): Sandbox(id="t", netns=None)}
         self.clock = HurriedClock()
+        self.program = Program(PortRules(self.task), self.clock.now())
         self.ports = TaskPorts(cast(NetPlane, SimpleNamespace(sandboxes=lambda: sandboxes)), dict, self.clock)
 
 
@@ -83,8 +86,8 @@ async def test_a_slow_starter_is_noticed(host: HostTask) -> None:
         await ManualClock.sleep(host.clock, 60 * SECOND)
         host.socket.listen()
 
-    _, ports = await asyncio.gather(start_slowly(), host.ports.more_listening(host.task, host.clock.now()))
-    assert ports == ((host.port,), ())
+    _, ports = await asyncio.gather(start_slowly(), host.ports.more_listening(host.program))
+    assert ports == Listening((host.port,), ())
     assert host.clock.monotonic() < 70 * SECOND
 
 
@@ -101,27 +104,27 @@ async def test_a_routed_port_is_ready_once_its_program_accepts(host: HostTask, m
             with host.socket.accept()[0] as connection:
                 received.append(connection.recv(1))
 
-    await host.ports.ready(task, blocked)
+    await host.ports.ready(Program(PortRules(task)), blocked)
     assert ["accepts no connection yet" in str(each) for each in obstacles] == [True, True, True, False]
     assert received == [b""]
 
 
 async def test_a_port_that_never_listens_is_given_up(host: HostTask) -> None:
-    assert await host.ports.more_listening(host.task, host.clock.now()) is None
+    assert await host.ports.more_listening(host.program) is None
     assert WATCHED_FOR < host.clock.monotonic() < 2 * WATCHED_FOR
 
 
 async def test_another_programs_listener_in_the_hosts_network_does_not_count(host: HostTask) -> None:
     host.socket.listen()
-    assert await host.ports.listening(host.task) == ((host.port,), ())
+    assert await host.ports.listening(host.program) == Listening((host.port,), ())
     await host.ports.before_start(host.task)
-    assert await host.ports.listening(host.task) == ((), ())
+    assert await host.ports.listening(host.program) == Listening((), ())
 
 
 async def test_a_port_that_listens_only_on_loopback_is_reported_as_such() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         host = HostTask(server)
-        assert await host.ports.more_listening(host.task, host.clock.now()) == ((), (host.port,))
+        assert await host.ports.more_listening(host.program) == Listening((), (host.port,))
 
 
 def test_the_kernel_tells_an_open_request_from_an_answered_one() -> None:

@@ -34,7 +34,8 @@ def test_one_success_brings_in_and_failures_in_a_row_take_out() -> None:
             await waiting
             return (asked[-1] - begun) // SECOND
 
-        assert await after("--+", ready=False) == 2
+        assert await after("--+", ready=False) == 0
+        assert asked[1] - asked[0] == SECOND // 10
         assert await after("+--+---", ready=True) == 30
 
     asyncio.run(story())

@@ -14,7 +14,6 @@ from typing import Any
 from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
-from cluster.extensions.readiness import ready_ports
 from cluster.extensions.registry import NODE_FEATURES
 from cluster.objects import (
     LATER_KINDS,
@@ -31,6 +30,7 @@ from cluster.objects import (
     TaskStatus,
 )
 from cluster.objects.data_move import MovePhase
+from cluster.objects.service import Served
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import MILLISECOND, SECOND
 from cluster.states import NodeState, TaskReason, TaskState
@@ -54,6 +54,8 @@ from manager.store import Transaction, View
 from manager.versions import VersionCollector
 from tests.fakes.clock import ManualClock, settle
 from tests.unit.api.manager import Api, knowing, start
+from worker.agent.execution.port_rules import PortRules, Sockets, is_observed
+from worker.agent.execution.ports import why_closed
 
 Json = dict[str, Any]
 PATH = "/shoal/stacks/shop/deployments"
@@ -232,11 +234,23 @@ class Live:
         listens = "deaf" not in image and ("slow" not in image or age > 25)
         ports = (81 if "on81" in image else 80,) * listens
         listening, loopback = ((), ports) if "local" in image else (ports, ())
-        if closed := set(ready_ports(task.service_labels)).difference(listening):
-            reason, error = TaskReason.NOT_LISTENING, f"nothing listens on port {min(closed)}"
-            return TaskStatus(state=TaskState.STARTING, error=error, reason=reason, container=container)
+        rules = PortRules(task)
+        missing = rules.missing(Sockets(frozenset(listening), frozenset(loopback)))
+        if missing is not None and (missing.limit is None or age * SECOND < missing.limit):
+            return TaskStatus(
+                state=TaskState.STARTING,
+                error=why_closed(missing.port, {port: ["127.0.0.1"] for port in loopback}),
+                reason=TaskReason.WARMING_UP if missing.limit else TaskReason.NOT_LISTENING,
+                container=container,
+                loopback=loopback,
+            )
+        served = Served(ports=listening, declared=rules.declared) if is_observed(task) else None
         return TaskStatus(
-            state=TaskState.RUNNING, container=container, listening=listening, loopback=loopback
+            state=TaskState.RUNNING,
+            container=container,
+            listening=listening,
+            loopback=loopback,
+            served=served,
         )
 
 

@@ -108,7 +108,7 @@ async def test_a_first_release_on_loopback_fails(live: Live) -> None:
     for _ in range(2):
         release = await live.ended(await live.post(web("local")), seconds=90)
         assert (release["Status"], release["Serving"][0]["Running"]) == ("failed", 0)
-        assert "port 80 listens only on loopback" in release["Message"]
+        assert "port 80 listens only on 127.0.0.1" in release["Message"]
     assert (await live.deploy(web()))["Status"] == "deployed"
 
 

@@ -2,19 +2,25 @@
 have it replaced."""
 
 import asyncio
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
-from cluster.errors import NotFound
+from cluster.errors import NotFound, ShoalError
 from cluster.extensions.readiness import Readiness
-from cluster.seams import Clock
+from cluster.objects.task import Expectation
+from cluster.seams import SECOND, Clock
 from cluster.states import TaskReason
 from cluster.values.task_output import quoted
 from netplane.plane import NetPlane
-from worker.agent.execution.readiness import ask, turned
+from worker.agent.execution.readiness import pause_until_success, turned, why_unready
 from worker.agent.executor import Obstacle, ObstacleSink, ignore_obstacle
-from worker.model.container import ContainerState, Health, HealthStatus
+from worker.health import MAX_OUTPUT, after_early_success, probe_command
+from worker.model.container import ContainerState, Health, HealthCheck, HealthProbe, HealthStatus
 from worker.runtime.runtime import Runtime
+
+USUAL_START = SECOND
+"""A task that gets ready within this time says nothing of its wait."""
 
 
 class ContainerHealth:
@@ -32,22 +38,78 @@ class ContainerHealth:
         *,
         stays: bool = False,
         standby: bool = False,
+        eager: bool = False,
+        expected: Expectation | None = None,
     ) -> bool | None:
         """Wait until a container is healthy, `listens` and is ready, and return True. Return None if it has
-        exited, and False if it is unhealthy, unless it `stays`. A `standby` need not be ready."""
-        healthy = await self._first_health(id, blocked, stays=stays, opens=check is None)
-        if not healthy or (check is None and listens is None):
+        exited, and False if it is unhealthy, unless it `stays`. A `standby` need not be ready.
+
+        An `eager` wait begins with the ports, and then runs the health check ahead of Docker's schedule.
+        """
+        if not eager and not (healthy := await self._first_health(id, blocked, stays=stays, opens=not check)):
             return healthy
+        hurries = eager and self._checked(id)
+        if check is None and listens is None and not hurries:
+            return True
 
         async def ready() -> None:
             if listens is not None:
                 await listens()
+            if hurries:
+                scheduled = self._first_health(id, blocked, stays=stays, opens=check is None)
+                await _first(scheduled, self._probe_early(id, paced(blocked, self._clock)))
             if check is not None and not standby:
-                await self._asked(id, check, ready=False)
+                await self._asked(id, check, expected, paced(blocked, self._clock), ready=False)
 
         sick = asyncio.Event().wait() if stays else self.unhealthy(id, blocked)
         verdict = (True, False, None)[await _first(ready(), sick, self._runtime.wait(id))]
         return verdict and await self._first_health(id, blocked, stays=stays, opens=not standby)
+
+    def excusing(self, id: str, blocked: ObstacleSink) -> ObstacleSink:
+        """Return a sink for which a container only warms up while its health check grants it time."""
+
+        def excuse(obstacle: Obstacle | None) -> None:
+            if obstacle is not None and self._status(id) is HealthStatus.STARTING:
+                obstacle = Obstacle(TaskReason.WARMING_UP, obstacle.error)
+            blocked(obstacle)
+
+        return excuse
+
+    async def _probe_early(self, id: str, blocked: ObstacleSink) -> None:
+        """Run the health check often, and record its first success. Never returns.
+
+        The runtime's own probes go on as Docker times them, and only their failures count.
+        """
+        check, begun = self._runtime.get(id)[0].healthcheck, self._clock.monotonic()
+        while check is not None and self._status(id) is not HealthStatus.HEALTHY:
+            probe = await self._probe(id, check)
+            if probe.exit_code == 0:
+                self._runtime.set_health(id, after_early_success(self._runtime.get(id)[1].health, probe))
+                break
+            if self._status(id) is HealthStatus.STARTING:
+                quote = quoted("the check", probe.output.encode())
+                blocked(Obstacle(TaskReason.WARMING_UP, "its health check has not passed yet", quote))
+            pause = pause_until_success(self._clock.monotonic() - begun)
+            if pause >= check.interval and self._status(id) is not HealthStatus.STARTING:
+                break
+            # A costly check must leave the processor to the program that starts.
+            await self._clock.sleep(max(pause, min(probe.end - probe.start, SECOND)))
+        await asyncio.Event().wait()
+
+    async def _probe(self, id: str, check: HealthCheck) -> HealthProbe:
+        begun, command = self._clock.now(), probe_command(check)
+        try:
+            result = await self._runtime.exec(id, command, timeout_ns=check.timeout, output_limit=MAX_OUTPUT)
+            code, output = (
+                -1 if result.timed_out else result.exit_code,
+                result.output.decode(errors="replace"),
+            )
+        except (ShoalError, OSError) as error:
+            code, output = -1, str(error)
+        return HealthProbe(start=begun, end=self._clock.now(), exit_code=code, output=output)
+
+    def _status(self, id: str) -> HealthStatus:
+        return self._runtime.get(id)[1].health.status
 
     async def _first_health(self, id: str, blocked: ObstacleSink, *, stays: bool, opens: bool) -> bool | None:
         """`opens`: its host ports wait for no readiness check."""
@@ -86,26 +148,37 @@ class ContainerHealth:
                 blocked(obstacle)
         await asyncio.Event().wait()
 
-    async def turned(self, id: str, check: Readiness | None, *, ready: bool) -> None:
+    async def turned(
+        self, id: str, check: Readiness | None, *, ready: bool, expected: Expectation | None = None
+    ) -> Obstacle | None:
         """Return once the container's readiness differs from `ready`, and update this node's load balancer at
-        once."""
+        once. The result is the check's last answer, if that was bad."""
         if check is None:
-            await asyncio.Event().wait()
-            return
-        await self._asked(id, check, ready=ready)
+            return await asyncio.Future[Obstacle]()
+        last = deque[Obstacle | None](maxlen=1)
+        await self._asked(id, check, expected, last.append, ready=ready)
+        return last.pop()
 
     async def _admit(self, id: str, *, serves: bool) -> None:
         """Open or close this node's load balancer and host ports for a container."""
         await (self._network.open_ports(id) if serves else self._network.close_ports(id))
         await (self._network.restore(id) if serves else self._network.withdraw(id))
 
-    async def _asked(self, id: str, check: Readiness, *, ready: bool) -> None:
+    async def _asked(
+        self, id: str, check: Readiness, expected: Expectation | None, answered: ObstacleSink, *, ready: bool
+    ) -> None:
         """Return once it is the opposite. Its ports of this node alone are open while it is ready."""
         if not ready:
             await self._network.close_ports(id)
         sandbox = self._network.sandboxes().get(id)
         namespace = sandbox.netns if sandbox is not None else None
-        await turned(check, ready, lambda: ask(check, self._runtime, id, namespace), self._clock)
+
+        async def passes() -> bool:
+            failure = await why_unready(check, self._runtime, id, namespace, expected)
+            answered(failure)
+            return failure is None
+
+        await turned(check, ready, passes, self._clock)
         await self._admit(id, serves=not ready and _obstacle(self._runtime.get(id)[1].health) is None)
 
     async def _health_changes(self, id: str) -> AsyncIterator[ContainerState]:
@@ -132,6 +205,22 @@ class ContainerHealth:
 
     def _checked(self, id: str) -> bool:
         return self._runtime.get(id)[0].healthcheck is not None
+
+
+def paced(blocked: ObstacleSink, clock: Clock) -> ObstacleSink:
+    """Return a sink for a wait that begins now. Each report is a Raft entry, so a short wait is not told, and
+    an answer that keeps changing is told ever more seldom."""
+    begun, due = clock.monotonic(), USUAL_START
+    told: Obstacle | None = None
+
+    def tell(obstacle: Obstacle | None) -> None:
+        nonlocal due, told
+        waited = clock.monotonic() - begun
+        if obstacle is None or (obstacle != told and waited >= due):
+            told, due = obstacle, max(due, waited * 3 // 2)
+            blocked(obstacle)
+
+    return tell
 
 
 def _obstacle(health: Health) -> Obstacle | None:

@@ -1,27 +1,35 @@
 """A task's ports are watched in its network namespace: which of them listen.
 
-The agent reads the kernel's sockets and sends no request. So nothing reaches a server's log, and a network
-policy need not admit the node.
+The agent reads the kernel's sockets, so a network policy need not admit the node. `port_rules` says which
+ports a new task waits for.
 """
 
 import ipaddress
 import logging
-import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from cluster.errors import ShoalError
-from cluster.extensions.readiness import outer_ports, ready_ports, routed_ports
+from cluster.extensions.readiness import MAX_PORTS, ready_ports
 from cluster.objects import Task
+from cluster.objects.service import Served
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.seams import MILLISECOND, SECOND, Clock
-from cluster.spec import ServiceSpec
 from cluster.states import TaskReason
 from netplane.kernel import netns
-from netplane.kernel.listening import tcp_listeners
+from netplane.kernel.listening import Bound, tcp_listeners
 from netplane.plane import NetPlane
+from worker.agent.execution.port_rules import (
+    LONG_PATIENCE,
+    PATIENCE,
+    Missing,
+    PortRules,
+    Sockets,
+    is_observed,
+    outer_ports_of,
+)
+from worker.agent.execution.servers import foreign_sockets, listens_below, turns_clients_away
 from worker.agent.executor import Listening, Obstacle, ObstacleSink
 from worker.model.task_ids import container_id
 
@@ -31,17 +39,29 @@ T = TypeVar("T")
 Listeners = Mapping[int, Collection[str]]
 """These local addresses listen on each port."""
 
-USUAL_START = SECOND
-"""A task that listens within this time says nothing of its wait."""
 WATCHED_FOR = 900 * SECOND
-"""A published port that does not listen so long after the start is no longer looked for."""
-_SHORTEST_PAUSE = 50 * MILLISECOND
+"""A task's first port, or a published one, is looked for so long after the start."""
+_SHORTEST_PAUSE = 25 * MILLISECOND
 _ANY = "0.0.0.0"
+_LOCAL = {_ANY: "127.0.0.1", "::": "::1"}
 _MAX_NAMED = 5
 
 
-def _outer_ports(task: Task) -> set[int]:
-    return outer_ports(task.service_labels, task.endpoint.spec if task.endpoint else None)
+class Program(NamedTuple):
+    """A task's container began at `started_at` with the process `pid`, and mounts volumes at `folders`."""
+
+    rules: PortRules
+    started_at: int = 0
+    pid: int = 0
+    folders: tuple[str, ...] = ()
+
+
+class _Look(NamedTuple):
+    """This is what listened in a task's namespace at one moment."""
+
+    bound: Sequence[Bound]
+    listeners: Listeners
+    sockets: Sockets
 
 
 def accepts(addresses: Collection[str], entrances: Collection[str] = ()) -> bool:
@@ -60,14 +80,32 @@ def why_closed(port: int, listeners: Listeners) -> str:
     return f"nothing listens on port {port}" + (f"; it listens on {', '.join(others)}" if others else "")
 
 
-def _knock(address: str, ports: Collection[int]) -> tuple[()]:
-    for port in ports:
-        socket.create_connection((address, port), timeout=1).close()
-    return ()
+def _obstacle(rules: PortRules, missing: Missing, look: _Look) -> Obstacle:
+    port = missing.port
+    text = why_closed(port, look.listeners)
+    if missing.limit is not None:
+        return Obstacle(TaskReason.WARMING_UP, f"{text}; it is awaited for up to {missing.limit // SECOND} s")
+    if not rules.is_stated and port not in outer_ports_of(rules.task):
+        text += "; if that is on purpose, give the service `x-shoal: {ready: {ports: none}}`"
+    on_loopback = port in look.listeners and not accepts(look.listeners[port])
+    return Obstacle(TaskReason.NOT_LISTENING, text, loopback=(port,) if on_loopback else ())
+
+
+def _not_accepting(rules: PortRules, look: _Look, tried: Collection[int], quiet: int) -> Obstacle | None:
+    """Return an obstacle while a trial connection is queued. Servers such as gunicorn listen before they
+    load the application, and accept only then. A port without a route may be meant to accept none."""
+    for port in sorted({each.port for each in look.bound if each.waiting and each.port in tried}):
+        text = f"port {port} listens, but its program accepts no connection yet"
+        if port in rules.routed:
+            return Obstacle(TaskReason.NOT_LISTENING, text)
+        if quiet < PATIENCE:
+            return Obstacle(TaskReason.WARMING_UP, text)
+    return None
 
 
 def _pause(waited: int) -> int:
-    return max(_SHORTEST_PAUSE, waited // 8)
+    """Return the pause between two looks at a new task. It stays short while clients may be waiting."""
+    return min(max(_SHORTEST_PAUSE, waited // 300), SECOND)
 
 
 class TaskPorts:
@@ -78,86 +116,135 @@ class TaskPorts:
     ) -> None:
         self._network, self._networks, self._clock = network, networks, clock
         self._foreign: dict[str, set[int]] = {}
+        self._last_opened: dict[str, int] = {}
+        """By task id, when it was last seen to serve a further port."""
 
     async def before_start(self, task: Task) -> None:
         """Note the sockets that listen already in the host's network: they are others', such as those of the
         task that this one replaces."""
         sandbox = self._network.sandboxes().get(container_id(task.id))
-        if sandbox is not None and sandbox.netns is None and ready_ports(task.service_labels):
+        is_watched = ready_ports(task.service_labels) or is_observed(task)
+        if sandbox is not None and sandbox.netns is None and is_watched:
             self._foreign[task.id] = {each.inode for each in await netns.in_thread(tcp_listeners)}
 
     def forget(self, task: Task) -> None:
         """Drop what is known of a task."""
         self._foreign.pop(task.id, None)
+        self._last_opened.pop(task.id, None)
 
-    async def ready(self, task: Task, blocked: ObstacleSink) -> None:
-        """Return once all the ports of `shoal.ready.ports` accept connections; until then say why not."""
-        ports, begun = ready_ports(task.service_labels), self._clock.monotonic()
-        while ports:
-            accepting, listeners = await self._accepting(task, ports)
-            closed = next((port for port in ports if port not in accepting), None)
-            if closed is None:
-                await self._accepted(task, blocked)
+    async def ready(self, program: Program, blocked: ObstacleSink) -> None:
+        """Return once the task listens where it should, and takes clients there; until then say why not."""
+        begun = last_opened = self._clock.monotonic()
+        opened: set[int] = set()
+        tried: set[int] = set()
+        while True:
+            look, now = await self._look(program), self._clock.monotonic()
+            if look.sockets.open - opened and len(opened) < MAX_PORTS:
+                opened, last_opened = opened | look.sockets.open, now
+            tried &= look.sockets.open
+            quiet, pause = now - last_opened, _pause(now - begun)
+            missing = program.rules.missing(look.sockets)
+            if missing is not None and (missing.limit is None or quiet < missing.limit):
+                blocked(_obstacle(program.rules, missing, look))
+            elif untried := program.rules.to_try(look.sockets) - tried:
+                port = min(untried)
+                if not await self._turns_clients_away(program, port, look) or quiet >= LONG_PATIENCE:
+                    tried.add(port)
+                    continue
+                blocked(
+                    Obstacle(TaskReason.WARMING_UP, f"the server at port {port} says that it is starting up")
+                )
+                pause = max(4 * pause, quiet // 16)  # the server logs each refusal
+            elif obstacle := _not_accepting(program.rules, look, tried, quiet):
+                blocked(obstacle)
+            else:
                 return blocked(None)
-            waited = self._clock.monotonic() - begun
-            if waited >= USUAL_START:
-                blocked(Obstacle(TaskReason.NOT_LISTENING, why_closed(closed, listeners)))
-            await self._clock.sleep(min(_pause(waited), SECOND))
+            await self._clock.sleep(pause)
 
-    async def _accepted(self, task: Task, blocked: ObstacleSink) -> None:
-        """Return once each routed port has taken an empty connection. Servers such as gunicorn listen before
-        they load the application, and accept only then."""
-        routed = routed_ports(ServiceSpec(labels=dict(task.service_labels)))
-        ports, begun = routed.intersection(ready_ports(task.service_labels)), self._clock.monotonic()
-        if not ports or not (entrances := self._entrances(task)):
-            return
-        with suppress(ShoalError, OSError):  # what listens counts, as it does for other ports
-            await self._inside(task, partial(_knock, entrances[0], ports))
-            while late := [
-                e for e in await self._inside(task, tcp_listeners) if e.port in ports and e.waiting
-            ]:
-                if (waited := self._clock.monotonic() - begun) >= USUAL_START:
-                    text = f"port {late[0].port} listens, but its program accepts no connection yet"
-                    blocked(Obstacle(TaskReason.NOT_LISTENING, text))
-                await self._clock.sleep(min(_pause(waited), SECOND))
+    async def _turns_clients_away(self, program: Program, port: int, look: _Look) -> bool:
+        address = min(look.listeners[port])
+        connect = partial(turns_clients_away, _LOCAL.get(address, address), port)
+        return bool(await self._inside(program.rules.task, connect))
 
-    async def listening(self, task: Task) -> Listening:
-        """Return the published and routed ports that accept connections now, or did by the task's status."""
-        missing = _outer_ports(task).difference(task.status.listening)
-        accepting, listeners = await self._accepting(task, missing) if missing else (set(), {})
-        loopback = (port for port in missing if port in listeners and not accepts(listeners[port]))
-        return Listening(tuple(sorted((*task.status.listening, *accepting))), tuple(sorted(loopback)))
+    async def listening(self, program: Program) -> Listening:
+        """Return the ports that accept connections now, or did by the task's status."""
+        task = program.rules.task
+        unseen = outer_ports_of(task).difference(task.status.listening)
+        if not unseen and not is_observed(task):
+            return Listening(task.status.listening)
+        look = await self._look(program)
+        loopback = (port for port in unseen & look.sockets.closed if not accepts(look.listeners[port]))
+        return Listening(
+            tuple(sorted((*task.status.listening, *(unseen & look.sockets.open)))),
+            tuple(sorted(loopback)),
+            await self._served(program, look) if is_observed(task) else None,
+        )
 
-    async def more_listening(self, task: Task, started_at: int) -> Listening | None:
+    async def more_listening(self, program: Program) -> Listening | None:
         """Return `listening` once it has changed, looking ever more seldom; None if it will not."""
-        while _outer_ports(task).difference(task.status.listening):
-            if (ports := await self.listening(task)) != (task.status.listening, task.status.loopback):
-                return ports
-            if (age := abs(self._clock.now() - started_at)) > WATCHED_FOR:
+        task, status = program.rules.task, program.rules.task.status
+        known = Listening(status.listening, status.loopback, status.served)
+        while outer_ports_of(task).difference(status.listening) or self._still_starts(program, LONG_PATIENCE):
+            if (seen := await self.listening(program)) != known:
+                return seen
+            if (age := abs(self._clock.now() - program.started_at)) > WATCHED_FOR:
                 break
-            await self._clock.sleep(max(_pause(age), SECOND // 2))
+            await self._clock.sleep(max(age // 8, SECOND // 2))
         return None
 
-    async def _accepting(self, task: Task, ports: Collection[int]) -> tuple[set[int], Listeners]:
-        """Return those of the ports that accept connections, and all that listens."""
-        listeners: dict[int, set[str]] = {}
-        try:
-            sockets = await self._inside(task, tcp_listeners)
-        except (ShoalError, OSError) as error:  # out of descriptors, say: the next look may succeed
-            log.warning("a task's ports can't be read", extra={"task": task.id, "error": str(error)})
-            sockets = ()
-        for each in sockets:
-            if each.inode not in self._foreign.get(task.id, ()):
-                listeners.setdefault(each.port, set()).add(each.address)
-        outer, entrances = _outer_ports(task), self._entrances(task)
-        accepting = {p for p in ports if accepts(listeners.get(p, ()), entrances if p in outer else ())}
-        return accepting, listeners
+    def _still_starts(self, program: Program, patience: int) -> bool:
+        """Return whether a port that opens now belongs to the task's start, so that successors await it."""
+        task = program.rules.task
+        if task.status.served is None:
+            return is_observed(task)
+        since = self._last_opened.get(task.id, program.started_at)
+        return abs(self._clock.now() - since) < (patience if task.status.served.ports else WATCHED_FOR)
 
-    async def _inside(self, task: Task, read: Callable[[], Sequence[T]]) -> Sequence[T]:
+    async def _served(self, program: Program, look: _Look) -> Served:
+        """Return what the task has served so far, with the ports that its own program has opened since."""
+        task, declared = program.rules.task, program.rules.declared
+        known = task.status.served or Served()
+        further = {
+            each.inode: each.port
+            for each in look.bound
+            if each.port in look.sockets.open
+            and each.port not in known.ports
+            and self._still_starts(program, LONG_PATIENCE if each.port in declared else PATIENCE)
+        }
+        foreign = (
+            await self._inside(task, partial(foreign_sockets, program.pid, further)) if further else None
+        )
+        own = sorted({port for inode, port in further.items() if inode not in (foreign or ())})
+        ports = tuple(sorted((*known.ports, *own)[:MAX_PORTS]))
+        if ports != known.ports:
+            self._last_opened[task.id] = self._clock.now()
+        return Served(ports=ports, declared=declared, in_volume=known.in_volume or look.sockets.in_volume)
+
+    async def _look(self, program: Program) -> _Look:
+        task = program.rules.task
+        seen = await self._inside(task, lambda: (tcp_listeners(), listens_below(program.folders)))
+        every, in_volume = seen or ([], False)
+        bound = [each for each in every if each.inode not in self._foreign.get(task.id, ())]
+        listeners: dict[int, set[str]] = {}
+        for each in bound:
+            listeners.setdefault(each.port, set()).add(each.address)
+        outer, entrances = outer_ports_of(task), self._entrances(task)
+        accepting = frozenset(
+            port
+            for port, addresses in listeners.items()
+            if accepts(addresses, entrances if port in outer else ())
+        )
+        return _Look(bound, listeners, Sockets(accepting, frozenset(listeners) - accepting, in_volume))
+
+    async def _inside(self, task: Task, read: Callable[[], T]) -> T | None:
         sandbox = self._network.sandboxes().get(container_id(task.id))
         if sandbox is None:
-            return ()
-        return await (netns.in_thread(read) if sandbox.netns is None else netns.inside(sandbox.netns, read))
+            return None
+        try:
+            return await (netns.inside(sandbox.netns, read) if sandbox.netns else netns.in_thread(read))
+        except (ShoalError, OSError) as error:  # out of descriptors, say: the next look may succeed
+            log.warning("a task's ports can't be read", extra={"task": task.id, "error": str(error)})
+            return None
 
     def _ingress(self, task: Task) -> str:
         networks = self._networks()

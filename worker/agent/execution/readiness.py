@@ -4,17 +4,23 @@ import asyncio
 import http.client
 from collections.abc import Awaitable, Callable
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 
 from cluster.errors import ShoalError
 from cluster.extensions.readiness import Readiness, readiness
 from cluster.objects import Task
-from cluster.seams import SECOND, Clock
+from cluster.objects.task import Expectation
+from cluster.seams import MILLISECOND, SECOND, Clock
+from cluster.states import TaskReason
+from cluster.values.task_output import quoted
 from netplane.kernel import netns
+from worker.agent.executor import Obstacle
 from worker.runtime.runtime import Runtime
 
 _GOOD = range(200, 400)
 _SHELL = ("/bin/sh", "-c")
+_SHORTEST_PAUSE = 100 * MILLISECOND
 
 
 def readiness_of(task: Task) -> Readiness | None:
@@ -22,10 +28,15 @@ def readiness_of(task: Task) -> Readiness | None:
     return readiness(task.service_labels)
 
 
+def pause_until_success(waited: int) -> int:
+    """Return the pause before the next try of a check that has failed for `waited` ns."""
+    return max(_SHORTEST_PAUSE, waited // 16)
+
+
 async def turned(check: Readiness, ready: bool, ask: Callable[[], Awaitable[bool]], clock: Clock) -> None:
     """Return when the container's readiness differs from `ready`. A container that is not ready is probed
-    every second, so that it serves soon."""
-    failures = 0
+    at least every second, so that it serves soon."""
+    failures, begun = 0, clock.monotonic()
     while True:
         if await ask():
             failures = 0
@@ -35,29 +46,72 @@ async def turned(check: Readiness, ready: bool, ask: Callable[[], Awaitable[bool
             failures += 1
             if ready and failures >= check.retries:
                 return
-        await clock.sleep(check.interval if ready else min(check.interval, SECOND))
+        soon = min(check.interval, SECOND, pause_until_success(clock.monotonic() - begun))
+        await clock.sleep(check.interval if ready else soon)
 
 
 async def ask(check: Readiness, runtime: Runtime, id: str, namespace: Path | None) -> bool:
     """Probe readiness once; `namespace` is the container's network namespace, None for the host's."""
+    return await why_unready(check, runtime, id, namespace) is None
+
+
+async def why_unready(
+    check: Readiness, runtime: Runtime, id: str, namespace: Path | None, expected: Expectation | None = None
+) -> Obstacle | None:
+    """Probe readiness once, and return the answer unless it is good."""
     try:
-        if check.command:
-            result = await runtime.exec(id, [*_SHELL, check.command], timeout_ns=check.timeout)
-            return result.exit_code == 0 and not result.timed_out
-        page = partial(_page, check)
-        asked = netns.in_thread(page) if namespace is None else netns.inside(namespace, page)
-        return await asyncio.shield(asyncio.ensure_future(asked))  # who gives up need not wait for it
-    except (ShoalError, OSError):
-        return False
+        if not check.command:
+            page = partial(_page, check, expected or Expectation())
+            asked = netns.in_thread(page) if namespace is None else netns.inside(namespace, page)
+            return await asyncio.shield(asyncio.ensure_future(asked))  # who gives up need not wait for it
+        result = await runtime.exec(id, [*_SHELL, check.command], timeout_ns=check.timeout)
+    except (ShoalError, OSError) as error:
+        return _failure("it could not be run", quoted("the runtime", str(error).encode()))
+    output = quoted("the check", result.output)
+    if result.timed_out:
+        return _failure(f"the command took more than {check.timeout / SECOND:g} s", output)
+    return _failure(f"the command exited with {result.exit_code}", output) if result.exit_code else None
 
 
-def _page(check: Readiness) -> bool:
-    """Whether the page answers well. Blocks."""
+def _failure(answer: str, quote: str = "") -> Obstacle:
+    return Obstacle(TaskReason.NOT_READY, f"its readiness check fails: {answer}", quote)
+
+
+def _page(check: Readiness, expected: Expectation) -> Obstacle | None:
+    """Request the page as the route's clients do. Blocks."""
+    failure = _page_of_host(check, expected.host, https=expected.https)
+    if failure is not None and expected.is_host_guessed:
+        # The program may not know this name. A redirect proves nothing now: it would hide the failure.
+        return _page_of_host(check, "", https=True) and failure
+    return failure
+
+
+def _page_of_host(check: Readiness, host: str, *, https: bool) -> Obstacle | None:
+    headers = {"User-Agent": "shoal", "Connection": "close"}
+    if host:
+        headers["Host"] = host
+    if host or https:
+        headers["X-Forwarded-Proto"] = "https" if https else "http"
+    # A query may hold a token.
+    request = f"GET {check.path.partition('?')[0]} at port {check.port}" + (f" for {host}" if host else "")
     connection = http.client.HTTPConnection("127.0.0.1", check.port, timeout=check.timeout / SECOND)
     try:
-        connection.request("GET", check.path, headers={"User-Agent": "shoal", "Connection": "close"})
-        return connection.getresponse().status in _GOOD
-    except http.client.HTTPException:
-        return False
+        connection.request("GET", check.path, headers=headers)
+        with connection.getresponse() as response:
+            status, location = response.status, response.getheader("Location", "")
+    except TimeoutError:
+        return _failure(f"{request} got no answer within {check.timeout / SECOND:g} s")
+    except ConnectionRefusedError:
+        return Obstacle(
+            TaskReason.NOT_LISTENING, _failure(f"nothing listens on 127.0.0.1:{check.port}").error
+        )
+    except (http.client.HTTPException, OSError):
+        return _failure(f"{request} got no HTTP answer")
     finally:
         connection.close()
+    if not https and location == f"https://{host}{check.path}":  # TLS ends in front of the cluster
+        return _page_of_host(check, host, https=True)
+    if status in _GOOD:
+        return None
+    phrase = next((f" {each.phrase}" for each in HTTPStatus if each == status), "")
+    return _failure(f"{request} answered {status}{phrase}")

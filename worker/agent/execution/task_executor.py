@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from cluster.errors import NotFound, ShoalError
 from cluster.extensions.network_policy import policy as network_policy
 from cluster.extensions.publish import places
-from cluster.extensions.readiness import has_standbys, ready_ports
+from cluster.extensions.readiness import has_standbys, tcp_ports
 from cluster.extensions.storage.data import is_guarded
 from cluster.extensions.storage.writable_configs import SEED
 from cluster.extensions.task_ends import STAYS_UNREADY
@@ -41,14 +41,15 @@ from worker.agent.execution.container import (
     own_environment,
     with_owner,
 )
-from worker.agent.execution.container_health import ContainerHealth
+from worker.agent.execution.container_health import ContainerHealth, paced
 from worker.agent.execution.databases import new_databases, present_databases
 from worker.agent.execution.draining import Drainer
 from worker.agent.execution.files import TaskFiles
 from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.execution.ipv4_only import ipv4_only_ports
 from worker.agent.execution.node_access import Access, granted, wants_devices
-from worker.agent.execution.ports import TaskPorts
+from worker.agent.execution.port_rules import PortRules, Sockets, is_observed
+from worker.agent.execution.ports import Program, TaskPorts
 from worker.agent.execution.readiness import readiness_of
 from worker.agent.execution.task_images import TaskImages, credential
 from worker.agent.execution.template import Template
@@ -57,6 +58,7 @@ from worker.agent.executor import (
     DataMissing,
     Ended,
     Listening,
+    Obstacle,
     ObstacleSink,
     Started,
     TaskFailed,
@@ -256,10 +258,36 @@ class TaskExecutor:
             await after_start(self.runtime, identifier, hooks_of(task).post_start, self.clock)
         except HookFailed as error:
             raise TaskFailed(str(error), (await self.stop(task)).container) from error
-        listens = partial(self._task_ports.ready, task, blocked) if ready_ports(task.service_labels) else None
-        stays, standby = bool(STAYS_UNREADY.get(task.service_labels)), has_standbys(task.service_labels)
-        check = readiness_of(task)
-        return await self._health.first(identifier, check, listens, blocked, stays=stays, standby=standby)
+        program, port_sink = (
+            self._program(task),
+            self._health.excusing(identifier, paced(blocked, self.clock)),
+        )
+        awaits_port = program.rules.missing(Sockets()) is not None
+        return await self._health.first(
+            identifier,
+            readiness_of(task),
+            partial(self._task_ports.ready, program, port_sink) if awaits_port else None,
+            blocked,
+            stays=bool(STAYS_UNREADY.get(task.service_labels)),
+            standby=has_standbys(task.service_labels),
+            eager=is_observed(task),
+            expected=task.expectation,
+        )
+
+    def _program(self, task: Task) -> Program:
+        """Return what the watch of a task's ports needs to know of its container."""
+        try:
+            config, state = self.runtime.get(container_id(task.id))
+        except NotFound:
+            return Program(PortRules(task))
+        if not is_observed(task):
+            return Program(PortRules(task), state.started_at)
+        exposed: list[int] = []
+        with suppress(NotFound):  # the image was removed by force
+            exposed = tcp_ports(self.images.get(config.image_id).config.exposed_ports)
+        rules = PortRules(task, frozenset(exposed), config.healthcheck is not None)
+        folders = tuple(mount.target for mount in task.spec.mounts if mount.source)
+        return Program(rules, state.started_at, state.pid, folders)
 
     async def unhealthy(self, task: Task, blocked: ObstacleSink = ignore_obstacle) -> None:
         """Take the task out of this node's traffic when its health check fails, and return unless it stays.
@@ -273,11 +301,10 @@ class TaskExecutor:
             await self._health.unhealthy(identifier, blocked)
 
     async def listening(self, task: Task, *, wait: bool = False) -> Listening:
-        """Return the published and routed ports that were seen to listen; with `wait`, once that is news."""
+        """Return the ports that were seen to listen; with `wait`, once that is news."""
         if not wait:
-            return await self._task_ports.listening(task)
-        state = self._state(container_id(task.id))
-        ports = await self._task_ports.more_listening(task, state.started_at if state else 0)
+            return await self._task_ports.listening(self._program(task))
+        ports = await self._task_ports.more_listening(self._program(task))
         return ports or await asyncio.Future[Listening]()
 
     async def ipv4_only(self, task: Task, *, wait: bool = False) -> tuple[str, ...]:
@@ -293,9 +320,10 @@ class TaskExecutor:
             return await new_databases(self.runtime, self.clock, task)
         return await present_databases(self.runtime, task)
 
-    async def turned(self, task: Task, *, ready: bool) -> None:
+    async def turned(self, task: Task, *, ready: bool) -> Obstacle | None:
         """Return when the readiness check's result differs from `ready`."""
-        await self._health.turned(container_id(task.id), readiness_of(task), ready=ready)
+        check = readiness_of(task)
+        return await self._health.turned(container_id(task.id), check, ready=ready, expected=task.expectation)
 
     async def wait(self, task: Task) -> Ended:
         """Wait for the container's exit and remove its sandbox; the container stays for its logs."""

@@ -1,0 +1,106 @@
+"""A new task is told what its predecessors served, and how clients reach it. Its node decides by that when
+the task is ready (worker.agent.execution.port_rules). Pure."""
+
+from msgspec.structs import replace
+
+from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
+from cluster.extensions.http import HttpRoute, http_routes
+from cluster.extensions.readiness import readiness
+from cluster.objects import Service, Task
+from cluster.objects.service import Served
+from cluster.objects.task import Expectation
+from cluster.spec import ServiceSpec
+from cluster.values.stack_label import DEFAULTS, STACK
+from manager.store import View
+from manager.task_versions import dirty
+
+
+def expectation(view: View, service: Service) -> Expectation | None:
+    """Return what is expected of the service's next task; None if only its own spec counts."""
+    labels = service.spec.labels or {}
+    expected = _from_predecessors(view, service) if DEFAULTS in labels else None
+    check = readiness(labels)
+    if check is None or not check.port:
+        return expected
+    own = [route for route in _routes(service.spec) if route.port == check.port]
+    if not (routes := own or _routes(service.spec) or _routes_in_front(view, service)):
+        return expected
+    names = ((host, route) for route in routes for host in route.hosts)
+    host, route = min(names, key=lambda each: "*" in each[0])
+    return replace(
+        expected or Expectation(),
+        host=host.replace("*", "www"),
+        https=bool(route.tls),
+        is_host_guessed=not own or "*" in host,
+    )
+
+
+def last_served(view: View, service: Service) -> Served | None:
+    """Return where the service's tasks listen, or last did; None if that was never seen."""
+    tasks = _replicas(view, service)
+    observed = [(task, served) for task in tasks if (served := _served_by(task))]
+    if not observed:  # a crash loop pushes the last task that ran out of the history
+        handed_down = (task.expectation.served for task in tasks if task.expectation)
+        return next(filter(None, handed_down), service.served)
+    # After a rollback, the earlier tasks of this version know best.
+    alike = [(task, served) for task, served in observed if not dirty(service, task, None)] or observed
+    # A task that has only just started may have opened nothing yet.
+    running = [served for task, served in alike if task.running and served.ports]
+    newest, *others = running or [alike[0][1]]
+    # A port that only one replica has is a leader's, or a random one.
+    common = set(newest.ports).intersection(*(each.ports for each in others))
+    return replace(newest, ports=tuple(sorted(common))) if common else newest
+
+
+def _from_predecessors(view: View, service: Service) -> Expectation:
+    served = last_served(view, service)
+    if served is None or not served.ports:
+        return Expectation(served=served, is_called=bool(_callers(view, service)))
+    last = next((task for task in _replicas(view, service) if task.running_at), None)
+    is_release = service.updating or (last is not None and dirty(service, last, None))
+    return Expectation(served=served, is_release=is_release)
+
+
+def _replicas(view: View, service: Service) -> list[Task]:
+    """Return the service's tasks, the newest first."""
+    tasks = (task for task in view.tasks_of_service(service.id) if task.one_off is None)
+    return sorted(tasks, key=lambda task: (task.created_version, task.id), reverse=True)
+
+
+def _served_by(task: Task) -> Served | None:
+    status = task.status
+    if not task.running_at or status.confined:
+        return None
+    if status.listening and not (status.served and status.served.ports):
+        # Plain stacks, and the nodes of 0.3.0, report only the outer ports.
+        return replace(status.served or Served(declared=status.listening), ports=status.listening)
+    return status.served
+
+
+def _stack_specs(view: View, service: Service) -> list[ServiceSpec]:
+    """Return the specs of the stack's services, with those that a deployment has yet to write."""
+    if not (stack := (service.spec.labels or {}).get(STACK)):
+        return []
+    specs = {each.spec.name: each.spec for each in view.of_stack(Service, stack)}
+    for deployment in view.deployments_of(stack):
+        steps = view.steps_of(deployment.id) if deployment.status.active else ()
+        specs |= {step.name: step.service for step in steps if step.service and not step.follows}
+    return [specs[name] for name in sorted(specs)]
+
+
+def _callers(view: View, service: Service) -> list[ServiceSpec]:
+    return [
+        spec
+        for spec in _stack_specs(view, service)
+        for each in depends_on(spec.labels)
+        if each.condition != COMPLETED and whole_name(spec, each.name) == service.spec.name
+    ]
+
+
+def _routes(spec: ServiceSpec) -> list[HttpRoute]:
+    return [route for route in http_routes(spec) if route.redirect is None and route.hosts]
+
+
+def _routes_in_front(view: View, service: Service) -> list[HttpRoute]:
+    """Return the routes of what may be the service's proxy: a dependent, or else any service of its stack."""
+    return next(filter(None, map(_routes, (*_callers(view, service), *_stack_specs(view, service)))), [])
