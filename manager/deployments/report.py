@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from cluster.api.deployments import ChangeReport, Progress, Release, Serving, StepReport
 from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, RouteDoubt, StepState
+from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
 from manager.data.overlap import finishing_notes
 from manager.deployments.context import Standing
@@ -17,6 +18,7 @@ from manager.deployments.survey import backward, final_standing, forward
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import is_well, readiness
+from manager.rbac.task_secrets import shown_to, team_of
 from manager.rbac.visible import may_see
 from manager.store import View
 
@@ -64,7 +66,10 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
     ]
     has_just_ended = is_newest and not status.active
     finishing = finishing_notes(view, services_of(view, deployment.stack)) if has_just_ended else ()
-    reports = [step_report(step, standings.get(step.id) or final_standing(step)) for step in steps]
+    reports = [
+        step_report(step, _with_answer(view, standings.get(step.id) or final_standing(step)))
+        for step in steps
+    ]
     return replace(
         row(deployment),
         warnings=list(deployment.warnings),
@@ -72,6 +77,15 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
         steps=with_backup_step(view, deployment, reports, now),
         serving=[serving(view, each, now) for each in public],
     )
+
+
+def _with_answer(view: View, standing: Standing) -> Standing:
+    """Add to a wait what its task's check printed, as far as the stack's team may read that."""
+    task = standing.task
+    if task is None or not task.status.quote or standing.progress is Progress.FAILED:
+        return standing
+    quote = shown_to(view, team_of(view, task), task).status.quote
+    return standing._replace(text=with_quote(standing.text, quote))
 
 
 def within(view: View, release: Release, deployment: Deployment, stacks: tuple[str, ...]) -> Release:

@@ -10,9 +10,11 @@ from cluster.extensions.failover import AWAITED
 from cluster.extensions.publish import POLICY_LABEL, Policy, is_interface, places, policy
 from cluster.objects import FloatingAddress, Service, TakenPort, Task
 from cluster.states import TaskReason, TaskState
+from cluster.values.stack_label import DEFAULTS
 from manager.allocator.ports import ports_of, shoal_ports
 from manager.explain.formatting import host
 from manager.failover.awaited import awaited
+from manager.orchestrator.readiness import waits_for_stop
 from manager.store import View
 from manager.store.node_keys import DOWN, PORT_TAKEN
 
@@ -75,6 +77,8 @@ class Notices:
         """Return the notice for a task; "" for most."""
         if self._awaited(task):
             return f"node {host(self._view, task.node_id)} is down: the task is waited for"
+        if task.status.state is TaskState.READY and DEFAULTS in task.service_labels:
+            return "" if task.status.error or task.restarts.streak else waits_for_stop(self._view, task)
         running = task.status.state == task.desired_state == TaskState.RUNNING
         if not self._taken or not running or task.status.error:
             return ""

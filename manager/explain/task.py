@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from cluster.extensions.readiness import PORTS
 from cluster.extensions.task_ends import STAYS_UNREADY
 from cluster.objects import Node, ReplicatedVolume, Service, Task, TaskStatus
-from cluster.spec import effective
+from cluster.spec import ContainerSpec, effective
 from cluster.states import NodeState, RestartCondition, TaskReason, TaskState
 from cluster.volumes.replicated import volumes_of
 from manager.explain.data import advice_for, missing_data_advice, second_server_advice, writer_advice
@@ -217,7 +217,10 @@ def _waiting(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | No
                 "two tasks of a slot never run at once"
             )
             if not _node_awaited(report, view, snapshot, other):
-                report.next.append("it starts when that is reported")
+                grace = effective.stop_grace_period(other.spec.container_spec or ContainerSpec())
+                report.next.append(
+                    f"it starts when that is reported; that task's grace period is {span(grace)}"
+                )
             return
     report.why.append("it is ready, and about to be started")
 
@@ -230,7 +233,7 @@ def _starting(report: TaskExplanation) -> None:
     report.next.append("then it gets its share of connections")
     if task.status.reason == TaskReason.NOT_LISTENING:
         report.advice.append(
-            f"Have the program listen at that port on all addresses (0.0.0.0), or correct {PORTS}."
+            f"Have the program listen at that port on all addresses (0.0.0.0), or name its ports in {PORTS}."
         )
 
 
@@ -249,7 +252,8 @@ def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int
         report.why.append("it is a standby: only the task that passes the readiness check gets connections")
         report.next.append("it gets connections when its program makes it the primary")
     elif task.status.healthy and not task.status.ready:
-        report.why.append("its readiness check fails: it runs on, without new connections")
+        _lead_with(report, "its readiness check fails: it runs on, without new connections")
+        report.why += [f"it is {task.status.error}"] if task.status.error else []
         report.next.append("it gets connections again as soon as the check succeeds")
     elif task.status.healthy:
         again = f"it runs again for {span(now - task.running_at)}"

@@ -222,7 +222,7 @@ def waits_for_stop(view: View, task: Task) -> str:
     if task.status.state is not TaskState.READY or task.desired_state.stops or not task.node_id:
         return ""
     for old in view.tasks_of_service(task.service_id):
-        runs = TaskState.STARTING <= old.status.state <= TaskState.RUNNING
+        runs = TaskState.STARTING <= old.status.state <= TaskState.RUNNING and not old.status.finishing
         if runs and old.desired_state.stops and old.slot_key == task.slot_key and not on_down_node(view, old):
             grace = stop_grace_period(old.spec.container_spec or ContainerSpec())
             return f"waiting for the old task {old.name} to stop; its grace period is {grace / SECOND:g} s"

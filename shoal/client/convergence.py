@@ -179,6 +179,7 @@ def _slot(key: SlotKey, task: TaskJson, nodes: Mapping[str, NodeJson], trouble: 
         state, error, held = "pending", f"node {host} is down", False
     name = (host or key[1]) if key[1] else str(key[0])
     unready = state == "starting" and reason_in(trouble) in OBSTACLES
+    unready |= trouble.get("State") == TaskState.READY.word  # it is prepared, and says what it waits for
     unplaced = state == "pending" and not held and (trouble.get("State") == state or is_down)
     return Slot(name, state, host, "" if state in ("running", _COMPLETE) else error, held, unready, unplaced)
 

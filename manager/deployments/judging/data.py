@@ -85,7 +85,8 @@ def _is_starting(task: Task) -> bool:
 def _may_be_upgrading(step: DeploymentStep, task: Task) -> bool:
     """Most programs upgrade their data before they listen. One that answers an HTTP check is past that."""
     reason, check = task.status.reason, readiness(task.service_labels)
-    has_ports = bool(ready_ports(task.service_labels))
+    served = task.expectation.served if task.expectation else None
+    has_ports = bool(ready_ports(task.service_labels) or (served and served.ports))
     # A node reports a failing check only once the awaited ports listen.
     listens = has_ports and reason in (TaskReason.UNHEALTHY, TaskReason.NOT_READY)
     if not listens:

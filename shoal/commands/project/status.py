@@ -35,6 +35,7 @@ def status(session: Session, as_json: bool) -> None:
         raise NotFound(f"stack {stack} is not deployed: `shoal deploy{flag}` deploys it")
     addresses: AddressesJson = engine.get(f"/shoal/stacks/{stack}/addresses")
     problems = _with_causes(overview.get("ProblemDetails", []), stack)
+    waits = _waits(engine.get("/tasks", filters=Namespace(stack).filter), services)
     if as_json:
         print_json(
             {
@@ -45,6 +46,7 @@ def status(session: Session, as_json: bool) -> None:
                 "Addresses": addresses["Addresses"],
                 "Services": [each | {"State": service_state(each)} for each in services],
                 "Problems": problems,
+                "Waits": waits,
             }
         )
         return
@@ -59,12 +61,26 @@ def status(session: Session, as_json: bool) -> None:
         ["SERVICE", "STATE", "RESTARTS", "IMAGE"],
         [[descope(e["Name"]), service_state(e), str(e["Restarts"]), e["Image"]] for e in services],
     )
-    print_line("", "Problems:" if problems else "No problems.")
+    if waits:
+        print_line("", "Not ready yet:", *(f"  {descope(name)}: {why}" for name, why in waits.items()))
+    print_line("", "Problems:" if problems else "No other problems." if waits else "No problems.")
     advised = {each["Key"]: each["Advice"] for each in problems}
     for each in problems:
         print_line(f"  {each['Text']}")
         if each["Advice"] not in ("", advised.get(each["PartOf"])):
             print_line(f"    {each['Advice']}")
+
+
+def _waits(tasks: list[Json], services: list[Json]) -> dict[str, str]:
+    """Return by service name what one of its new tasks waits for."""
+    reasons = {
+        task["ServiceID"]: task["Status"]["Err"]
+        for task in tasks
+        if task["Status"]["State"] in ("ready", "starting")
+        and task["DesiredState"] in ("ready", "running")
+        and task["Status"].get("Err")
+    }
+    return {each["Name"]: reasons[each["ID"]] for each in services if each["ID"] in reasons}
 
 
 def _with_causes(problems: list[Json], stack: str) -> list[Json]:

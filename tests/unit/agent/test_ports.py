@@ -1,7 +1,10 @@
 """Which of a task's ports accept connections, and which connections still owe an answer."""
 
 import asyncio
+import os
 import socket
+import subprocess
+import tempfile
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import cast
@@ -10,15 +13,19 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Endpoint, Task
+from cluster.objects.service import Served
+from cluster.objects.task import Expectation
 from cluster.seams import SECOND
 from cluster.spec import EndpointSpec, PortConfig
+from cluster.values.stack_label import DEFAULTS
 from netplane.kernel.listening import tcp_listeners
 from netplane.kernel.netlink.tcp_diag import Connection, connections
 from netplane.model import Sandbox
 from netplane.plane import NetPlane
 from tests.fakes.clock import ManualClock
-from worker.agent.execution.port_rules import PortRules
+from worker.agent.execution.port_rules import PortRules, Sockets
 from worker.agent.execution.ports import WATCHED_FOR, Program, TaskPorts, accepts, why_closed
+from worker.agent.execution.servers import listens_below
 from worker.agent.executor import Listening
 from worker.model.task_ids import container_id
 
@@ -146,3 +153,48 @@ def test_the_kernel_tells_an_open_request_from_an_answered_one() -> None:
             accepted.sendall(b"answer")
             client.recv(1)
             assert seen().has_sent
+
+
+@pytest.mark.parametrize(
+    ("served", "exposed_before", "exposed", "listening", "waits"),
+    [
+        pytest.param((80,), (), (), (80,), 0, id="as before"),
+        pytest.param((80,), (), (), (), None, id="never listens"),
+        pytest.param((80,), (), (), (40000,), None, id="only a random port"),
+        pytest.param((80, 40000), (), (), (80, 41000), 0, id="another random port"),
+        pytest.param((50051,), (), (), (), 20, id="a high port alone"),
+        pytest.param((80,), (80,), (80,), (81,), 20, id="moved by the command"),
+        pytest.param((80,), (80,), (81,), (81,), 0, id="moved by the image"),
+        pytest.param((80,), (80,), (81,), (), None, id="moved, and dead"),
+        pytest.param((80,), (80,), (), (), 20, id="the only port dropped"),
+        pytest.param((80, 90), (80, 90), (80,), (80,), 0, id="dropped by the image"),
+        pytest.param((80, 90), (), (), (80,), 20, id="dropped by the command"),
+        pytest.param((80, 90), (80,), (80,), (90,), 60, id="the main port is late"),
+        pytest.param((), (80,), (80,), (), 0, id="a worker with the server's image"),
+        pytest.param((), (), (80,), (), 20, id="a first port"),
+    ],
+)
+def test_how_long_a_release_waits_for_a_port(served, exposed_before, exposed, listening, waits) -> None:
+    before = Served(ports=served, declared=exposed_before)
+    expected = Expectation(served=before, is_release=True, is_called=True)
+    task = Task(id="t", service_labels={DEFAULTS: "safe"}, expectation=expected)
+    missing = PortRules(task, frozenset(exposed)).missing(Sockets(frozenset(listening)))
+    assert (missing.limit if missing else 0) == (waits and waits * SECOND)
+
+
+async def test_a_task_serves_only_the_ports_of_its_own_program_however_old_it_is(host: HostTask) -> None:
+    rules = PortRules(Task(id="t", service_labels={DEFAULTS: "safe"}))
+    host.socket.listen()
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
+        for pid, serves in ((os.getpid(), True), (other.pid, False)):
+            seen = await host.ports.more_listening(Program(rules, pid=pid))
+            assert (host.port in seen.served.ports) is serves
+
+
+def test_a_unix_socket_counts_in_a_volume() -> None:
+    with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX) as server:
+        server.bind(f"{folder}/s")
+        assert not listens_below([folder])
+        server.listen()
+        assert listens_below([folder])
+        assert not listens_below([f"{folder}/other"])

@@ -3,6 +3,7 @@
 import pytest
 
 from cluster.objects import Task
+from cluster.values.stack_label import EXPOSE
 from manager.dispatcher.dataplane import DataplaneIndex
 from manager.store import Event
 from tests.unit.deployments.live import PATH, Json, Live, service
@@ -133,3 +134,35 @@ async def test_a_further_port_replaces_no_task_and_is_not_vouched_for(live: Live
     await live.deploy(web("v1", 80, 90))
     assert live.starts["web", "v1"] == 1
     assert "not known whether port 90 listens" in (await warnings(live))[0]
+
+
+@pytest.mark.parametrize(
+    ("image", "status"),
+    [("slow", "deployed"), ("on81", "deployed"), ("deaf", "rolled-back"), ("local", "rolled-back")],
+)
+async def test_an_inner_port_must_go_on_listening_or_move(live: Live, image: str, status: str) -> None:
+    await live.deploy(service("app"))
+    assert (await live.deploy(service("app", image)))["Status"] == status
+    assert all(task.status.listening for task in live.view.all(Task) if task.running)
+
+
+async def test_the_served_ports_outlast_the_last_task(live: Live) -> None:
+    await live.deploy(service("app"))
+    await live.deploy(service("app", replicas=0))
+    await live.run(5)
+    assert not list(live.view.all(Task))
+    await live.deploy(service("app", replicas=1))
+    assert [task.expectation.served.ports for task in live.view.all(Task) if task.running] == [(80,)]
+
+
+async def test_an_expose_that_was_not_stored_makes_no_release(live: Live) -> None:
+    await live.deploy(service("app"))
+    assert (await live.post(service("app", Spec={"Labels": {EXPOSE: "80"}})))["Unchanged"]
+
+
+async def test_a_check_behind_the_stacks_proxy_gets_its_host_name(live: Live) -> None:
+    route = {"shoal.http.host": "shop.test", "shoal.http.port": "80", "shoal.depends-on": "app"}
+    app = service("app", Spec={"Labels": {"shoal.ready.http": "80"}})
+    await live.deploy(app, service("proxy", Spec={"Labels": route}))
+    (task,) = live.view.tasks_of_service(live.service("app").id)
+    assert (task.expectation.host, task.expectation.is_called) == ("shop.test", True)

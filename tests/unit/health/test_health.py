@@ -16,6 +16,7 @@ from tests.fakes.runtime import FakeRuntime
 from worker.health import (
     KEPT_PROBES,
     HealthSupervisor,
+    after_early_success,
     after_probe,
     effective_check,
     pause_before_probe,
@@ -181,3 +182,12 @@ async def test_a_probe_that_its_containers_end_breaks_off_is_no_failure() -> Non
     supervisor.cancel()
     await asyncio.gather(supervisor, return_exceptions=True)
     await runtime.close()
+
+
+def test_an_early_success_does_not_end_the_start_period() -> None:
+    check = HealthCheck(test=("CMD", "true"), retries=1, start_period=60 * SECOND)
+    good, bad = (HealthProbe(start=0, end=0, exit_code=code, output="") for code in (0, 1))
+    health = after_early_success(Health(status=HealthStatus.STARTING), good)
+    health = after_probe(health, bad, check, 59 * SECOND)
+    assert health.status is HealthStatus.HEALTHY
+    assert after_probe(health, bad, check, 60 * SECOND).status is HealthStatus.UNHEALTHY

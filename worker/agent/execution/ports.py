@@ -80,12 +80,12 @@ def why_closed(port: int, listeners: Listeners) -> str:
     return f"nothing listens on port {port}" + (f"; it listens on {', '.join(others)}" if others else "")
 
 
-def _obstacle(rules: PortRules, missing: Missing, look: _Look) -> Obstacle:
+def _obstacle(rules: PortRules, missing: Missing, look: _Look, quiet: int) -> Obstacle:
     port = missing.port
     text = why_closed(port, look.listeners)
     if missing.limit is not None:
         return Obstacle(TaskReason.WARMING_UP, f"{text}; it is awaited for up to {missing.limit // SECOND} s")
-    if not rules.is_stated and port not in outer_ports_of(rules.task):
+    if quiet >= PATIENCE and not rules.is_stated and port not in outer_ports_of(rules.task):
         text += "; if that is on purpose, give the service `x-shoal: {ready: {ports: none}}`"
     on_loopback = port in look.listeners and not accepts(look.listeners[port])
     return Obstacle(TaskReason.NOT_LISTENING, text, loopback=(port,) if on_loopback else ())
@@ -145,7 +145,7 @@ class TaskPorts:
             quiet, pause = now - last_opened, _pause(now - begun)
             missing = program.rules.missing(look.sockets)
             if missing is not None and (missing.limit is None or quiet < missing.limit):
-                blocked(_obstacle(program.rules, missing, look))
+                blocked(_obstacle(program.rules, missing, look, quiet))
             elif untried := program.rules.to_try(look.sockets) - tried:
                 port = min(untried)
                 if not await self._turns_clients_away(program, port, look) or quiet >= LONG_PATIENCE:
