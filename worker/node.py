@@ -21,6 +21,7 @@ from cluster.objects import (
 )
 from cluster.objects.deployment import Deployment
 from cluster.objects.ingress import INGRESS_SETTINGS
+from cluster.objects.task import RELIEF
 from cluster.protocol.log_search import LOG_SEARCH
 from cluster.protocol.one_offs import ONE_OFFS, SHARING_ONE_OFFS
 from cluster.protocol.tunnels import TUNNELS
@@ -132,6 +133,7 @@ class Machine:
                             ONE_OFFS,
                             SHARING_ONE_OFFS,
                             LOG_SEARCH,
+                            RELIEF,
                             KEPT_HOST_NAMES,
                             *NODE_FEATURES,
                         )

@@ -12,6 +12,8 @@ from cluster.states import OBSTACLES, TaskReason, TaskState
 
 MACHINE_STOPS = "its machine stops"
 """A task has this message from when its node begins to stop it for a shutdown."""
+RELIEF = "relief"
+"""A manager that heeds `Task.relieves` has this among what it knows (`EngineDescription.knows`)."""
 
 
 class ContainerStatus(Record, frozen=True):
@@ -180,6 +182,7 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
     pulls_for: str = ""  # it only gets its image, for this step of a deployment, and is no service's task
     claimed_data: tuple[str, ...] = ()  # volumes and folders that its node must have, and may not make anew
     of_pattern: bool = False  # a pattern made its stack a team's: an older node would not isolate it
+    relieves: str = ""  # the task that stops once this one is prepared (manager.orchestrator.updates.relief)
     host_name: str = ""  # its container has this name if it has data (manager.data.host_names)
     expectation: Expectation | None = None
 

@@ -150,14 +150,20 @@ def _is_on_its_way(event: Event) -> bool:
         and old.status.finishing == new.status.finishing
         and (old.status.state == new.status.state or new.status.state < TaskState.RUNNING)
         and not new.moves
+        and not _is_to_relieve(new)
     )
+
+
+def _is_to_relieve(task: Task) -> bool:
+    """Whether another task's stop may wait for this one's progress."""
+    return bool(task.relieves) and task.desired_state < TaskState.RUNNING
 
 
 def _matters(view: View, event: Event, service: Service) -> bool:
     """False for a task's way from NEW to RUNNING, which needs no decision; nor does the task itself when it
     was made as the service asks, and no other is to make room for it."""
     old, new = event.old, event.new
-    if not isinstance(new, Task):
+    if not isinstance(new, Task) or _is_to_relieve(new):
         return True
     if not isinstance(old, Task):
         as_asked = new.spec_version == service.spec_version and new.desired_state is TaskState.RUNNING

@@ -24,6 +24,7 @@ from manager.orchestrator.snapshot import ServiceSnapshot, Slot, goal, misplaced
 from manager.orchestrator.stopping import awaits_start
 from manager.orchestrator.task_move import SETTLES_WITHIN, begin, follow, turned_away
 from manager.orchestrator.updates.image_node import image_node
+from manager.orchestrator.updates.relief import can_serve_on, relieved_by, stop_when_prepared, to_relieve
 
 STABLE_AFTER = 30 * SECOND
 """A run this long ends a streak of crashes."""
@@ -123,8 +124,16 @@ def supervise(snapshot: ServiceSnapshot, slot: Slot, kept: Collection[str] = ())
     service, now = snapshot.service, snapshot.now
     if len(slot.runnable) == 1 and (old := slot.runnable[0]).id in kept:
         return begin(snapshot, slot, old, misplaced(snapshot, old))
+    relieved = (
+        relieved_by(slot, task) for task in slot.runnable if task.relieves and not snapshot.dirty(task)
+    )
+    leaving = {
+        each.id for each in relieved if each and misplaced(snapshot, each) and can_serve_on(snapshot, each)
+    }
     lost = {
-        task.id: "" if task.id in kept else misplaced(snapshot, task) or turned_away(task)
+        task.id: ""
+        if task.id in kept or task.id in leaving
+        else misplaced(snapshot, task) or turned_away(task)
         for task in slot.runnable
     }
     gone = [task for task in slot.runnable if task.status.state.terminal or lost[task.id]]
@@ -158,7 +167,7 @@ def supervise(snapshot: ServiceSnapshot, slot: Slot, kept: Collection[str] = ())
     for task in alive:
         if task.desired_state < TaskState.RUNNING:
             _start_when_due(plan, snapshot, slot, task)
-    if not gone:
+    if not gone and not leaving:
         _retire(plan, snapshot, slot, alive)
     along = snapshot.carried.get(slot.runnable[-1].id)
     plan.notes.setdefault(slot.name, _state_note(slot) + (f"; {along.status}" if along else ""))
@@ -185,6 +194,9 @@ def replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, task: Task, verdi
             plan.do(*stop)
         plan.notes[slot.name] = f"task {task.id} is not replaced: {verdict.reason}"
         return
+    serving_on = to_relieve(snapshot, slot, task)
+    if serving_on is task:
+        stop = ()
     held = snapshot.holder(slot.number, slot.node_id) is not None
     wait = held or verdict.delay > 0 or not all(stopped(snapshot, other) for other in slot.tasks)
     new = snapshot.factory.new_task(
@@ -197,6 +209,7 @@ def replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, task: Task, verdi
         restarts=NO_RESTARTS if snapshot.dirty(task) else verdict.history,
         because=f"it replaces task {task.id}: {verdict.reason}",
         ran_on=slot.ran_on,
+        relieves=serving_on.id if serving_on else "",
         image_node=image_node(snapshot, slot),
     )
     plan.do(*stop, Create(snapshot.data.directed(new), replaces=task))
@@ -210,6 +223,9 @@ def _start_when_due(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, task: Tas
         plan.wake(task.not_before, longest_delay(task))
         seconds = (task.not_before - snapshot.now) / SECOND
         plan.notes[slot.name] = f"task {task.id} starts in {seconds:.1f} s (restart delay)"
+        return
+    if (old := relieved_by(slot, task)) is not None:
+        stop_when_prepared(plan, snapshot, slot, old, task)
         return
     stopping = [other for other in slot.tasks if other.desired_state.stops and not stopped(snapshot, other)]
     if holder := snapshot.holder(slot.number, slot.node_id):

@@ -20,7 +20,7 @@ from cluster.objects import (
     TaskStatus,
     quota_of,
 )
-from cluster.objects.task import Expectation
+from cluster.objects.task import RELIEF, Expectation
 from cluster.objects.user import team_stacks
 from cluster.rbac import STACK, matches, patterns_of
 from cluster.seams import Random
@@ -37,6 +37,8 @@ from manager.orchestrator.task_labels import task_labels
 from manager.store import View
 from manager.store.persistent import PersistentMap
 from manager.task_versions import dirty, task_spec
+
+_ROLLING_BACK = {UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED}
 
 
 def iteration(service: Service) -> int | None:
@@ -117,6 +119,7 @@ class TaskFactory:
         because: str = "",
         ran_on: str = "",
         image_node: str = "",
+        relieves: str = "",
     ) -> Task:
         """Return a new task of a service, with copies of all that it needs of it. One that is to `wait` is
         placed and made ready, and started by a later decision. `because` says why it is made."""
@@ -148,6 +151,7 @@ class TaskFactory:
             trace="" if restarts else service.trace,
             created_because=because,
             ran_on=ran_on,
+            relieves=relieves,
             image_node=image_node,
             default_limits=quota.default_limits if quota is not None else None,
             of_pattern=any(matches(each, stack) for each in self.patterns),
@@ -188,6 +192,17 @@ class ServiceSnapshot:
         """Says by id which tasks go along with data that leaves their nodes."""
         view = self.factory.view
         return carried(view, self.service.id, self.tasks) if view is not None else {}
+
+    @cached_property
+    def has_manager_without_relief(self) -> bool:
+        """Says whether a manager of an earlier release, which ignores `Task.relieves`, could come to lead."""
+        return any(node.stops_at(RELIEF) for node in self.nodes.values())
+
+    @property
+    def rolls_back(self) -> bool:
+        """Says whether the service's latest update is a rollback."""
+        status = self.service.update_status
+        return status is not None and status.state in _ROLLING_BACK
 
     @cached_property
     def _removed(self) -> dict[int, list[Task]]:

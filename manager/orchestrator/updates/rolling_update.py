@@ -33,9 +33,9 @@ from manager.orchestrator.snapshot import ServiceSnapshot, Slot, stopped, update
 from manager.orchestrator.updates.canary import Split, await_promotion, overdue
 from manager.orchestrator.updates.disruption_budget import out_of_service, spare
 from manager.orchestrator.updates.image_node import image_node
+from manager.orchestrator.updates.relief import can_be_relieved
 
 _ROUNDING = 1e-6  # 29 of 100 are no more than 0.29
-_ROLLING_BACK = {UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED}
 
 
 def config_of(snapshot: ServiceSnapshot) -> UpdateConfig:
@@ -43,14 +43,9 @@ def config_of(snapshot: ServiceSnapshot) -> UpdateConfig:
     spec = snapshot.service.spec
     if snapshot.service.updates_at_once:  # a task may fail only because its peers are not back yet
         return update_config(UpdateConfig(parallelism=0, order="stop-first", failure_action="continue"))
-    config = spec.rollback_config if _rolls_back(snapshot) else spec.update_config
+    config = spec.rollback_config if snapshot.rolls_back else spec.update_config
     config = update_config(config)
     return replace(config, order="stop-first") if stops_first(snapshot.service, snapshot.tasks) else config
-
-
-def _rolls_back(snapshot: ServiceSnapshot) -> bool:
-    status = snapshot.service.update_status
-    return status is not None and status.state in _ROLLING_BACK
 
 
 def progress(
@@ -96,9 +91,9 @@ def progress(
     if too_many:
         cause = f"due to failure or early termination of task {failed[0].id}"
         cause += f": {error_of(snapshot.nodes, failed[0])}" if failed[0].restarts.lacking else ""
-    elif status.failing and not _rolls_back(snapshot):
+    elif status.failing and not snapshot.rolls_back:
         cause = f"as {status.failing}"
-    elif (todo or split.good) and not _rolls_back(snapshot) and overdue(plan, snapshot, status.started_at):
+    elif (todo or split.good) and not snapshot.rolls_back and overdue(plan, snapshot, status.started_at):
         cause = "as it was not done by its deadline"
     else:
         cause = ""
@@ -212,7 +207,7 @@ def _tried(snapshot: ServiceSnapshot, slot: Slot, config: UpdateConfig) -> bool:
     One that start-first left without a place is none for stop-first: the old task stops to make room.
     """
     new = [task for task in _clean(snapshot, slot) if not task.desired_state.stops]
-    homeless = all(task.status.state < TaskState.ASSIGNED for task in new)
+    homeless = all(task.status.state < TaskState.ASSIGNED and not task.relieves for task in new)
     return bool(new) and not (config.order != "start-first" and homeless and _keeps_old(snapshot, slot))
 
 
@@ -295,12 +290,14 @@ def _replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, config: UpdateCo
     runnable = slot.runnable
     running = [task for task in runnable if task.status.state == TaskState.RUNNING]
     kept = sorted(running, key=lambda task: task.status.healthy)[-1:] if start_first else []
+    prepares_first = not start_first and len(running) == 1 and can_be_relieved(snapshot, running[0])
+    staying = running if prepares_first else kept
     idle = not running
-    what = "the service was rolled back" if _rolls_back(snapshot) else "the service was updated"
+    what = "the service was rolled back" if snapshot.rolls_back else "the service was updated"
     if snapshot.present is not None:
         what = "slots beyond the canary's share have the last good version"
     stops: list[Change] = [
-        Desire(task, TaskState.SHUTDOWN, what, while_idle=idle) for task in runnable if task not in kept
+        Desire(task, TaskState.SHUTDOWN, what, while_idle=idle) for task in runnable if task not in staying
     ]
     held = snapshot.holder(slot.number, slot.node_id) is not None
     wait = held or (not start_first and not all(stopped(snapshot, task) for task in slot.tasks))
@@ -312,6 +309,7 @@ def _replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, config: UpdateCo
         wait=wait,
         because=f"it replaces task {slot.newest.id}: {what}",
         ran_on="" if kept else slot.ran_on,
+        relieves=running[0].id if prepares_first else "",
         image_node=image_node(snapshot, slot),
     )
     plan.do(*stops, Create(snapshot.data.directed(new)))

@@ -31,6 +31,7 @@ from cluster.objects import (
 )
 from cluster.objects.data_move import MovePhase
 from cluster.objects.service import Served
+from cluster.objects.task import RELIEF
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import MILLISECOND, SECOND
 from cluster.states import NodeState, TaskReason, TaskState
@@ -260,13 +261,13 @@ async def live_cluster() -> AsyncIterator[Live]:
     api = await start(clock)
     engine = EngineDescription(
         version="0.3.0",
-        knows=(*LATER_KINDS, Deployment.kind, DataMove.kind, StackRemoval.kind, *NODE_FEATURES),
+        knows=(*LATER_KINDS, Deployment.kind, DataMove.kind, StackRemoval.kind, RELIEF, *NODE_FEATURES),
         plugins=(("Volume", "local"), ("Volume", "shoal")),
     )
     for name in ("host1", "host2"):
         description = NodeDescription(hostname=name, engine=engine)
         await api.put(Node(id=name, description=description, status=NodeStatus(state=NodeState.READY)))
-    await knowing(api)
+    await knowing(api, RELIEF)
     live = Live(api, clock)
     await live.elect()
     try:
