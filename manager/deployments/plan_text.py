@@ -3,14 +3,18 @@
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
+from cluster.api.deployments import SAFE
+from cluster.networks.drivers import HOST
 from cluster.objects import DeploymentStep
 from cluster.objects.deployment import FieldChange, StepAction, StepKind
+from cluster.protocol.dataplane import GAP_HELD_FOR
+from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
 from cluster.spec.effective import update_config
 from cluster.states import RestartCondition
 from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
-from cluster.values.stack_label import OVERLAPS
+from cluster.values.stack_label import DEFAULTS, OVERLAPS
 from cluster.volumes.finishing import has_long_grace
 from manager.deployments.members import runs_once
 from manager.deployments.restarts import CRON_RETRIES, retries_for_ever
@@ -170,13 +174,25 @@ def _stopping(step: DeploymentStep) -> str:
     replicated, at_once = step.service.mode.replicated, update_config(step.service.update_config).parallelism
     if at_once and (replicated is None or at_once < (replicated.replicas or 0)):
         return f"stops first, {_counted(at_once, 'task')} at a time"
+    held = f"new connections wait up to {GAP_HELD_FOR // SECOND} s" if _holds_clients(step.service) else ""
     if takes_traffic(step.service) and any(
         each.type != "tmpfs" and not each.read_only for each in step.service.task_template.mounts
     ):
-        return "has a volume, and stops first: an outage until the new task is ready, or the old one is back"
+        outage = "an outage until the new task is ready, or the old one is back"
+        return f"has a volume, and stops first: {held or outage}"
     if slow_to_stop:
         return "stops first: an outage while the old task finishes, up to its stop_grace_period"
-    return "stops first: a short outage"
+    return f"stops first: {held or 'a short outage'}"
+
+
+def _holds_clients(spec: ServiceSpec) -> bool:
+    """Return whether all of a service's clients wait during a gap. Those that reach a task directly can't."""
+    reached_directly = (
+        any(port.publish_mode == "host" for port in spec.ports)
+        or any(network.target == HOST for network in spec.task_template.networks or ())
+        or (spec.endpoint_spec is not None and spec.endpoint_spec.mode == "dnsrr")
+    )
+    return (spec.labels or {}).get(DEFAULTS) == SAFE and not reached_directly
 
 
 def _told(changes: Sequence[FieldChange]) -> str:

@@ -25,6 +25,8 @@ def can_be_relieved(snapshot: ServiceSnapshot, old: Task) -> bool:
     labels = service.spec.labels or {}
     if labels.get(DEFAULTS) != SAFE or service.updates_at_once or not can_serve_on(snapshot, old):
         return False
+    if old.job_iteration is not None:
+        return False
     # These choose the moment of each stop themselves, by the tasks that serve then.
     if has_standbys(labels) or min_running(labels, len(snapshot.tasks)) or moves_live(labels):
         return False

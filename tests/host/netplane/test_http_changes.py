@@ -265,6 +265,29 @@ async def a_request_waits_for_tasks_that_are_slow_to_listen(run_dir: Path) -> No
     assert Counter([(await ask("web"))[1] for _ in range(64)]) == {A: 32, B: 32}
 
 
+async def a_held_request_goes_on_without_a_retry_of_tcp(run_dir: Path) -> None:
+    await Task(A).start()
+    node = Node(run_dir)
+    await node.join(site("web", A))
+    rule = f"ip daddr != {A} tcp dport 8080 drop"
+    subprocess.run(
+        ["nft", f"table ip t {{ chain c {{ type filter hook prerouting priority 0; {rule}; }}; }}"],
+        check=True,
+    )
+
+    async def is_connecting() -> bool:
+        return ":1F90 02 " in await asyncio.to_thread(Path("/proc/net/tcp").read_text)
+
+    # Among replicas in a gap, and at an only task whose machine is gone.
+    for gap in (site("web", waits=True), site("web", B, single=True)):
+        await node.route(gap)
+        waiting = asyncio.create_task(ask("web", method="POST"))
+        await until(is_connecting)
+        await node.route(replace(gap, backends=(A,), waits=False))
+        assert not await is_connecting()
+        assert await waiting == (200, A)
+
+
 async def a_request_to_a_machine_without_power_goes_elsewhere(run_dir: Path) -> None:
     await Task(A).start()
     await Task(B).start()
@@ -308,6 +331,7 @@ async def a_frozen_proxy_is_reported_until_it_answers(run_dir: Path) -> None:
         a_cookie_picks_the_task_and_bad_options_harm_no_other,
         requests_count_for_the_version_that_got_them,
         a_request_waits_for_tasks_that_are_slow_to_listen,
+        a_held_request_goes_on_without_a_retry_of_tcp,
         a_request_to_a_machine_without_power_goes_elsewhere,
         a_frozen_proxy_is_reported_until_it_answers,
     ],

@@ -27,7 +27,7 @@ async def test_a_release_is_a_few_lines_in_the_order_of_its_steps(live: Live) ->
         "    image: v1 → v2",
         "~ service shop_web (new task first)",
         "    image: v1 → v2",
-        "~ service shop_worker (stops first: a short outage)",
+        "~ service shop_worker (stops first: new connections wait up to 60 s)",
         "    image: v1 → v2",
         "- service shop_old (is removed)",
         "Unchanged: 1 service",

@@ -120,8 +120,7 @@ async def test_a_plan_has_no_line_that_the_user_has_not_caused(live: Live) -> No
     await live.deploy(service("web", "crash", port=80), service("worker", "v2"))
     web = service("web", port=80, Container={**DATA, "Hosts": ["10.0.0.1 hunter2"]})
     assert (await preview(live, web, service("worker")))["Lines"] == [
-        "~ service shop_web (has a volume, and stops first: an outage until the new task is ready, or the "
-        "old one is back)",
+        "~ service shop_web (has a volume, and stops first: new connections wait up to 60 s)",
         "    volumes: added /data (shop_data)",
         "    extra_hosts: added",
         "Unchanged: 1 service",

@@ -1,0 +1,85 @@
+"""In a safe stack a successor is prepared before the old task stops, and clients are held in between."""
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.objects import DataClaim, Node, Task, TaskStatus
+from cluster.states import Availability, TaskState
+from manager.dispatcher.gaps import holds_clients
+from tests.unit.deployments.live import Json, Live, service
+from tests.unit.deployments.shop import running
+
+DATA = {"Mounts": [{"Type": "volume", "Source": "shop_data", "Target": "/data"}]}
+
+
+def web(image: str) -> Json:
+    return service("web", image, port=8080, Container=DATA)
+
+
+def keep_successors(live: Live, state: TaskState) -> None:
+    def amend(task: Task, status: TaskStatus) -> TaskStatus:
+        is_successor = task.service_id and task.desired_state is TaskState.READY
+        return TaskStatus(state=state) if is_successor else status
+
+    live.amend = amend
+
+
+async def set_availability(live: Live, node_id: str, availability: Availability) -> None:
+    node = live.view.get(Node, node_id)
+    assert node is not None
+    changed = replace(node, spec=replace(node.spec, availability=availability))
+    await live.store.batch([lambda tx: tx.update(changed)])
+    await live.run(3)
+
+
+@pytest.mark.parametrize(("image", "result"), [("v2", "deployed"), ("crash", "rolled-back")])
+async def test_the_old_task_serves_until_its_successor_is_prepared(
+    live: Live, image: str, result: str
+) -> None:
+    await live.deploy(web("v1"))
+
+    def held_with_one_writer() -> None:
+        assert holds_clients(live.view, live.service("web"))
+        assert sum(task.status.state is TaskState.RUNNING for task in live.view.all(Task)) <= 1
+
+    live.each_tick = held_with_one_writer
+    keep_successors(live, TaskState.PREPARING)
+    release = await live.post(web(image))
+    await live.run(5)
+    await live.elect()
+    await live.run(2)
+    assert live.images() == {"web": {"v1"}}
+    live.amend = lambda _, status: status
+    assert (await live.ended(release))["Status"] == result
+
+
+async def test_a_rejected_successor_does_not_cost_the_old_task(live: Live) -> None:
+    await live.deploy(web("v1"))
+    keep_successors(live, TaskState.REJECTED)
+    assert (await live.deploy(web("v2")))["Status"] == "rolled-back"
+    assert live.images() == {"web": {"v1"}}
+    assert live.starts == {("web", "v1"): 1}
+    assert live.view.count(DataClaim) == 1
+
+
+@pytest.mark.parametrize("called_off", [False, True])
+async def test_a_drained_task_serves_until_its_successor_is_prepared(live: Live, called_off: bool) -> None:
+    await live.deploy(service("web", port=8080))
+    (old,) = running(live, "v1")
+    keep_successors(live, TaskState.PREPARING)
+    await set_availability(live, old.node_id, Availability.DRAIN)
+    assert running(live, "v1") == [old]
+    if called_off:
+        await set_availability(live, old.node_id, Availability.ACTIVE)
+    live.amend = lambda _, status: status
+    await live.run(3)
+    (wanted,) = (task for task in live.view.all(Task) if not task.desired_state.stops)
+    assert wanted.running
+    assert (wanted.id == old.id) is called_off
+
+
+async def test_a_drain_ends_a_task_whose_successor_finds_no_node(live: Live) -> None:
+    await live.deploy(service("web", port=8080))
+    for node in live.view.all(Node):
+        await set_availability(live, node.id, Availability.DRAIN)
+    assert live.images() == {}
