@@ -20,7 +20,7 @@ from netplane.errors import PortUnavailable, PortUnusable
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.executor import FakeExecutor
 from worker.agent import driver as driver_module
-from worker.agent.driver import TaskDriver
+from worker.agent.driver import HEAD_START, TaskDriver
 from worker.agent.execution.hooks import HookFailed
 from worker.agent.executor import (
     ContainerPresence,
@@ -490,6 +490,7 @@ async def test_only_a_marked_worker_starts_beside_its_finishing_predecessor(labe
     drivers: list[TaskDriver] = []
     old = guarded("old", "worker", drivers)
     await old.until(TaskState.RUNNING)
+    await old.driver._clock.advance(HEAD_START)
     patient = ContainerSpec(mounts=list(old.task.spec.mounts), stop_grace_period=1800 * SECOND)
     old.executor.stop_gate = asyncio.Event()
     old.driver.update(
@@ -498,6 +499,7 @@ async def test_only_a_marked_worker_starts_beside_its_finishing_predecessor(labe
     await settle()
     assert old.driver.status.finishing
     new = guarded("new", "worker", drivers, **labels)
+    new.executor.found["old"] = ContainerPresence.RUNNING
     await settle()
     assert ("start new" in new.executor.calls) is bool(labels)
     await cancel_and_wait(*(each.running for each in (old, new) if each.running))
