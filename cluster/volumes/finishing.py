@@ -23,7 +23,8 @@ def owns_data(task: Task, labels: Labels) -> bool:
     status = task.status
     if status.databases or (status.container is not None and status.container.image_volumes):
         return True
-    is_server = bool(status.listening)
+    served = status.served
+    is_server = bool(status.listening or (served and (served.ports or served.in_volume)))
     return is_server and any(each.written and not is_declared(labels, each) for each in data_of(task))
 
 

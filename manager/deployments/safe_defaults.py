@@ -6,19 +6,18 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import SAFE
 from cluster.extensions import discovery
-from cluster.extensions.container import privilege_labels
 from cluster.extensions.http import http_routes
 from cluster.extensions.readiness import OBSERVES_PORTS, PORTS, ready_ports, routed_ports
 from cluster.extensions.registry import OPTIONS
 from cluster.extensions.storage.data import GUARD
 from cluster.extensions.task_ends import HEALTH_ACTION, RESTART_LOST
-from cluster.networks.drivers import HOST
 from cluster.objects import Node, Service
 from cluster.spec import ServiceSpec, UpdateConfig
 from cluster.spec.stored_form import with_defaults
 from cluster.states import NodeState
 from cluster.validation.handover import port_claim
 from cluster.values.stack_label import DEFAULTS, EXPOSE
+from manager.data.overlap import needs_node_alone
 from manager.deployments.members import runs_once
 from manager.store import View
 from manager.task_versions import same_version
@@ -142,14 +141,5 @@ def _with_updates(spec: ServiceSpec, called: bool) -> ServiceSpec:
 
 def _can_run_twice(spec: ServiceSpec) -> bool:
     """Return whether a replica has no data, and needs nothing that its node has only once."""
-    template = spec.task_template
-    return not (
-        any(
-            (mount.type != "tmpfs" and not mount.read_only) or mount.type == "cluster"
-            for mount in template.mounts
-        )
-        or any(port.publish_mode == "host" for port in spec.ports)
-        or any(network.target == HOST for network in template.networks or ())
-        or (template.placement is not None and template.placement.max_replicas)
-        or privilege_labels(spec.labels)
-    )
+    writes = any(mount.type != "tmpfs" and not mount.read_only for mount in spec.task_template.mounts)
+    return not writes and not needs_node_alone(spec)

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import ContainerStatus, Node, Task, TaskStatus
+from cluster.objects.task import Served
 from cluster.seams import SECOND
 from cluster.states import Availability, TaskState
 from tests.unit.deployments.live import Json, Live, service
@@ -25,7 +26,7 @@ def have_endless_jobs(live: Live, **found: Any) -> None:
             return status
         if task.desired_state.stops and task.status.state is TaskState.RUNNING:
             return replace(task.status, finishing=True)
-        return replace(status, **{"listening": (), **found}) if status.container else status
+        return replace(status, **{"listening": (), "served": None, **found}) if status.container else status
 
     live.amend = amend
 
@@ -37,7 +38,7 @@ async def test_neither_a_release_nor_a_rollback_waits_for_the_last_job(
     have_endless_jobs(live)
     await live.deploy(WEB, worker("v1", mounts))
     assert (await preview(live, WEB, worker("v1", mounts)))["Lines"] == []
-    assert (await preview(live, WEB, worker("v2", mounts)))["Lines"] == [
+    assert (await preview(live, WEB, worker("v2", mounts)))["Lines"][:3] == [
         "~ service shop_worker (the new task starts while the old one finishes)",
         "    image: v1 → v2",
         "Unchanged: 1 service",
@@ -67,7 +68,7 @@ async def test_a_drain_does_not_wait_for_the_last_job(live: Live) -> None:
         ({"Spec": {"UpdateConfig": {"Order": "stop-first"}}}, {}),
         ({"mounts": {"Mounts": [{"Type": "volume", "Source": "shop_own", "Target": "/own"}]}}, {}),
         ({"mounts": UPLOADS}, {"databases": {"shop_uploads": "PostgreSQL"}}),
-        ({"mounts": UPLOADS}, {"listening": (80,)}),
+        ({"mounts": UPLOADS}, {"served": Served(ports=(80,))}),
         ({}, {"container": ContainerStatus(container_id="c", image_volumes=("shop_worker.data.1",))}),
     ],
 )

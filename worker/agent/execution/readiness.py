@@ -15,9 +15,11 @@ from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.states import TaskReason
 from cluster.values.task_output import quoted
 from netplane.kernel import netns
+from netplane.kernel.listening import tcp_listeners
 from worker.agent.executor import Obstacle
 from worker.runtime.runtime import Runtime
 
+_LOOPBACK = "127.0.0.1"
 _GOOD = range(200, 400)
 _SHELL = ("/bin/sh", "-c")
 _SHORTEST_PAUSE = 100 * MILLISECOND
@@ -61,7 +63,7 @@ async def why_unready(
     """Probe readiness once, and return the answer unless it is good."""
     try:
         if not check.command:
-            page = partial(_page, check, expected or Expectation())
+            page = partial(_page, check, expected or Expectation(), own_network=namespace is not None)
             asked = netns.in_thread(page) if namespace is None else netns.inside(namespace, page)
             return await asyncio.shield(asyncio.ensure_future(asked))  # who gives up need not wait for it
         result = await runtime.exec(id, [*_SHELL, check.command], timeout_ns=check.timeout)
@@ -77,16 +79,26 @@ def _failure(answer: str, quote: str = "") -> Obstacle:
     return Obstacle(TaskReason.NOT_READY, f"its readiness check fails: {answer}", quote)
 
 
-def _page(check: Readiness, expected: Expectation) -> Obstacle | None:
+def _address_of(port: int) -> str:
+    """Return loopback, unless the port listens only at another address, such as that of the host name."""
+    addresses = {each.address for each in tcp_listeners() if each.port == port and ":" not in each.address}
+    return min(addresses) if addresses and addresses.isdisjoint(("0.0.0.0", _LOOPBACK)) else _LOOPBACK
+
+
+def _page(check: Readiness, expected: Expectation, *, own_network: bool) -> Obstacle | None:
     """Request the page as the route's clients do. Blocks."""
-    failure = _page_of_host(check, expected.host, https=expected.https)
+    address = _LOOPBACK
+    failure = _page_of_host(check, address, expected.host, https=expected.https)
+    was_refused = failure is not None and failure.reason is TaskReason.NOT_LISTENING
+    if was_refused and own_network and (address := _address_of(check.port)) != _LOOPBACK:
+        failure = _page_of_host(check, address, expected.host, https=expected.https)
     if failure is not None and expected.is_host_guessed:
         # The program may not know this name. A redirect proves nothing now: it would hide the failure.
-        return _page_of_host(check, "", https=True) and failure
+        return _page_of_host(check, address, "", https=True) and failure
     return failure
 
 
-def _page_of_host(check: Readiness, host: str, *, https: bool) -> Obstacle | None:
+def _page_of_host(check: Readiness, address: str, host: str, *, https: bool) -> Obstacle | None:
     headers = {"User-Agent": "shoal", "Connection": "close"}
     if host:
         headers["Host"] = host
@@ -94,7 +106,7 @@ def _page_of_host(check: Readiness, host: str, *, https: bool) -> Obstacle | Non
         headers["X-Forwarded-Proto"] = "https" if https else "http"
     # A query may hold a token.
     request = f"GET {check.path.partition('?')[0]} at port {check.port}" + (f" for {host}" if host else "")
-    connection = http.client.HTTPConnection("127.0.0.1", check.port, timeout=check.timeout / SECOND)
+    connection = http.client.HTTPConnection(address, check.port, timeout=check.timeout / SECOND)
     try:
         connection.request("GET", check.path, headers=headers)
         with connection.getresponse() as response:
@@ -103,14 +115,14 @@ def _page_of_host(check: Readiness, host: str, *, https: bool) -> Obstacle | Non
         return _failure(f"{request} got no answer within {check.timeout / SECOND:g} s")
     except ConnectionRefusedError:
         return Obstacle(
-            TaskReason.NOT_LISTENING, _failure(f"nothing listens on 127.0.0.1:{check.port}").error
+            TaskReason.NOT_LISTENING, _failure(f"nothing listens on {address}:{check.port}").error
         )
     except (http.client.HTTPException, OSError):
         return _failure(f"{request} got no HTTP answer")
     finally:
         connection.close()
     if not https and location == f"https://{host}{check.path}":  # TLS ends in front of the cluster
-        return _page_of_host(check, host, https=True)
+        return _page_of_host(check, address, host, https=True)
     if status in _GOOD:
         return None
     phrase = next((f" {each.phrase}" for each in HTTPStatus if each == status), "")
