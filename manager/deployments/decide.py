@@ -10,7 +10,15 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import Progress
 from cluster.objects import DeploymentStep
-from cluster.objects.deployment import DeploymentStatus, RouteState, Stage, StepAction, StepKind, StepState
+from cluster.objects.deployment import (
+    DeploymentStatus,
+    RouteDoubt,
+    RouteState,
+    Stage,
+    StepAction,
+    StepKind,
+    StepState,
+)
 from cluster.seams import SECOND
 from cluster.states import UpdateState
 from manager.controller.plan import Plan
@@ -53,8 +61,7 @@ def decide(view: View, context: Context, term: Term) -> Plan:
     elif deployment.status is DeploymentStatus.ROLLING_BACK:
         ending = decision.roll_back()
     elif deployment.cancelled_by:
-        status = DeploymentStatus.ROLLING_BACK if deployment.rolls_back else DeploymentStatus.CANCELLED
-        ending = Ending(status, f"{deployment.cancelled_by} has cancelled it")
+        ending = decision.cancel()
     else:
         ending = decision.roll_out()
     if ending is not None:
@@ -89,6 +96,17 @@ class _Decision:
         if begun_in_this_term and self._deadlines.has_time("storing", STORING_TIMEOUT):
             return None
         return Ending(DeploymentStatus.FAILED, "it was not stored whole, and has changed nothing")
+
+    def cancel(self) -> Ending | None:
+        deployment = self._deployment
+        # A service that runs on its new image would be kept, but the cancel is meant for the awaited one.
+        for step in self._view.steps_of(deployment.id):
+            is_awaited = deployment.doubted.get(step.object_id) is RouteDoubt.UPGRADING
+            if is_awaited and step.state is StepState.APPLIED:
+                text = f"service {step.name} was still unavailable when the deployment was cancelled"
+                self.plan.do(Fail(step, Standing(Progress.FAILED, text)))
+        status = DeploymentStatus.ROLLING_BACK if deployment.rolls_back else DeploymentStatus.CANCELLED
+        return None if self.plan.steps else Ending(status, f"{deployment.cancelled_by} has cancelled it")
 
     def roll_out(self) -> Ending | None:
         view, deployment = self._view, self._deployment

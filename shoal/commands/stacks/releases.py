@@ -99,7 +99,8 @@ def cancel(session: Session, stack: str | None, detach: bool, yes: bool) -> int:
     """Cancel the deployment of a stack, and wait until it has ended.
 
     A stack with the safe defaults is rolled back; another stays as far as it has got. A migration that runs
-    is left to end. Exits with 1 if no deployment runs, or the way back fails.
+    is left to end, and a service with data that runs well on a new image keeps it. Exits with 1 if no
+    deployment runs, or the way back fails.
     """
     engine, name = session.engine, _stack(session, stack)
     listed = _listed(engine, name).releases

@@ -118,15 +118,19 @@ async def test_a_site_that_still_answers_errors_after_the_rollback_is_not_called
     assert "The site is up" not in result.error
 
 
-async def test_a_server_may_answer_503_while_it_upgrades_its_data(live: Live) -> None:
+@pytest.mark.parametrize("status", ["deployed", "cancelled"])
+async def test_a_server_may_answer_503_while_it_upgrades_its_data(live: Live, status: str) -> None:
     old, new = (service("proxy", image, Spec=ROUTE, Container=volume("home")) for image in ("v1", "v2"))
     ingress = await Ingress(live, 1).open(old)
     ingress.status = lambda: 503 if live.starts["proxy", "v2"] else 200
     posted = await live.post(new)
     await skip(live, 200)
     assert (await live.api.ok("GET", f"{PATH}/2"))["Steps"][-1]["Upgrading"]
+    if status == "cancelled":
+        await live.api.ok("POST", f"{PATH}/2/cancel")
     ingress.status = lambda: 200
-    assert (await live.ended(posted))["Status"] == "deployed"
+    assert (await live.ended(posted))["Status"] == status
+    assert live.images() == {"proxy": {"v2" if status == "deployed" else "v1"}}
 
 
 async def test_an_old_version_that_crashes_soon_after_its_start_is_not_back(live: Live) -> None:

@@ -1,0 +1,33 @@
+"""A node's probe sends a route's headers, and reads any answer without failing."""
+
+import asyncio
+import socket
+
+import pytest
+
+from cluster.protocol.usage import NO_ANSWER, Probe
+from worker.agent.route_probes import status_of
+
+
+@pytest.mark.parametrize(
+    ("answer", "status"),
+    [
+        (b"HTTP/1.1 500 Oops\r\n\r\nsorry", 500),
+        (b"HTTP/1.0 302\r\n\r\n", 302),
+        (b"-ERR\r\n", NO_ANSWER),
+        (b"", NO_ANSWER),
+    ],
+)
+async def test_a_probe_gives_the_status(answer: bytes, status: int) -> None:
+    requests = []
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        requests.append(await reader.readuntil(b"\r\n\r\n"))
+        writer.write(answer)
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        probe = Probe("node", "task", server.sockets[0].getsockname()[1], "shop.test", "/api/", "https")
+        with socket.socket() as connection:
+            assert await status_of(connection, probe) == status
+    assert requests[0].startswith(b"GET /api/ HTTP/1.1\r\nHost: shop.test\r\nX-Forwarded-Proto: https\r\n")
