@@ -41,10 +41,15 @@ async def test_a_migration_that_still_runs_is_named(live: Live, defaults: str) -
     assert "Still running at its end: shop_migrate" in (await live.ended(release))["Message"]
 
 
-async def test_a_failed_migration_is_a_failure_also_if_its_database_goes_back(live: Live) -> None:
+@pytest.mark.parametrize(("image", "kept"), [("pg", []), ("pg2", ["shop_db"])])
+async def test_a_failed_migration_is_a_failure_whether_its_database_goes_back_or_not(
+    live: Live, image: str, kept: list[str]
+) -> None:
     await live.deploy(*shop())
-    release = await live.deploy(*shop("v2", migrate="crash")[:3], service("db", "pg2", Container=DATA))
-    assert (release["Status"], live.images()["db"]) == ("failed", {"pg"})
+    db = service("db", image, Container={**DATA, "Env": ["NEW=1"]})
+    release = await live.deploy(*shop("v2", migrate="crash")[:3], db)
+    assert (release["Status"], release["Kept"], live.images()["db"]) == ("failed", kept, {image})
+    assert bool(live.service("db").spec.task_template.container_spec.env) == bool(kept)
     assert "Still running" not in release["Message"]
 
 
