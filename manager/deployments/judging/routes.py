@@ -210,8 +210,8 @@ def _has_settled(view: View, survey: Survey, step: DeploymentStep) -> bool:
         return False
     # A worker may take long over its last job, and no request goes to it.
     stopping = stopping_tasks(view, step)
-    is_called = takes_traffic(step.service) or any(t.status.listening for t in stopping)
-    return bool(stopping) and not is_called
+    may_listen = any(task.status.served is None or task.status.served.ports for task in stopping)
+    return bool(stopping) and not may_listen and not takes_traffic(step.service)
 
 
 def suspects(view: View, routed: DeploymentStep, steps: Sequence[DeploymentStep]) -> list[DeploymentStep]:
