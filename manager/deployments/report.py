@@ -12,7 +12,7 @@ from cluster.values.timestamps import rfc3339
 from manager.data.overlap import finishing_notes
 from manager.deployments.context import Standing
 from manager.deployments.releases import inherited_steps, newest, services_of
-from manager.deployments.restore_points.reporting import message_of, with_backup_step, without_backup_error
+from manager.deployments.restore_points.reporting import message_of, with_backup_step
 from manager.deployments.safe_defaults import takes_traffic
 from manager.deployments.survey import backward, final_standing, forward
 from manager.failover.awaited import on_down_node
@@ -93,7 +93,7 @@ def within(view: View, release: Release, deployment: Deployment, stacks: tuple[s
     steps = (*view.steps_of(deployment.id), *inherited_steps(view, deployment)) if stacks else ()
     hidden = {step.name for step in steps if step.before is not None and not may_see(step.before, stacks)}
     if stacks:
-        release = without_backup_error(release, deployment)
+        release = replace(release, message=message_of(deployment, for_team=True))
     if not hidden:
         return release
 

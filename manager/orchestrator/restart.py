@@ -11,19 +11,21 @@ from dataclasses import dataclass
 
 from msgspec import structs
 
+from cluster.api.deployments import SAFE
 from cluster.extensions.task_ends import RESTARTS_LOST
 from cluster.objects import RestartHistory, Service, Task
 from cluster.seams import MILLISECOND, SECOND, Random
-from cluster.spec import RestartPolicy
+from cluster.spec import Placement, PlacementPreference, RestartPolicy, TaskSpec
 from cluster.spec.effective import restart_delay
 from cluster.states import RestartCondition, TaskReason, TaskState
+from cluster.values.stack_label import DEFAULTS
+from cluster.volumes.local_data import started
 from manager.controller.plan import Plan
 from manager.orchestrator.missing_paths import tries_elsewhere
 from manager.orchestrator.plan import Create, Desire
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, goal, misplaced, stopped, update_paused
 from manager.orchestrator.stopping import awaits_start
 from manager.orchestrator.task_move import SETTLES_WITHIN, begin, follow, turned_away
-from manager.orchestrator.updates.image_node import image_node
 from manager.orchestrator.updates.relief import can_serve_on, relieved_by, stop_when_prepared, to_relieve
 
 STABLE_AFTER = 30 * SECOND
@@ -265,3 +267,28 @@ def _state_note(slot: Slot) -> str:
     return f"task {task.id} is {task.status.state.word}" + (
         f": {task.status.error}" if task.status.error else ""
     )
+
+
+def image_node(snapshot: ServiceSnapshot, slot: Slot) -> str:
+    """Return the node on which a slot last ran the image of its next task, or "" to leave the choice open.
+
+    In a safe stack a successor stays there, so that it needs no registry.
+    """
+    spec = snapshot.service.spec
+    if (spec.labels or {}).get(DEFAULTS) != SAFE:
+        return ""
+    wanted = spec.task_template
+    rejecting: set[str] = set()
+    for task in reversed(slot.tasks):
+        if task.spec.image != wanted.image:
+            continue
+        if task.status.state is TaskState.REJECTED:
+            rejecting.add(task.node_id)
+        elif started(task):
+            spreads_anew = _preferences(task.spec) != _preferences(wanted)
+            return "" if spreads_anew or task.node_id in rejecting else task.node_id
+    return ""
+
+
+def _preferences(spec: TaskSpec) -> list[PlacementPreference]:
+    return list((spec.placement or Placement()).preferences or ())

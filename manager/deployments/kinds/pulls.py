@@ -63,7 +63,7 @@ def drafts(view: View, context: Context, steps: Sequence[DeploymentStep]) -> lis
 
 def _images_in_place(view: View, step: DeploymentStep) -> set[str]:
     """Return the images that a service's next tasks find on their nodes, as they stay where the present ones
-    run (`manager.orchestrator.updates.image_node`). A job's next run may go anywhere."""
+    run (`manager.orchestrator.restart.image_node`). A job's next run may go anywhere."""
     if step.before is None or step.service is None or runs_once(step.service):
         return set()
     if not same_version(step.before.spec, step.service) or _placement(step.before.spec) != _placement(

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from cluster.api.deployments import Progress, Release, StepReport
+from cluster.api.deployments import Progress, StepReport
 from cluster.objects import Deployment
 from cluster.objects.backup import BACKUP
 from cluster.objects.deployment import DeploymentStatus, RestorePoint, StepAction, StepKind
@@ -31,19 +31,20 @@ def restore_advice(deployment: Deployment) -> str:
     )
 
 
-def message_of(deployment: Deployment) -> str:
-    """Return a release's message, with the way to its restore point if it has gone wrong."""
-    advice = restore_advice(deployment) if deployment.status in _GONE_WRONG else ""
-    return "\n".join(filter(None, (deployment.message, advice)))
+def message_of(deployment: Deployment, *, for_team: bool = False) -> str:
+    """Return a release's message, with why its backup has failed, or with the way to its restore point.
 
-
-def without_backup_error(release: Release, deployment: Deployment) -> Release:
-    """Return a release as a team sees it, which may know nothing of the repository."""
-    point = deployment.restore_point
-    if point is None or not point.error:
-        return release
-    instead = "`shoal backup status` tells an operator why"
-    return replace(release, message=release.message.replace(point.error, instead))
+    A team may know nothing of the repository, which a backup's error can name.
+    """
+    lines, point = [deployment.message], deployment.restore_point
+    if point is not None and point.error:
+        lines.append("`shoal backup status` tells an operator why" if for_team else f"Cause: {point.error}")
+        lines.append(
+            "Remove the cause and deploy again, or add --no-backup to deploy without a restore point"
+        )
+    elif deployment.status in _GONE_WRONG:
+        lines.append(restore_advice(deployment))
+    return "\n".join(filter(None, lines))
 
 
 def with_backup_step(

@@ -111,10 +111,7 @@ class SetRestorePoint(Change):
         """Write the change."""
         deployment = replace(self.deployment, restore_point=self.point)
         if self.point.error:  # its way back is empty, unless it has taken the place of a canary's release
-            message = (
-                f"the backup before this release has failed: {self.point.error}\n"
-                "Remove the cause and deploy again, or add --no-backup to deploy without a restore point"
-            )
+            message = "the backup before this release has failed"
             deployment = replace(deployment, status=DeploymentStatus.ROLLING_BACK, message=message)
         tx.update(deployment)
         if self.run is not None and (cluster := tx.cluster()) and (backups := cluster.backups):
