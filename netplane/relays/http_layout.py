@@ -96,6 +96,8 @@ def place(layout: Layout, wanted: Sequence[Backend], *, challenges: bool) -> Pla
     servers = {name: dict.fromkeys(known, False) for name, known in layout.servers.items()}
     for at, each in placed.items():
         servers.setdefault(at, {}).update(dict.fromkeys(each.servers, True))
+    for at in layout.servers.keys() - placed.keys():
+        servers[at].update(dict.fromkeys(_still_needed(layout, at, usable), True))
     owners = {**layout.owners, **{at: each.service_id for at, each in placed.items()}}
     sticky = frozenset(at for at, each in placed.items() if each.options.sticky and each not in homeless)
     return Placement(Layout(owners, routes, servers), sticky, not homeless, frozenset(holding))
@@ -108,6 +110,15 @@ def _with_waiting_requests(layout: Layout, wanted: Sequence[Backend]) -> Iterato
         enabled = (server for server, on in layout.servers.get(at, {}).items() if on)
         if layout.owners.get(at) == each.service_id and any(s.startswith(WAITING_SERVER) for s in enabled):
             yield at, each
+
+
+def _still_needed(layout: Layout, backend: str, wanted: Sequence[Backend]) -> set[str]:
+    """Return the servers that a backend without a route keeps, because requests have waited in it lately."""
+    servers = layout.servers[backend]
+    if not any(server.startswith(WAITING_SERVER) for server in servers):
+        return set()
+    own = (each for each in wanted if each.service_id == layout.owners.get(backend))
+    return {server for each in own for server in each.servers if servers.get(server)}
 
 
 def abandoned(before: Layout, placement: Placement) -> set[str]:

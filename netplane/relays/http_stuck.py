@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 _ESTABLISHED, _SYN_SENT = "01", "02"
+_SO_BINDTOIFINDEX, _ANY_INTERFACE, _NO_INTERFACE = 62, 0, 2**31 - 1
 _MIN_RETRANSMISSIONS = 3  # that takes 1.4 s at least
 
 
@@ -43,4 +44,25 @@ def end_stuck(
             if str(link.readlink()) in sockets:
                 with duplicate(int(link.name)) as each:
                     if f"socket:[{os.fstat(each.fileno()).st_ino}]" in sockets:
-                        each.shutdown(socket.SHUT_RDWR)
+                        _end(each)
+
+
+def _end(connection: socket.socket) -> None:
+    """Shut a socket down, unless it was answered since the table was read: it may carry a request by now."""
+    if _is_connecting(connection):
+        # HAProxy learns an attempt's result by calling connect() again. That call must fail: HAProxy would
+        # take a connection made by it for half closed, and cut the answer short.
+        connection.setsockopt(socket.SOL_SOCKET, _SO_BINDTOIFINDEX, _NO_INTERFACE)
+        if _is_connecting(connection):
+            connection.shutdown(socket.SHUT_RDWR)
+        else:
+            connection.setsockopt(socket.SOL_SOCKET, _SO_BINDTOIFINDEX, _ANY_INTERFACE)
+        return
+    _, _, retransmissions = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 3)
+    if retransmissions >= _MIN_RETRANSMISSIONS:
+        connection.shutdown(socket.SHUT_RDWR)
+
+
+def _is_connecting(connection: socket.socket) -> bool:
+    (state,) = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)
+    return state == int(_SYN_SENT, 16)
