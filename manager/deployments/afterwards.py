@@ -12,6 +12,7 @@ from cluster.quotas.stored import stored_bound
 from cluster.seams import SECOND
 from cluster.states import RestartCondition, TaskReason, TaskState
 from manager.controller.plan import Plan
+from manager.deployments.judging.survey import forward
 from manager.deployments.kinds.payloads import without_content
 from manager.deployments.kinds.services import interference, is_back
 from manager.deployments.releases import (
@@ -25,7 +26,6 @@ from manager.deployments.releases import (
     needs_of,
     services_of,
 )
-from manager.deployments.survey import forward
 from manager.deployments.writes import SetStatus, Trim
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.plan import Delete

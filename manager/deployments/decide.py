@@ -1,6 +1,6 @@
 """This decides what an active deployment does next: write steps, wait, turn back or end.
 
-`survey` says how far the steps are. The package `judging` has the rules for failures.
+The package `judging` says how far the steps are, and has the rules for failures.
 """
 
 from collections.abc import Sequence
@@ -35,8 +35,8 @@ from manager.deployments.judging.routes import (
     suspects,
 )
 from manager.deployments.judging.stopwatch import Stopwatch
+from manager.deployments.judging.survey import Survey, backward, forward
 from manager.deployments.kinds import pulls
-from manager.deployments.survey import Survey, backward, forward
 from manager.deployments.writes import Fail, NoteRoutes, SetStatus, Write
 from manager.store import View
 

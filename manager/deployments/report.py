@@ -11,10 +11,10 @@ from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
 from manager.data.overlap import finishing_notes
 from manager.deployments.context import Standing
+from manager.deployments.judging.survey import backward, final_standing, forward
 from manager.deployments.releases import inherited_steps, newest, services_of
 from manager.deployments.restore_points.reporting import message_of, with_backup_step
 from manager.deployments.safe_defaults import takes_traffic
-from manager.deployments.survey import backward, final_standing, forward
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import is_well, readiness

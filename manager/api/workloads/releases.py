@@ -24,13 +24,13 @@ from manager.api.workloads.deployments import stack_in
 from manager.api.workloads.plan import check_tasks, simulated_outcome, simulation_of
 from manager.api.workloads.services import checked_credential
 from manager.deployments import expiry, submission
+from manager.deployments.judging.survey import final_standing
 from manager.deployments.plan_text import plan_lines
 from manager.deployments.releases import history, is_unfinished, last_good, revision, services_of
 from manager.deployments.report import report, row, step_report, within
 from manager.deployments.rollback import Rollback, rollback
 from manager.deployments.safe_defaults import is_safe
 from manager.deployments.steps import kind_of
-from manager.deployments.survey import final_standing
 from manager.planning.comparison import printable
 from manager.planning.proposal import Applied
 from manager.store import Transaction, View

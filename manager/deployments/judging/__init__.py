@@ -1,1 +1,1 @@
-"""These modules judge a deployment: its deadlines, its routes, what its rollback keeps, and how it ends."""
+"""These modules judge a deployment: its progress, deadlines and routes, what its rollback keeps, and its end."""

@@ -12,7 +12,7 @@ from cluster.states import TaskState
 from manager.controller.plan import Plan
 from manager.deployments.context import Context, Standing
 from manager.deployments.judging.stopwatch import Stopwatch
-from manager.deployments.survey import Survey
+from manager.deployments.judging.survey import Survey
 from manager.deployments.writes import Fail
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.readiness import MAX_PROBATION, held_by_restore

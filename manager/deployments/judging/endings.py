@@ -11,9 +11,9 @@ from cluster.states import UpdateState
 from manager.deployments.judging.data import has_data
 from manager.deployments.judging.deadlines import TIMEOUT
 from manager.deployments.judging.routes import RouteFailure, serving_task
+from manager.deployments.judging.survey import Survey
 from manager.deployments.kinds.services import interference, keeps_change
 from manager.deployments.releases import history, inherited
-from manager.deployments.survey import Survey
 from manager.orchestrator.readiness import readiness
 from manager.store import View
 

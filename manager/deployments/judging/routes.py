@@ -19,9 +19,9 @@ from cluster.volumes.task_data import data_of_spec
 from manager.deployments.judging.data import has_data, is_built, is_database, may_upgrade_while_listening
 from manager.deployments.judging.deadlines import START_TIMEOUT, TIMEOUT, stopping_tasks
 from manager.deployments.judging.stopwatch import Stopwatch
+from manager.deployments.judging.survey import Survey
 from manager.deployments.releases import history
 from manager.deployments.safe_defaults import takes_traffic
-from manager.deployments.survey import Survey
 from manager.dispatcher.queries.answers import Answers
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.updates.request_errors import mostly_fail, proxies

@@ -1,25 +1,10 @@
 """A client posts a deployment to the real API, and tells its way and its end."""
 
-import asyncio
-
-import msgspec
-
-from cluster.api.deployments import Progress, Release, StepReport, WantedStack
-from shoal.client.engine.requests import Engine
-from shoal.client.stacks import deployments
-from shoal.deploy.following import News, follow
-from shoal.deploy.result import Result, Status
-from tests.unit.deployments.live import Json, Live, service
-
-
-async def deploy(live: Live, *services: Json, **more: object) -> tuple[Result, list[str]]:
-    engine, result, told = Engine(f"tcp://127.0.0.1:{live.api.client.port}"), Result(), list[str]()
-    wanted = msgspec.convert({"Services": services, **more}, WantedStack)
-    async with live.ticking():
-        await asyncio.to_thread(
-            lambda: follow(engine, deployments.post(engine, "shop", wanted), result, told.append)
-        )
-    return result, told
+from cluster.api.deployments import Progress, Release, StepReport
+from shoal.deploy.following import News
+from shoal.deploy.result import Status
+from tests.unit.deployments.following import deploy
+from tests.unit.deployments.live import Live, service
 
 
 async def test_a_release_is_followed_to_its_end(live: Live) -> None:

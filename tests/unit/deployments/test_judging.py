@@ -11,9 +11,9 @@ from cluster.seams import SECOND
 from cluster.states import TaskReason, TaskState
 from manager.dispatcher.queries.answers import AnswerLog, Answers
 from manager.dispatcher.queries.usages import ASK_AGAIN
+from tests.unit.deployments.following import deploy
 from tests.unit.deployments.live import PATH, Json, Live, service
 from tests.unit.deployments.shop import preview, secret, with_secret
-from tests.unit.deployments.test_following import deploy
 
 ROUTE = {"Labels": {"shoal.http.host": "shop.example.org", "shoal.http.port": "80"}}
 
