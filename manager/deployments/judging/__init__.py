@@ -1,1 +1,1 @@
-"""These modules judge a deployment: its progress, deadlines and routes, what its rollback keeps, and its end."""
+"""These modules judge a deployment: its progress, deadlines and routes, what stays, and how it ends."""
