@@ -38,7 +38,7 @@ def expectation(view: View, service: Service) -> Expectation | None:
 def last_served(view: View, service: Service) -> Served | None:
     """Return where the service's tasks listen, or last did; None if that was never seen."""
     tasks = _replicas(view, service)
-    observed = [(task, served) for task in tasks if (served := _served_by(task))]
+    observed = [(task, served) for task in tasks if (served := _served_by(service, task))]
     if not observed:  # a crash loop pushes the last task that ran out of the history
         handed_down = (task.expectation.served for task in tasks if task.expectation)
         return next(filter(None, handed_down), service.served)
@@ -67,13 +67,16 @@ def _replicas(view: View, service: Service) -> list[Task]:
     return sorted(tasks, key=lambda task: (task.created_version, task.id), reverse=True)
 
 
-def _served_by(task: Task) -> Served | None:
+def _served_by(service: Service, task: Task) -> Served | None:
     status = task.status
     if not task.running_at or status.confined:
         return None
-    if status.listening and not (status.served and status.served.ports):
-        # Plain stacks, and the nodes of 0.3.0, report only the outer ports.
-        return replace(status.served or Served(declared=status.listening), ports=status.listening)
+    if status.served is None:  # plain stacks, and the nodes of 0.3.0, report only the outer ports
+        return Served(ports=status.listening, declared=status.listening) if status.listening else None
+    if not status.served.ports and dirty(service, task, None):
+        # A server that has put itself in the background late looks like an exec. A release must keep its
+        # published ports, but a crashed task must come back without them.
+        return replace(status.served, ports=status.listening)
     return status.served
 
 

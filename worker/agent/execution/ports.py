@@ -234,7 +234,11 @@ class TaskPorts:
             for port, addresses in listeners.items()
             if accepts(addresses, entrances if port in outer else ())
         )
-        return _Look(bound, listeners, Sockets(accepting, frozenset(listeners) - accepting, in_volume))
+        closed = frozenset(listeners) - accepting
+        sandbox = self._network.sandboxes().get(container_id(task.id))
+        if sandbox is not None and sandbox.netns is None:
+            closed &= outer  # services in the host's network do reach each other on loopback
+        return _Look(bound, listeners, Sockets(accepting, closed, in_volume))
 
     async def _inside(self, task: Task, read: Callable[[], T]) -> T | None:
         sandbox = self._network.sandboxes().get(container_id(task.id))
