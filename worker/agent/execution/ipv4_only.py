@@ -20,7 +20,7 @@ from worker.model.task_ids import container_id
 
 log = logging.getLogger("shoal.agent")
 
-_LONGEST_PAUSE = 60 * SECOND
+_MAX_PAUSE = 60 * SECOND
 _SPARE_PORTS = 32
 """So many unpublished TCP ports are reported too, as publishing another port replaces no task."""
 
@@ -75,5 +75,5 @@ async def ipv4_only_ports(
         if published <= versions.keys():
             break
         await clock.sleep(pause)
-        pause = min(pause + pause // 4, _LONGEST_PAUSE)
+        pause = min(pause + pause // 4, _MAX_PAUSE)
     return None
