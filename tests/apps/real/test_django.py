@@ -1,0 +1,14 @@
+"""The life of `examples/django`, short enough for CI: one good release, and few visitors."""
+
+import pytest
+
+from tests.apps.real.applications import Django
+from tests.apps.real.life import Life
+from tests.apps.real.project import on_new_cluster
+
+pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(900)]
+
+
+def test_django_is_released_without_a_failed_request() -> None:
+    with on_new_cluster(Django()) as project:
+        Life(project, rate=3).live(good_releases=1)
