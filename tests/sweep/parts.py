@@ -43,6 +43,11 @@ def _apps(name: str, *subjects: str) -> Part:
     return Part(name, _tier_3("tests/apps", *(f"test_{subject}.py" for subject in subjects)))
 
 
+def _life(application: str, *needs: Need) -> Part:
+    command = _tier_3("tests/apps/real", "test_lives.py")
+    return Part(f"life-{application}", f"{command} -k {application}", needs)
+
+
 def _manual(*functions: str) -> list[str]:
     return [f"test_manual.py::{function}" for function in functions]
 
@@ -125,6 +130,10 @@ PARTS = (
     _apps("apps-outages", "outages", "postgres_ha"),
     _apps("apps-restores", "restore", "dump_restore"),
     Part("apps-large-volume", f"MEBIBYTES=1024 {RUN} --tier 2 tests/apps/test_plain_volume.py"),
+    _life("django", MICROMAMBA),
+    _life("wordpress"),
+    _life("rabbitmq", MICROMAMBA),
+    _life("sqlite"),
     Part("criu", "make test-criu", (CRIU,)),
     *(
         Part(
