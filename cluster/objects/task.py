@@ -182,7 +182,7 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
     pulls_for: str = ""  # it only gets its image, for this step of a deployment, and is no service's task
     claimed_data: tuple[str, ...] = ()  # volumes and folders that its node must have, and may not make anew
     of_pattern: bool = False  # a pattern made its stack a team's: an older node would not isolate it
-    relieves: str = ""  # the task that stops once this one is prepared (manager.orchestrator.updates.relief)
+    relieves: str = ""  # that task stops once this one is prepared (manager.orchestrator.successors.relief)
     host_name: str = ""  # its container has this name if it has data (manager.data.host_names)
     expectation: Expectation | None = None
 

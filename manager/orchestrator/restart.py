@@ -25,8 +25,8 @@ from manager.orchestrator.missing_paths import tries_elsewhere
 from manager.orchestrator.plan import Create, Desire
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, goal, misplaced, stopped, update_paused
 from manager.orchestrator.stopping import awaits_start
+from manager.orchestrator.successors.relief import can_serve_on, relieved_by, stop_when_prepared, to_relieve
 from manager.orchestrator.task_move import SETTLES_WITHIN, begin, follow, turned_away
-from manager.orchestrator.updates.relief import can_serve_on, relieved_by, stop_when_prepared, to_relieve
 
 STABLE_AFTER = 30 * SECOND
 """A run this long ends a streak of crashes."""

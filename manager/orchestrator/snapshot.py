@@ -196,7 +196,7 @@ class ServiceSnapshot:
     @cached_property
     def has_manager_without_relief(self) -> bool:
         """Says whether a manager of an earlier release, which ignores `Task.relieves`, could come to lead."""
-        return any(node.stops_at(RELIEF) for node in self.nodes.values())
+        return any(node.stops_at(RELIEF) for _, node in self.nodes.items())
 
     @property
     def rolls_back(self) -> bool:

@@ -45,7 +45,7 @@ from netplane.relays.http_layout import (
     map_commands,
     place,
 )
-from netplane.relays.http_stuck import end_stuck
+from netplane.relays.http_stuck import end_attempts, end_stuck
 from netplane.relays.supervisor import ExitWatch, Patience
 
 log = logging.getLogger("shoal.netplane")
@@ -167,7 +167,7 @@ class Process:
             return await self._asked_all(changes)
         last = [each for each in changes if each.startswith("disable") and f"/{WAITING_SERVER}_" in each]
         said = await self._asked_all(each for each in changes if each not in last)
-        await asyncio.to_thread(end_stuck, self.pid, self.duplicate, set(map(server_address, withdrawn)))
+        await asyncio.to_thread(end_attempts, self.pid, set(map(server_address, withdrawn)))
         return said + await self._asked_all(last)
 
     async def _read(self) -> None:
@@ -206,9 +206,7 @@ class Process:
             if "MAINT" in (row.get("status") or "") and row["scur"] != "0"
         }
         if busy:
-            # In another backend the same server may be in use, and requests may wait at it.
-            in_use = {each for servers in self.layout.servers.values() for each, on in servers.items() if on}
-            addresses = {server_address(server) for _, server in busy if server not in in_use}
+            addresses = {server_address(server) for _, server in busy}
             await asyncio.to_thread(end_stuck, self.pid, self.duplicate, addresses)
         now, unused = asyncio.get_running_loop().time(), set(self.withdrawn(on_trial)) - busy
         self._unused_since = {each: self._unused_since.get(each, now) for each in unused}

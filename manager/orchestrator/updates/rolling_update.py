@@ -30,9 +30,9 @@ from manager.orchestrator.missing_paths import error_of, tries_elsewhere
 from manager.orchestrator.plan import Create, Desire, SetUpdateStatus
 from manager.orchestrator.restart import ENDED_BY_ITSELF, image_node
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, stopped, update_paused
+from manager.orchestrator.successors.relief import can_be_relieved
 from manager.orchestrator.updates.canary import Split, await_promotion, overdue
 from manager.orchestrator.updates.disruption_budget import out_of_service, spare
-from manager.orchestrator.updates.relief import can_be_relieved
 
 _ROUNDING = 1e-6  # 29 of 100 are no more than 0.29
 

@@ -1,21 +1,27 @@
-"""Reads the TCP connections of the calling thread's namespace, through sock_diag(7).
+"""Reads and aborts the TCP connections of the calling thread's namespace, through sock_diag(7).
 
 The layouts are those of linux/inet_diag.h, and of `tcp_info` in linux/tcp.h.
 """
 
+import errno
 import socket
 import struct
+from collections.abc import Collection
 from contextlib import closing
 from typing import NamedTuple
 
 from cluster.seams import MILLISECOND
-from netplane.kernel.netlink.wire import NetlinkSocket, attributes, message
+from netplane.kernel.netlink.wire import NetlinkError, NetlinkSocket, attributes, message
 
-_SOCK_DIAG, _BY_FAMILY, _INFO = 4, 20, 2
+_SOCK_DIAG, _BY_FAMILY, _DESTROY, _INFO = 4, 20, 21, 2
+_SYN_SENT = 2
 _ESTABLISHED, _SYN_RECV, _FIN_WAIT1, _CLOSE_WAIT, _LAST_ACK, _CLOSING = 1, 3, 4, 8, 9, 11
 _OPEN = sum(1 << state for state in (_ESTABLISHED, _SYN_RECV, _FIN_WAIT1, _CLOSE_WAIT, _LAST_ACK, _CLOSING))
 _REQUEST = struct.Struct("=BBBxI48x")
 _REPLY = struct.Struct("=4x2s2x16s32xII8x")
+_PEER_AND_INODE = struct.Struct("=6x2s16x4s40xI")
+_REQUEST_FOR_ONE = struct.Struct("=BB2xI48s")
+_STATE, _SOCKET_ID = 1, slice(4, 52)  # in a reply
 _TCP_INFO = struct.Struct("=44xI4xI64xQQ20xI")
 
 
@@ -63,3 +69,24 @@ def connections(address: str) -> list[Connection]:
                     )
                 )
     return at_address
+
+
+def abort_attempts(peers: Collection[tuple[str, int]], inodes: Collection[int]) -> None:
+    """Make those of these sockets fail that are still connecting to one of the IPv4 `peers`.
+
+    Raises OSError or NetlinkError, also if the kernel lacks CONFIG_INET_DIAG_DESTROY.
+    """
+    with closing(NetlinkSocket(_SOCK_DIAG)) as diag:
+        connecting = _REQUEST.pack(socket.AF_INET, socket.IPPROTO_TCP, 0, 1 << _SYN_SENT)
+        for reply in diag.dump(message(_BY_FAMILY, 0, connecting)):
+            port, address, inode = _PEER_AND_INODE.unpack_from(reply)
+            if inode not in inodes or (socket.inet_ntoa(address), int.from_bytes(port, "big")) not in peers:
+                continue
+            one = _REQUEST_FOR_ONE.pack(socket.AF_INET, socket.IPPROTO_TCP, 1 << _SYN_SENT, reply[_SOCKET_ID])
+            try:
+                # It may have connected since the dump, and carry a request by now.
+                if any(now[_STATE] == _SYN_SENT for now in diag.request(message(_BY_FAMILY, 0, one))):
+                    diag.execute([message(_DESTROY, 0, one)], "aborting an attempt to connect")
+            except NetlinkError as error:
+                if error.errno not in (errno.ENOENT, errno.ESTALE):  # it was closed meanwhile
+                    raise

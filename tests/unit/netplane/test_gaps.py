@@ -22,7 +22,7 @@ from netplane.networks.records import Touched
 from netplane.relays.http_backends import backends, usual_options
 from netplane.relays.http_config import assembled
 from netplane.relays.http_layout import abandoned, place
-from tests.unit.netplane.test_early_discovery import READY, STARTING, UNHEALTHY, VIP, Stack
+from tests.unit.netplane.stack import READY, STARTING, UNHEALTHY, VIP, Stack
 
 HALTING = replace(READY, ready=False, reason=TaskReason.MACHINE_STOPS)
 

@@ -33,7 +33,7 @@ _PAUSE_IN_ANSWER = 3 * SECOND
 _QUICK_ANSWER = 500 * MILLISECOND
 _BULK_BYTES = 4096
 _CONTINUE_BYTES = len(b"HTTP/1.1 100 Continue\r\n\r\n")
-_SHORTEST_POLL, _LONGEST_POLL = 20 * MILLISECOND, 200 * MILLISECOND
+_MIN_POLL, _MAX_POLL = 20 * MILLISECOND, 200 * MILLISECOND
 
 
 def may_be_in_flight(connection: Connection, waited: int) -> bool:
@@ -116,7 +116,7 @@ class Drainer:
                 busy = any(is_in_flight(each, waited, limit_alone) for each in accepted)
             if not busy:
                 return
-            await self._clock.sleep(min(max(_SHORTEST_POLL, waited // 8), _LONGEST_POLL))
+            await self._clock.sleep(min(max(_MIN_POLL, waited // 8), _MAX_POLL))
 
     def _others_serve(self, task: Task) -> bool:
         networks = (self._network.known(each.network_id) for each in task.networks)

@@ -1,0 +1,1 @@
+"""Restarts and updates share these decisions about the successor of a task."""
