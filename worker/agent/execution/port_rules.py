@@ -17,11 +17,11 @@ from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
 from cluster.values.stack_label import DEFAULTS
 
-GLANCE = 5 * SECOND
+SHORT_TIMEOUT = 5 * SECOND
 """A port is awaited so long if little suggests that the program will open it."""
-PATIENCE = 20 * SECOND
+PORT_TIMEOUT = 20 * SECOND
 """A port that may be absent on purpose is awaited so long after the task last opened one."""
-LONG_PATIENCE = 60 * SECOND
+LONG_TIMEOUT = 60 * SECOND
 """Likewise, if nothing suggests a purpose."""
 _FIRST_RANDOM_PORT = 32768
 """The kernel picks ports from here on for programs that ask for any, as JMX and Erlang do."""
@@ -95,7 +95,7 @@ class PortRules:
             needed = (each for each in waits if each.limit != 0)
             return max(needed, key=lambda each: (each.limit is None, each.limit or 0), default=None)
         if before.ports:  # they look random, so any port will do
-            return None if sockets.open else Missing(before.ports[0], PATIENCE)
+            return None if sockets.open else Missing(before.ports[0], PORT_TIMEOUT)
         return self._first_port(sockets, expectation)
 
     def to_try(self, sockets: Sockets) -> set[int]:
@@ -121,14 +121,14 @@ class PortRules:
             return None
         if port in Counter(before.declared) - Counter(declared):  # the file or the image has dropped it
             if newly_declared := set(declared).difference(before.declared):
-                return None if is_silent else 0 if newly_declared & listening else PATIENCE
-            return PATIENCE if is_silent or port in declared else 0
+                return None if is_silent else 0 if newly_declared & listening else PORT_TIMEOUT
+            return PORT_TIMEOUT if is_silent or port in declared else 0
         if has_moved:
-            return PATIENCE
+            return PORT_TIMEOUT
         if is_silent or port in sockets.closed:
             # The same version may be a follower of a leader that alone listens.
-            return None if expectation.is_release or port in declared else LONG_PATIENCE
-        return LONG_PATIENCE if port in declared else PATIENCE
+            return None if expectation.is_release or port in declared else LONG_TIMEOUT
+        return LONG_TIMEOUT if port in declared else PORT_TIMEOUT
 
     def _first_port(self, sockets: Sockets, expectation: Expectation) -> Missing | None:
         """Return the declared port to wait for, when no predecessor has listened anywhere.
@@ -146,7 +146,7 @@ class PortRules:
         if sockets.open & (likely | possible) or not (likely or possible):
             return None
         if sockets.open or sockets.in_volume or not likely:
-            return Missing(min(likely or possible), GLANCE)
+            return Missing(min(likely or possible), SHORT_TIMEOUT)
         if confined := likely & sockets.closed:
             return Missing(min(confined))
-        return Missing(min(likely), PATIENCE)
+        return Missing(min(likely), PORT_TIMEOUT)

@@ -21,8 +21,8 @@ from netplane.kernel import netns
 from netplane.kernel.listening import Bound, tcp_listeners
 from netplane.plane import NetPlane
 from worker.agent.execution.port_rules import (
-    LONG_PATIENCE,
-    PATIENCE,
+    LONG_TIMEOUT,
+    PORT_TIMEOUT,
     Missing,
     PortRules,
     Sockets,
@@ -85,7 +85,7 @@ def _obstacle(rules: PortRules, missing: Missing, look: _Look, quiet: int) -> Ob
     text = why_closed(port, look.listeners)
     if missing.limit is not None:
         return Obstacle(TaskReason.WARMING_UP, f"{text}; it is awaited for up to {missing.limit // SECOND} s")
-    if quiet >= PATIENCE and not rules.is_stated and port not in outer_ports_of(rules.task):
+    if quiet >= PORT_TIMEOUT and not rules.is_stated and port not in outer_ports_of(rules.task):
         text += "; if that is on purpose, give the service `x-shoal: {ready: {ports: none}}`"
     on_loopback = port in look.listeners and not accepts(look.listeners[port])
     return Obstacle(TaskReason.NOT_LISTENING, text, loopback=(port,) if on_loopback else ())
@@ -98,7 +98,7 @@ def _not_accepting(rules: PortRules, look: _Look, tried: Collection[int], quiet:
         text = f"port {port} listens, but its program accepts no connection yet"
         if port in rules.routed:
             return Obstacle(TaskReason.NOT_LISTENING, text)
-        if quiet < PATIENCE:
+        if quiet < PORT_TIMEOUT:
             return Obstacle(TaskReason.WARMING_UP, text)
     return None
 
@@ -148,7 +148,7 @@ class TaskPorts:
                 blocked(_obstacle(program.rules, missing, look, quiet))
             elif untried := program.rules.to_try(look.sockets) - tried:
                 port = min(untried)
-                if not await self._turns_clients_away(program, port, look) or quiet >= LONG_PATIENCE:
+                if not await self._turns_clients_away(program, port, look) or quiet >= LONG_TIMEOUT:
                     tried.add(port)
                     continue
                 blocked(
@@ -184,7 +184,7 @@ class TaskPorts:
         """Return `listening` once it has changed, looking ever more seldom; None if it will not."""
         task, status = program.rules.task, program.rules.task.status
         known = Listening(status.listening, status.loopback, status.served)
-        while outer_ports_of(task).difference(status.listening) or self._still_starts(program, LONG_PATIENCE):
+        while outer_ports_of(task).difference(status.listening) or self._still_starts(program, LONG_TIMEOUT):
             if (seen := await self.listening(program)) != known:
                 return seen
             if (age := abs(self._clock.now() - program.started_at)) > WATCHED_FOR:
@@ -192,13 +192,13 @@ class TaskPorts:
             await self._clock.sleep(max(age // 8, SECOND // 2))
         return None
 
-    def _still_starts(self, program: Program, patience: int) -> bool:
+    def _still_starts(self, program: Program, timeout: int) -> bool:
         """Return whether a port that opens now belongs to the task's start, so that successors await it."""
         task = program.rules.task
         if task.status.served is None:
             return is_observed(task)
         since = self._last_opened.get(task.id, program.started_at)
-        return abs(self._clock.now() - since) < (patience if task.status.served.ports else WATCHED_FOR)
+        return abs(self._clock.now() - since) < (timeout if task.status.served.ports else WATCHED_FOR)
 
     async def _served(self, program: Program, look: _Look) -> Served:
         """Return what the task has served so far, with the ports that its own program has opened since."""
@@ -209,7 +209,7 @@ class TaskPorts:
             for each in look.bound
             if each.port in look.sockets.open
             and each.port not in known.ports
-            and self._still_starts(program, LONG_PATIENCE if each.port in declared else PATIENCE)
+            and self._still_starts(program, LONG_TIMEOUT if each.port in declared else PORT_TIMEOUT)
         }
         foreign = (
             await self._inside(task, partial(foreign_sockets, program.pid, further)) if further else None
