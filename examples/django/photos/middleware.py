@@ -18,4 +18,5 @@ class LostConnectionMiddleware(MiddlewareMixin):
 def _broke_open_connection(exception):
     if isinstance(exception, db.OperationalError | db.InterfaceError):
         return db.connection.connection is not None and db.connection.connection.closed
-    return isinstance(exception, redis.ConnectionError) and "connecting to" not in str(exception)
+    # Its subclasses are refusals, such as that of a Redis which is still loading its data.
+    return type(exception) is redis.ConnectionError and "connecting to" not in str(exception)

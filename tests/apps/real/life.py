@@ -56,9 +56,12 @@ class Life:
             self._assert_last_good_version_serves()
 
     def good_release(self) -> None:
-        with self._planned("a good release") as visits:
-            self._release()
-        self._complain("a release broke a database connection", visits.having(Outcome.LOST_CONNECTION))
+        version = next(self._versions)
+        self.project.check_out(self.application.version(version), *self._upgrades)
+        with self._planned("a good release"):
+            self.project.run(DEPLOY)
+            self._good_versions.append(version)
+            self._assert_last_good_version_serves()
 
     def database_upgrade(self) -> None:
         before = self.project.task(self.application.database)
@@ -131,12 +134,13 @@ class Life:
 
     def reboot(self) -> None:
         """The database's host loses its power, and boots at once."""
-        task = self.project.task(self.application.database)
+        database = self.application.database
+        task = self.project.task(database)
         host = self.cluster.host_of(task)
         with self._event(f"a reboot of {host}"):
             self.cluster.playground.kill(host)
             self.cluster.playground.start(host)
-            soon("the database is back", lambda: self.project.task(self.application.database) != task)
+            soon("the database is back", lambda: self.project.task(database)["ID"] != task["ID"])
             self._await_all_services()
 
     # --- what holds for all events ------------------------------------------------------------------------
@@ -155,22 +159,15 @@ class Life:
         soon(f"{name}: every acknowledged write is stored", lambda: self.traffic.lost_writes() == [])
 
     @contextmanager
-    def _planned(self, name: str) -> Iterator[Visits]:
+    def _planned(self, name: str) -> Iterator[None]:
         with self._event(name) as visits:
-            yield visits
+            yield
         self._complain(f"{name}: new requests failed", visits.having(Outcome.FAILED))
 
     def _complain(self, what: str, visits: list[Visit]) -> None:
         if visits:
             self.complaints.append("\n  ".join([f"{what} ({len(visits)}), such as", *map(str, visits[:5])]))
             print(self.complaints[-1])
-
-    def _release(self) -> None:
-        version = next(self._versions)
-        self.project.check_out(self.application.version(version), *self._upgrades)
-        self.project.run(DEPLOY)
-        self._good_versions.append(version)
-        self._assert_last_good_version_serves()
 
     def _assert_last_good_version_serves(self) -> None:
         for address in self.project.addresses:

@@ -5,7 +5,8 @@ x-app: &app
   build: .
   restart: unless-stopped
   environment:
-    AMQP_URL: amqp://orders:${DB_PASSWORD}@rabbitmq/
+    # By default, pika waits only 10 s for a connection, and RabbitMQ may take longer to start.
+    AMQP_URL: amqp://orders:${DB_PASSWORD}@rabbitmq/?socket_timeout=30&stack_timeout=30
   depends_on:
     rabbitmq: {condition: service_healthy}
 
