@@ -87,9 +87,9 @@ def outage(answers: list[Answer]) -> float:
     return max(later - earlier for earlier, later in pairwise(good)) - 1 / RATE
 
 
-def failed(releases: list[list[Answer]]) -> int:
-    """Count the failed requests."""
-    return sum(answer.status != 200 for answers in releases for answer in answers)
+def failed(releases: list[list[Answer]]) -> list[Answer]:
+    """Return the failed requests."""
+    return [answer for answers in releases for answer in answers if answer.status != 200]
 
 
 def visitor_command(project: Project, way: str) -> list[str]:
@@ -153,11 +153,12 @@ def report(bar: Bar, subject: Subject, shoal: Rounds, compose: Rounds) -> None:
     """Add an application's figures and verdicts."""
     for tool, rounds in (("shoal deploy", shoal), ("docker compose up -d", compose)):
         for way, releases in sorted(rounds.items(), reverse=True):
-            failures = f"{failed(releases)} of {sum(map(len, releases))}"
+            share = f"{len(failed(releases))} of {sum(map(len, releases))}"
             waits, outages = list(map(longest_wait, releases)), list(map(outage, releases))
-            bar.rows.append((subject.title, tool, way, failures, seconds(waits), seconds(outages)))
-    failures = sum(map(failed, shoal.values()))
-    bar.check(failures == 0, f"{subject.title}: {failures} requests failed under Shoal")
+            bar.rows.append((subject.title, tool, way, share, seconds(waits), seconds(outages)))
+    failures = [answer for releases in shoal.values() for answer in failed(releases)]
+    example = f", such as {failures[0].status} {failures[0].text[:100]!r}" if failures else ""
+    bar.check(not failures, f"{subject.title}: {len(failures)} requests failed under Shoal{example}")
     wait = {way: max(map(longest_wait, releases)) for way, releases in shoal.items()}
     compose_outage = max(map(outage, compose[PORT]))
     bar.check(
