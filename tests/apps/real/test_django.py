@@ -1,4 +1,4 @@
-"""The life of `examples/django`, short enough for CI: one good release, and few visitors."""
+"""The life of `examples/django`, short enough for CI: it has one good release."""
 
 import pytest
 

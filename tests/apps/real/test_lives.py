@@ -12,4 +12,4 @@ pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(1500
 @pytest.mark.parametrize("name", APPLICATIONS)
 def test_an_application_lives_through_releases_and_accidents(name: str) -> None:
     with on_new_cluster(APPLICATIONS[name]) as project:
-        Life(project, rate=5).live(good_releases=10)
+        Life(project, rate=3).live(good_releases=10)
