@@ -13,6 +13,7 @@ from manager.controller.plan import Plan, Step
 from manager.images.needs import served_by
 from manager.orchestrator import global_, replicated, stopping
 from manager.orchestrator.backlog import MIN_BACKLOG, is_limited
+from manager.orchestrator.data_moves import stopping_with
 from manager.orchestrator.jobs import global_job, replicated_job
 from manager.orchestrator.jobs.job import never_ran
 from manager.orchestrator.plan import SetRollout
@@ -55,7 +56,9 @@ class Orchestrator(Controller):
                 return set()
             case Task() as task:
                 of = view.get(Service, task.service_id)
-                return {of.id} if of is not None and _matters(view, event, of) else set()
+                own = {of.id} if of is not None and _matters(view, event, of) else set()
+                has_ended = event.new is None or task.status.state > TaskState.RUNNING
+                return own | stopping_with(view, task) if has_ended and view.count(DataMove) else own
             case Node() as node if node_matters(event):
                 on_node = {task.service_id for task in view.tasks_on_node(node.id)}
                 everywhere = {each.id for each in view.services_with(GLOBAL) if runs_everywhere(each)}

@@ -323,10 +323,10 @@ def misplaced(snapshot: ServiceSnapshot, task: Task) -> str:
     if not task.node_id or snapshot.waiting.awaited(task):
         return ""
     if (along := snapshot.carried.get(task.id)) is not None:
+        if along.runs_on:
+            return ""
         if along.move.phase.excludes_tasks:
             return f"its data moves to another node: {along.move.cause}"
-        if along.move.keeps_tasks:
-            return ""
     placement = snapshot.service.spec.task_template.placement
     if task.spec.placement != placement and not snapshot.dirty(task):
         spec = msgspec.structs.replace(task.spec, placement=placement)

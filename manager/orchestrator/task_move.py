@@ -110,7 +110,7 @@ def follow(snapshot: ServiceSnapshot, slot: Slot, kept: Collection[str] = ()) ->
         return None
     plan, now = Plan(), snapshot.now
     if (along := snapshot.carried.get(old.id)) is not None:
-        if not along.move.keeps_tasks:
+        if not along.runs_on:
             plan.do(Desire(new, TaskState.SHUTDOWN, f"task {old.id} stays where it is: {along.status}"))
         plan.notes[slot.name] = f"task {old.id} runs on; {along.status}"
     elif new.status.state.terminal or (lost := misplaced(snapshot, new)):

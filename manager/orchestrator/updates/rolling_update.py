@@ -344,7 +344,7 @@ def _awaited_data(snapshot: ServiceSnapshot, slot: Slot) -> str:
     the new version may run on."""
     for task in slot.runnable:
         along, node = snapshot.carried.get(task.id), snapshot.nodes.get(task.node_id)
-        if along and along.move.keeps_tasks and node and unfit(snapshot.service.spec.task_template, node):
+        if along and along.runs_on and node and unfit(snapshot.service.spec.task_template, node):
             return along.status
     return ""
 

@@ -208,6 +208,23 @@ async def test_sharers_readers_and_an_affinity_group_go_together() -> None:
         assert where(live, *names) == ["host2"] * 5
 
 
+async def test_a_server_runs_until_the_proxy_that_moves_with_it_has_ended() -> None:
+    proxy = stateful("proxy", "shop_data", read_only=True, labels={"shoal.depends-on": "db"})
+    async with on_host1(DB, proxy) as live:
+        await drain(live, MovePhase.COPYING)
+        (server,), (front,) = running(live, "db"), running(live, "proxy")
+        obeying = live._status
+        live._status = lambda task: task.status if task.id == front.id else obeying(task)
+        live.move = finish
+        await live.run(5)
+        assert live.view.get(Task, front.id).desired_state.stops
+        assert not live.view.get(Task, server.id).desired_state.stops
+
+        live._status = obeying
+        await live.run(5)
+        assert where(live, "db", "proxy") == ["host2"] * 2
+
+
 async def test_the_data_of_stopped_and_removed_services_moves_too() -> None:
     async with on_host1(DB, stateful("old", "shop_old")) as live:
         await live.deploy(stateful("db", "shop_data", replicas=0))
