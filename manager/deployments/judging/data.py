@@ -84,6 +84,8 @@ def _is_starting(task: Task) -> bool:
 
 def _may_be_upgrading(step: DeploymentStep, task: Task) -> bool:
     """Most programs upgrade their data before they listen. One that answers an HTTP check is past that."""
+    if task.status.confined:  # a database's entrypoint runs a temporary server on loopback
+        return may_upgrade_while_listening(step)
     reason, check = task.status.reason, readiness(task.service_labels)
     served = task.expectation.served if task.expectation else None
     has_ports = bool(ready_ports(task.service_labels) or (served and served.ports))

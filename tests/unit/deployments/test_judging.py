@@ -188,6 +188,24 @@ async def test_a_task_that_answers_its_readiness_check_is_not_upgrading(
     assert bool(live.view.active_deployments()) is waits
 
 
+@pytest.mark.parametrize(("image", "waits"), [("v1", False), ("v2", True)])
+async def test_only_a_newly_pulled_image_may_be_upgrading_on_loopback(
+    live: Live, image: str, waits: bool
+) -> None:
+    await live.deploy(db("v1"))
+    confined = TaskStatus(state=TaskState.STARTING, reason=TaskReason.NOT_LISTENING, loopback=(80,))
+
+    def confine(task: Task, status: TaskStatus) -> TaskStatus:
+        is_new = task.spec.container_spec.env and status.state is TaskState.RUNNING
+        return replace(confined, container=status.container) if is_new else status
+
+    live.amend = confine
+    await live.post(service("db", image, port=5432, Container={"Env": ["BIND=127.0.0.1"], **volume("db")}))
+    await skip(live, 60)
+    await live.run(10)
+    assert bool(live.view.active_deployments()) is waits
+
+
 @pytest.mark.parametrize("timeout", [0, 30])
 async def test_a_grace_period_does_not_count(live: Live, timeout: int) -> None:
     patient = {"StopGracePeriod": 1800 * SECOND, **volume("jobs")}
