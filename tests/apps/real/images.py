@@ -78,7 +78,7 @@ WORDPRESS = StandIn(
     "wordpress:6",
     _debian(
         "wordpress",
-        *("wordpress", "wordpress-theme-twentytwentythree|wordpress-theme-twentytwentyfive"),
+        *("wordpress", "wordpress-theme-twentytwentyfive|wordpress-theme-twentytwentythree"),
         *("apache2-bin", "media-types", "tzdata", "php-getid3", "libjs-underscore", "libjs-cropper"),
         _php("libapache2-mod-php{}"),
         *(_php(f"php{{}}-{part}") for part in ("cli", "common", "mysql", "opcache", "xml")),
