@@ -12,9 +12,10 @@ from cluster.quotas.stored import stored_bound
 from cluster.seams import SECOND
 from cluster.states import RestartCondition, TaskReason, TaskState
 from manager.controller.plan import Plan
+from manager.data.upgrades import is_back
 from manager.deployments.judging.survey import forward
 from manager.deployments.kinds.payloads import without_content
-from manager.deployments.kinds.services import interference, is_back
+from manager.deployments.kinds.services import interference
 from manager.deployments.releases import (
     LISTED,
     RESTORABLE,

@@ -21,9 +21,9 @@ from cluster.spec import Placement, ServiceSpec
 from cluster.system.turns import Pace
 from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
 from manager.admission.data_loss import Level
+from manager.data.upgrades import upgrading_task
 from manager.deployments import expiry
 from manager.deployments.context import Context
-from manager.deployments.judging.data import upgrading_task
 from manager.deployments.judging.keeping import downgrade_warnings
 from manager.deployments.planner import Planner
 from manager.deployments.releases import (

@@ -8,7 +8,7 @@ from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, RouteState, Stage, StepAction, StepKind, StepState
 from cluster.seams import SECOND
 from cluster.states import UpdateState
-from manager.deployments.judging.data import has_data
+from manager.data.upgrades import has_data
 from manager.deployments.judging.deadlines import TIMEOUT
 from manager.deployments.judging.routes import RouteFailure, serving_task
 from manager.deployments.judging.survey import Survey

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import StepAction, StepKind, StepState
-from manager.deployments.judging.data import (
+from manager.data.upgrades import (
     has_data,
     has_new_image,
     image_id,

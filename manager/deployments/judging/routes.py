@@ -16,7 +16,7 @@ from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState,
 from cluster.protocol.usage import NO_ANSWER, Probe, RequestUsage
 from cluster.seams import MILLISECOND, SECOND
 from cluster.volumes.task_data import data_of_spec
-from manager.deployments.judging.data import has_data, is_built, is_database, may_upgrade_while_listening
+from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_while_listening
 from manager.deployments.judging.deadlines import START_TIMEOUT, TIMEOUT, stopping_tasks
 from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey

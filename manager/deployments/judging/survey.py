@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from cluster.api.deployments import Progress
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import Stage, StepAction, StepKind, StepState, Wait
+from manager.data.upgrades import upgrading_task
 from manager.deployments.context import DONE, Standing
-from manager.deployments.judging.data import upgrading_task
 from manager.deployments.judging.keeping import keeping
 from manager.deployments.releases import history, inherited
 from manager.deployments.steps import kind_of

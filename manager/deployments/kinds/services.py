@@ -18,6 +18,7 @@ from manager.admission.references import resolve
 from manager.admission.revisions import login_warnings, picked_up, with_credential
 from manager.admission.services import Origin, admit
 from manager.data.databases import second_server
+from manager.data.upgrades import is_back
 from manager.deployments.context import DONE, Context, Standing
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import READY, Readiness, failure_text, held_by_restore, readiness
@@ -27,8 +28,6 @@ from manager.orchestrator.snapshot import update_paused
 from manager.rbac.scoped import unscoped
 from manager.store import Transaction, View
 from manager.task_versions import same_version
-
-_BACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
 
 
 def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
@@ -148,11 +147,6 @@ def _compared(spec: ServiceSpec, step: DeploymentStep) -> ServiceSpec:
     spec = with_defaults(without_claims(spec, set(step.moving)) if step.moving else spec)
     networks = [replace(each, target="") for each in spec.task_template.networks or ()]
     return replace(spec, task_template=replace(spec.task_template, networks=networks))
-
-
-def is_back(service: Service) -> bool:
-    """Return whether the service's last update was rolled back, or is being."""
-    return service.update_status is not None and service.update_status.state in _BACK
 
 
 def standing(view: View, step: DeploymentStep, now: int) -> Standing:

@@ -12,7 +12,7 @@ from cluster.objects.deployment import RestorePoint
 from cluster.spec import Mount
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.task_data import DataKind, data_of_spec
-from manager.deployments.judging.data import has_data, has_new_image, is_built
+from manager.data.upgrades import has_data, has_new_image, is_built
 from manager.deployments.releases import history
 from manager.deployments.restore_points.reporting import restore_advice
 from manager.deployments.restore_points.taking import backups_of

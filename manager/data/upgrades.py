@@ -3,13 +3,18 @@
 from cluster.extensions.readiness import readiness, ready_ports
 from cluster.objects import DeploymentStep, Service, Task
 from cluster.objects.deployment import StepKind, StepState
-from cluster.states import TaskReason, TaskState
+from cluster.states import TaskReason, TaskState, UpdateState
 from cluster.values.cluster_images import is_cluster_image
 from cluster.volumes.task_data import data_of, data_of_spec, is_declared
-from manager.deployments.kinds.services import is_back, way_back
 from manager.failover.awaited import on_down_node
-from manager.orchestrator.jobs.job import is_job
 from manager.store import View
+
+_BACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
+
+
+def is_back(service: Service) -> bool:
+    """Return whether the service's last update was rolled back, or is being."""
+    return service.update_status is not None and service.update_status.state in _BACK
 
 
 def has_data(view: View, step: DeploymentStep) -> bool:
@@ -18,7 +23,9 @@ def has_data(view: View, step: DeploymentStep) -> bool:
     Data that is declared as shared does not count: two versions may use it at the same time.
     """
     spec, service = step.service, view.get(Service, step.object_id)
-    if spec is None or service is None or is_job(service):
+    if spec is None or service is None:
+        return False
+    if service.spec.mode.replicated_job is not None or service.spec.mode.global_job is not None:
         return False
     if any(mount.type == "cluster" and not mount.read_only for mount in spec.task_template.mounts):
         return True
@@ -45,7 +52,7 @@ def new_image(step: DeploymentStep) -> str:
 
 def old_image(step: DeploymentStep) -> str:
     """Return the `image_id` to which a step's service would go back, or ""."""
-    return image_id(way_back(step.before).spec.task_template.image) if step.before else ""
+    return image_id((step.before.last_good or step.before).spec.task_template.image) if step.before else ""
 
 
 def has_new_image(step: DeploymentStep) -> bool:
