@@ -8,6 +8,7 @@ from cluster.states import Availability
 from cluster.volumes.task_data import Data, DataKind
 from manager.constraint.enforcer import unfit
 from manager.data.location import Location
+from manager.data.stop_order import awaited
 from manager.store import View
 
 
@@ -55,6 +56,8 @@ def describe(view: View, move: DataMove) -> str:
     source, target = (_host(view, id) for id in (move.source_id, move.target_id))
     volumes = [each for each in move.sources if not each.startswith("/")]
     what = f"volume{'s' * (len(volumes) > 1)} {', '.join(volumes)}" if volumes else "the data"
+    if task := awaited(view, move):
+        return f"the move of {what} from node {source} to {target} waits for {task}"
     match move.phase:
         case MovePhase.BLOCKED:
             return f"{what} can't move from node {source}: {move.obstacle or move.error}"

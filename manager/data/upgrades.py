@@ -1,10 +1,13 @@
 """A new version may rewrite a service's data. This says which services have data, and when they may. Pure."""
 
+from collections.abc import Iterable
+
 from cluster.extensions.readiness import readiness, ready_ports
-from cluster.objects import DeploymentStep, Service, Task
-from cluster.objects.deployment import StepKind, StepState
+from cluster.objects import Deployment, DeploymentStep, Service, Task
+from cluster.objects.deployment import DeploymentStatus, RouteDoubt, StepKind, StepState
 from cluster.states import TaskReason, TaskState, UpdateState
 from cluster.values.cluster_images import is_cluster_image
+from cluster.values.stack_label import DEFAULTS, STACK
 from cluster.volumes.task_data import data_of, data_of_spec, is_declared
 from manager.failover.awaited import on_down_node
 from manager.store import View
@@ -67,6 +70,54 @@ def is_built(step: DeploymentStep) -> bool:
 
 def upgrading_task(view: View, step: DeploymentStep) -> Task | None:
     """Return a task of the step's version that may be upgrading its data. No default timer stops it."""
+    return _first_upgrading(view, step, view.tasks_of_service(step.object_id))
+
+
+def awaited_upgrade(view: View, task: Task) -> str:
+    """Return what a move waits for and how to end the wait, if this task may be upgrading its data; or ""."""
+    if task.desired_state is not TaskState.RUNNING or DEFAULTS not in task.service_labels:
+        return ""
+    service, applied = view.get(Service, task.service_id), _last_applied(view, task)
+    if service is None or applied is None:
+        return ""
+    release, step = applied
+    is_doubted = release.status.active and release.doubted.get(service.id) is RouteDoubt.UPGRADING
+    answers_errors = is_doubted and task.running and not on_down_node(view, task)
+    if not (answers_errors or _first_upgrading(view, step, [task])):
+        return ""
+    command = _ending_command(release, service)
+    name = f"{task.service_name}.{task.slot or task.node_id}"
+    return command and (
+        f"task {name}, which may be upgrading its data. `{command}` ends the wait, even in the middle of an "
+        "upgrade"
+    )
+
+
+def _last_applied(view: View, task: Task) -> tuple[Deployment, DeploymentStep] | None:
+    """Return the latest deployment that has come to a task's service, with its step."""
+    releases = view.deployments_of(task.service_labels.get(STACK, ""))
+    for release in sorted(releases, key=lambda each: each.number, reverse=True):
+        for step in view.steps_of(release.id):
+            if (
+                step.object_id == task.service_id
+                and step.state is not StepState.PENDING
+                and not step.recorded
+            ):
+                return release, step
+    return None
+
+
+def _ending_command(release: Deployment, service: Service) -> str:
+    """Return the command that takes a safe stack's unfinished change back; "" if there is no such change."""
+    if release.status.active:
+        goes_forward = release.rolls_back and not release.restores
+        return f"shoal cancel --stack {release.stack}" if goes_forward else ""
+    if release.rolls_back and release.status is DeploymentStatus.FAILED:  # it has left the task running
+        return f"shoal rollback --stack {release.stack}"
+    return f"shoal service rollback {service.spec.name}" if release.safe and service.updating else ""
+
+
+def _first_upgrading(view: View, step: DeploymentStep, tasks: Iterable[Task]) -> Task | None:
     service = view.get(Service, step.object_id) if step.object_kind is StepKind.SERVICE else None
     if service is None or step.state is not StepState.APPLIED or is_back(service):
         return None
@@ -74,7 +125,7 @@ def upgrading_task(view: View, step: DeploymentStep) -> Task | None:
         return None
     starting = (
         task
-        for task in view.tasks_of_service(service.id)
+        for task in tasks
         if _is_starting(task) and not on_down_node(view, task) and _may_be_upgrading(step, task)
     )
     task = next(starting, None)

@@ -7,6 +7,7 @@ from cluster.objects.data_move import MovePhase
 from cluster.volumes.moves import MoveOrder, MoveReport
 from manager.data.bundles import bundles
 from manager.data.location import holds
+from manager.data.stop_order import awaited
 from manager.data_moves import pulls
 from manager.data_moves.transitions import failed, is_idle, write
 from manager.replicated_volumes.nodes import address, host
@@ -70,9 +71,9 @@ def _reported(view: View, move: DataMove, report: MoveReport, now: int) -> DataM
         return failed(move, f"the copy to node {host(view.by_id(Node), move.target_id)} failed: {error}", now)
     if move.phase is MovePhase.COPYING:
         move = replace(move, copied=min(report.copied, report.size), size=report.size)
-    if not report.done or (move.phase is MovePhase.COPYING and not pulls.have_ended(view, move)):
-        return move
-    return _completed(view, move, now)
+        if not pulls.have_ended(view, move) or awaited(view, move):
+            return move
+    return _completed(view, move, now) if report.done else move
 
 
 def at_once(tx: Transaction, node_id: str, now: int) -> None:

@@ -11,6 +11,7 @@ from cluster.volumes.task_data import DataKind, data_of
 from manager.data.claims import is_used
 from manager.data.location import holds, is_bound, is_replicated
 from manager.data.placement import ABANDON
+from manager.data.upgrades import awaited_upgrade
 from manager.data_moves import targets
 from manager.explain.data import guard_advice
 from manager.explain.formatting import place
@@ -53,7 +54,21 @@ def forecast(view: View, node: Node, stacks: tuple[str, ...] = ()) -> list[Fate]
         *_of_claims(view, node, stacks),
         *(fate for task in running for fate in _of_task(view, node, task)),
     ]
+    for task in view.tasks_on_node(node.id):
+        if _sees(task, stacks) and (upgrade := awaited_upgrade(view, task)):
+            fates = _with_wait(fates, task, upgrade)
     return sorted(fates, key=lambda fate: (list(Outcome).index(fate.outcome), fate.source, fate.service))
+
+
+def _with_wait(fates: list[Fate], task: Task, upgrade: str) -> list[Fate]:
+    """Add to the fate of a task's data that the drain waits for its upgrade."""
+    sources = {data.source for data in data_of(task)}
+    return [
+        msgspec.structs.replace(fate, message=f"{fate.message}. First the drain waits for {upgrade}")
+        if fate.source in sources
+        else fate
+        for fate in fates
+    ]
 
 
 def _sees(obj: StoreObject | None, stacks: tuple[str, ...]) -> bool:

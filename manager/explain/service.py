@@ -17,6 +17,7 @@ from manager.explain.failover import left_data
 from manager.explain.formatting import host, many, span
 from manager.explain.http import mistaken, unreached
 from manager.explain.jobs import job_advice, job_reasons
+from manager.explain.leaving import stays
 from manager.explain.ports import (
     FLOATING_ADVICE,
     closed_port_advice,
@@ -133,6 +134,8 @@ def _explain(view: View, service: Service, now: int, nodes: Nodes | None, board:
         report.advice += advice
     report.why += sentences(view, snapshot.tasks, now)
     report.mention(*(describe(view, move) for move in moves_of(view, service)[:_MAX_SHOWN]))
+    wanted = [task for task in snapshot.tasks if not task.desired_state.stops]
+    report.mention(*(stay.why for stay in islice(stays(view, service, wanted), _MAX_SHOWN)))
     left = list(islice(left_data(view, service), _MAX_SHOWN))
     report.why[:0] = [each.why for each in left]
     report.advice[:0] = [each.advice for each in left]

@@ -1,20 +1,16 @@
-"""A task whose data moves stays on its node until the bulk is copied, and must stop then. Pure.
-
-The tasks of one move stop before those that they depend on. Otherwise a request in a proxy would wait for the
-stopped server behind it, whose move waits for the proxy to finish that request.
-"""
+"""A task whose data moves stays on its node until the bulk is copied, and must stop then. Pure."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from cluster.extensions.depends_on import depends_on, whole_name
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import DataClaim, DataMove, Node, Service, Task
 from cluster.objects.data_move import MovePhase
-from cluster.states import Availability, NodeState, TaskState
+from cluster.states import Availability, NodeState
 from manager.constraint.enforcer import unfit
 from manager.data.bundles import bundles, cause, move_id
 from manager.data.moving import describe, moves_of
+from manager.data.stop_order import running_on
 from manager.store import View
 
 
@@ -23,16 +19,16 @@ class Carried(NamedTuple):
 
     move: DataMove
     status: str
-    needed: bool = False
-    """The move is stopping its tasks, and one that depends on this task still runs."""
+    stops_later: bool = False
+    """The move is stopping its tasks, and this task's turn has not come."""
 
     @property
     def runs_on(self) -> bool:
         """Return whether the task stays on the source for now."""
-        return self.move.keeps_tasks or self.needed
+        return self.move.keeps_tasks or self.stops_later
 
 
-def carried(view: View, service_id: str, tasks: Iterable[Task]) -> dict[str, Carried]:
+def carried(view: View, service_id: str, tasks: Iterable[Task], now: int) -> dict[str, Carried]:
     """Return by id the tasks whose data is to leave their nodes. A move may have no record yet."""
     service = view.get(Service, service_id) if view.count(DataClaim) else None
     if service is None or not is_guarded(service.spec.labels):
@@ -48,14 +44,16 @@ def carried(view: View, service_id: str, tasks: Iterable[Task]) -> dict[str, Car
                     moves[id] = DataMove(
                         id=id, source_id=node.id, sources=bundle.sources, slots=slots, cause=why
                     )
-    return {
-        task.id: Carried(move, describe(view, move), _is_needed(view, move, task))
-        for move in moves.values()
-        if (source := view.get(Node, move.source_id)) is not None
-        and source.status.state is not NodeState.DOWN
-        for task in placed
-        if task.node_id == move.source_id and (task.service_name, task.slot) in move.slots
-    }
+    along = {}
+    for move in moves.values():
+        source = view.get(Node, move.source_id)
+        if source is None or source.status.state is NodeState.DOWN:
+            continue
+        status, later = describe(view, move), running_on(view, move, now)
+        for task in placed:
+            if task.node_id == move.source_id and (task.service_name, task.slot) in move.slots:
+                along[task.id] = Carried(move, status, task.id in later)
+    return along
 
 
 def stopping_with(view: View, task: Task) -> set[str]:
@@ -63,28 +61,3 @@ def stopping_with(view: View, task: Task) -> set[str]:
     moves = (move for move in view.all(DataMove) if move.phase is MovePhase.STOPPING)
     names = {name for move in moves if move.source_id == task.node_id for name, _ in move.slots}
     return {service.id for name in names if (service := view.by_name(Service, name))}
-
-
-def _is_needed(view: View, move: DataMove, task: Task) -> bool:
-    if move.phase is not MovePhase.STOPPING or task.status.state is not TaskState.RUNNING:
-        return False
-    running = {
-        other.service_name
-        for other in view.tasks_on_node(move.source_id)
-        if other.status.state is TaskState.RUNNING and (other.service_name, other.slot) in move.slots
-        if other.one_off is None
-    }
-    # Without the task's own dependencies, so that a cycle could not hold the move up for good.
-    others = running - _dependencies(view, task.service_name)
-    return any(task.service_name in _dependencies(view, name) for name in others)
-
-
-def _dependencies(view: View, name: str) -> set[str]:
-    """Return the names of the services that a service depends on, directly or through others."""
-    found, unvisited = set[str](), [name]
-    while unvisited:
-        if (service := view.by_name(Service, unvisited.pop())) is not None:
-            direct = {whole_name(service.spec, each.name) for each in depends_on(service.spec.labels)}
-            unvisited += direct - found
-            found |= direct
-    return found

@@ -79,7 +79,9 @@ def reconcile(snapshot: ServiceSnapshot) -> Plan:
         node, version = snapshot.nodes.get(node_id), versions.get(node_id, snapshot)
         reason = "" if node is None else unfit(task_spec(version.service), node)
         reason = reason or next((why for task in slot.runnable if (why := misplaced(version, task))), "")
-        if reason:
+        if reason and any(map(snapshot.is_upgrading, slot.runnable)):
+            seen_through.append(slot)
+        elif reason:
             for task in slot.runnable:
                 plan.do(Desire(task, TaskState.SHUTDOWN, reason))
             plan.notes[slot.name] = f"its task stops: {reason}"

@@ -5,8 +5,9 @@ from dataclasses import replace
 from cluster.objects import Cluster, ClusterImage, DataMove, Node, Service, Task
 from cluster.objects.user import team_stacks
 from cluster.rbac import STACK, Teams
-from cluster.seams import Clock, Random
+from cluster.seams import SECOND, Clock, Random
 from cluster.states import TaskState
+from cluster.values.stack_label import DEFAULTS
 from manager.controller.base import Controller
 from manager.controller.events import node_matters
 from manager.controller.plan import Plan, Step
@@ -21,6 +22,9 @@ from manager.orchestrator.rollout import recorded
 from manager.orchestrator.snapshot import ServiceSnapshot, TaskFactory, misplaced_on
 from manager.store import Event, Store, View
 from manager.store.service_keys import GLOBAL
+
+_RECHECK = 2 * SECOND
+"""A stop that is put off is decided again so often: no event marks a job's timeout or each upgrade's end."""
 
 
 class Orchestrator(Controller):
@@ -103,7 +107,21 @@ class Orchestrator(Controller):
             self._awaiting.add(subject)
         else:
             self._awaiting.discard(subject)
-        return reconcile(snapshot)
+        plan = reconcile(snapshot)
+        if _puts_off_a_stop(snapshot):
+            plan.wake(snapshot.now + _RECHECK, _RECHECK)
+        return plan
+
+
+def _puts_off_a_stop(snapshot: ServiceSnapshot) -> bool:
+    """Return whether a task that must leave its node waits for its turn, or for its upgrade's end."""
+    if any(along.stops_later for along in snapshot.carried.values()):
+        return True
+    return DEFAULTS in (snapshot.service.spec.labels or ()) and any(
+        misplaced_on(snapshot.nodes.get(task.node_id), task) and snapshot.is_upgrading(task)
+        for task in snapshot.tasks
+        if task.node_id and task.desired_state is TaskState.RUNNING
+    )
 
 
 def _updated_to_images(view: View, reference: str = "") -> set[str]:

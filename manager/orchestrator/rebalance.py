@@ -9,6 +9,7 @@ from cluster.objects import Node, Service, Task
 from cluster.states import NodeState, TaskState
 from manager.constraint.expression import attribute
 from manager.controller.loop import Reading
+from manager.data.upgrades import awaited_upgrade
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import group, update_paused
 from manager.orchestrator.task_move import moves_under_way
@@ -38,7 +39,7 @@ def moves(
         with reading(service):
             stays = view.claims_of(service.spec.name) or moving(view, tasks)
             move = None if stays else better_off(service, tasks, table, now)
-        if move is None or busy & {move[0].node_id, move[1]}:
+        if move is None or busy & {move[0].node_id, move[1]} or awaited_upgrade(view, move[0]):
             yield None
             continue
         busy |= {move[0].node_id, move[1]}

@@ -199,6 +199,10 @@ def replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, task: Task, verdi
     serving_on = to_relieve(snapshot, slot, task)
     if serving_on is task:
         stop = ()
+    elif serving_on is not None and not snapshot.dirty(serving_on):
+        # A move's successor was rejected while the old task runs on. That is no restart, but delays grow.
+        history = structs.replace(verdict.history, count=task.restarts.count, times=task.restarts.times)
+        verdict = Verdict(True, verdict.reason, verdict.delay, history)
     held = snapshot.holder(slot.number, slot.node_id) is not None
     wait = held or verdict.delay > 0 or not all(stopped(snapshot, other) for other in slot.tasks)
     new = snapshot.factory.new_task(

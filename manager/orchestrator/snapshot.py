@@ -29,6 +29,7 @@ from cluster.states import Availability, NodeState, TaskState, UpdateState
 from cluster.volumes.finishing import makes_way
 from cluster.volumes.local_data import started
 from manager.constraint.enforcer import violation
+from manager.data.upgrades import awaited_upgrade
 from manager.failover.awaited import NodesById, Waiting
 from manager.failover.data_node import LocalData
 from manager.orchestrator.data_moves import Carried, carried
@@ -191,7 +192,7 @@ class ServiceSnapshot:
     def carried(self) -> dict[str, Carried]:
         """Says by id which tasks go along with data that leaves their nodes."""
         view = self.factory.view
-        return carried(view, self.service.id, self.tasks) if view is not None else {}
+        return carried(view, self.service.id, self.tasks, self.now) if view is not None else {}
 
     @cached_property
     def has_manager_without_relief(self) -> bool:
@@ -218,6 +219,15 @@ class ServiceSnapshot:
         if task.spec_version and task.spec_version == self.service.spec_version:
             return False
         return dirty(self.service, task, self.nodes.get(task.node_id))
+
+    def is_upgrading(self, task: Task) -> bool:
+        """Return whether the task may be upgrading its data, so that no move stops it."""
+        view = self.factory.view
+        return (
+            view is not None
+            and self.nodes.get(task.node_id) is not None
+            and bool(awaited_upgrade(view, task))
+        )
 
     def holder(self, number: int, node_id: str = "") -> Task | None:
         """Return a task that was removed from this place, as by scaling down or a job's next run, and has not
@@ -316,7 +326,7 @@ def lost_to_shutdown(snapshot: ServiceSnapshot, task: Task) -> str:
 
 def misplaced(snapshot: ServiceSnapshot, task: Task) -> str:
     """Return why the task can't stay on its node, or "". A paused node keeps its tasks; one that is down,
-    those that are awaited; any node, those whose data is still being copied.
+    those that are awaited; any node, those whose data is still being copied or may be amid an upgrade.
 
     A task that another placement left alone is held to that one: its own is of the past.
     """
@@ -331,7 +341,8 @@ def misplaced(snapshot: ServiceSnapshot, task: Task) -> str:
     if task.spec.placement != placement and not snapshot.dirty(task):
         spec = msgspec.structs.replace(task.spec, placement=placement)
         task = msgspec.structs.replace(task, spec=spec)
-    return misplaced_on(snapshot.nodes.get(task.node_id), task) or lost_to_shutdown(snapshot, task)
+    reason = misplaced_on(snapshot.nodes.get(task.node_id), task) or lost_to_shutdown(snapshot, task)
+    return "" if reason and snapshot.is_upgrading(task) else reason
 
 
 def misplaced_on(node: Node | None, task: Task) -> str:

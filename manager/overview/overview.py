@@ -147,6 +147,7 @@ def _service(
     networks = (snapshot.view.get(Network, each.target) for each in attachments)
     limits = [_memory_limit(task) for task in standing.running]
     load = snapshot.board.reasons[AUTOSCALER].get(service.id, "")
+    wanted_ids = {task.id for task in standing.wanted}  # a waiting successor has the old task's count
     return ServiceRow(
         id=service.id,
         name=service.spec.name,
@@ -155,7 +156,7 @@ def _service(
         mode=mode_word(service.spec),
         running=len(standing.running),
         desired=standing.desired,
-        restarts=sum(task.restarts.count for task in standing.wanted),
+        restarts=sum(task.restarts.count for task in standing.wanted if task.relieves not in wanted_ids),
         ports=tuple(f"{port.published_port}:{port.target_port}/{port.protocol}" for port in ports),
         hosts=routed_names(service.spec),
         networks=tuple(network.spec.name for network in networks if network is not None),

@@ -7,6 +7,7 @@ from cluster.objects.data_move import MovePhase
 from cluster.objects.notifications import Told
 from cluster.values.problem import AFTER_NODE_DOWN, FIRST_COPY_TIMEOUT, Area, Kind, Level, Problem, copy_time
 from manager.data.moving import describe
+from manager.data.stop_order import awaited
 from manager.explain.formatting import host, sentence
 from manager.problems.snapshot import Detector, Snapshot
 from manager.store import View
@@ -52,7 +53,8 @@ def move_problems(view: View, seen: View, now: int, *, restricted: bool) -> Iter
             advice = "Its tasks use the data on the new node. Stop that container."
             yield problem._replace(advice=advice, causes=("retiring",))
         elif move.phase.under_way and now - move.since > 2 * FIRST_COPY_TIMEOUT + copy_time(move.size):
-            yield problem._replace(advice="It takes too long: look at both nodes' disks, and at their link.")
+            advice = "It takes too long: look at both nodes' disks, and at their link."
+            yield problem if awaited(view, move) else problem._replace(advice=advice)
         elif move.phase.under_way or move.phase is MovePhase.WAITING:
             yield problem.planned()
 

@@ -11,6 +11,7 @@ from cluster.values.problem import Area, Kind, Level, Problem
 from manager.data.moving import moves_of
 from manager.deployments.releases import newest
 from manager.explain.formatting import sentence
+from manager.explain.leaving import stays
 from manager.images.holders import up
 from manager.images.needs import served_by
 from manager.images.problems import image_key
@@ -157,6 +158,18 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
         if problem := _of_job(snapshot, standing) or _of_missing_tasks(snapshot, standing):
             yield problem
         yield from _of_update(snapshot, standing.service)
+        yield from _of_stay(snapshot, standing)
+
+
+def _of_stay(snapshot: Snapshot, standing: Standing) -> Iterator[Problem]:
+    """A service may have all its tasks, and yet hold up a drain."""
+    service = standing.service
+    if stay := next(stays(snapshot.view, service, standing.wanted), None):
+        kind = BY_CAUSE[cause_of_end(stay.rejected)] if stay.rejected else NOT_READY
+        problem = of_service(
+            service, kind, "stay", sentence(f"service {service.spec.name}: {stay.why}"), stay.advice
+        )
+        yield problem if stay.rejected else problem.planned()
 
 
 def _of_job(snapshot: Snapshot, standing: Standing) -> Problem | None:

@@ -1,0 +1,106 @@
+"""The tasks of a move stop in turns, so that no work is cut off and servers are away only briefly. Pure.
+
+Within a turn, tasks stop before those that they depend on. Otherwise a request in a proxy would wait for the
+stopped server behind it, whose move waits for the proxy to finish that request.
+"""
+
+from enum import IntEnum
+
+from cluster.api.deployments import SAFE
+from cluster.extensions.depends_on import depends_on, whole_name
+from cluster.objects import DataMove, Service, Task
+from cluster.objects.data_move import MovePhase
+from cluster.seams import SECOND
+from cluster.spec.effective import stop_grace_period
+from cluster.states import TaskState
+from cluster.values.stack_label import DEFAULTS
+from cluster.volumes.finishing import is_server
+from manager.data.upgrades import awaited_upgrade
+from manager.store import View
+
+JOB_TIMEOUT = 600 * SECOND
+"""A move stops a job's task once that has run for so long."""
+
+
+class _Turn(IntEnum):
+    """A task runs on until those of all earlier turns have ended."""
+
+    UPGRADE = 0
+    """It is not stopped, and gets a later turn when it is ready."""
+    JOB = 1
+    """It may end by itself."""
+    WORKER = 2
+    SERVER = 3
+
+
+def running_on(view: View, move: DataMove, now: int) -> set[str]:
+    """Return the ids of the tasks that a move in its phase STOPPING does not stop yet."""
+    turns = _turns(view, move) if move.phase is MovePhase.STOPPING else {}
+    if not turns:
+        return set()
+    present = min(turns)
+    later = {task.id for turn, tasks in turns.items() if turn > present for task in tasks}
+    tasks = turns[present]
+    if present is _Turn.UPGRADE:
+        return later | {task.id for task in tasks}
+    if present is _Turn.JOB:
+        return later | {task.id for task in tasks if now - (task.running_at or task.created_at) < JOB_TIMEOUT}
+    needed = _needed(view, {task.service_name for task in tasks})
+    return later | {task.id for task in tasks if task.running and task.service_name in needed}
+
+
+def awaited(view: View, move: DataMove) -> str:
+    """Return which task a move waits for, and why; "" if none. An upgrade already holds up the copying."""
+    turns = _turns(view, move) if move.phase in (MovePhase.COPYING, MovePhase.STOPPING) else {}
+    if _Turn.UPGRADE in turns:
+        return awaited_upgrade(view, turns[_Turn.UPGRADE][0])
+    if not turns or move.phase is MovePhase.COPYING:
+        return ""
+    present = min(turns)
+    task = max(turns[present], key=lambda each: (each.desired_state.stops, _grace(each), each.id))
+    name = f"task {task.service_name}.{task.slot}"
+    if present is _Turn.JOB and not task.desired_state.stops:
+        return f"{name} to finish its run, which is stopped after {JOB_TIMEOUT / SECOND:g} s"
+    return f"{name} to stop; its grace period is {_grace(task) / SECOND:g} s"
+
+
+def _grace(task: Task) -> int:
+    return stop_grace_period(task.spec.container_spec)
+
+
+def _turns(view: View, move: DataMove) -> dict[_Turn, list[Task]]:
+    """Return the move's tasks whose programs may be running on the source."""
+    turns: dict[_Turn, list[Task]] = {}
+    for task in view.tasks_on_node(move.source_id):
+        goes_along = task.one_off is None and (task.service_name, task.slot) in move.slots
+        if goes_along and (turn := _turn(view, task)) is not None:
+            turns.setdefault(turn, []).append(task)
+    return turns
+
+
+def _turn(view: View, task: Task) -> _Turn | None:
+    if awaited_upgrade(view, task):
+        return _Turn.UPGRADE
+    if not TaskState.STARTING <= task.status.state <= TaskState.RUNNING:
+        return None
+    if task.job_iteration is not None and task.service_labels.get(DEFAULTS) == SAFE:
+        return _Turn.JOB
+    is_published = task.endpoint is not None and bool(task.endpoint.ports)
+    return _Turn.SERVER if is_published or is_server(task) else _Turn.WORKER
+
+
+def _needed(view: View, names: set[str]) -> set[str]:
+    """Return those of these services that another of them depends on. A cycle holds nothing up."""
+    needs = {name: _dependencies(view, name) for name in names}
+    return {name for name in names if any(name in needs[other] for other in names - needs[name])}
+
+
+def _dependencies(view: View, name: str) -> set[str]:
+    """Return the names of the services that a service depends on, directly or through others."""
+    found, unvisited = set[str](), [name]
+    while unvisited:
+        if (service := view.by_name(Service, unvisited.pop())) is not None:
+            direct = {whole_name(service.spec, each.name) for each in depends_on(service.spec.labels)}
+            unvisited += direct - found
+            found |= direct
+    return found

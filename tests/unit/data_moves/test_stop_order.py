@@ -1,0 +1,103 @@
+"""A move cuts no upgrade or job off, and stops its servers last."""
+
+import pytest
+
+from cluster.objects import Task, TaskStatus
+from cluster.seams import SECOND
+from cluster.states import Availability, TaskReason, TaskState
+from manager.data.stop_order import JOB_TIMEOUT
+from tests.unit.data_moves.cluster import make, on_host1, running, stateful
+from tests.unit.deployments.live import PATH, Live, service
+
+
+async def explained(live: Live, name: str) -> str:
+    return str(await live.api.ok("GET", f"/shoal/services/shop_{name}/explain"))
+
+
+def nodes(live: Live, *names: str) -> list[str]:
+    return [task.node_id for name in names for task in running(live, name)]
+
+
+@pytest.mark.parametrize(("source", "after"), [("shop_data", ["host2"]), ("/srv/data", [])])
+async def test_a_drain_waits_for_an_upgrade(source: str, after: list[str]) -> None:
+    async with on_host1(stateful("db", source, port=80)) as live:
+        await live.post(stateful("db", source, port=80, image="slow"))
+        await live.run(5)
+        (task,) = (each for each in live.view.all(Task) if each.status.state is TaskState.STARTING)
+        wait = "waits for task shop_db.1, which may be upgrading its data. `shoal cancel --stack shop` ends"
+        assert wait in str(await live.api.ok("GET", "/shoal/nodes/host1/drain"))
+        await make(live, "host1", Availability.DRAIN)
+        await live.run(10)
+        assert wait in await explained(live, "db")
+        await live.run(50)
+        assert live.view.get(Task, task.id).running_at
+        assert nodes(live, "db") == after
+
+
+@pytest.mark.parametrize("command", ["cancel", "rollback"])
+async def test_the_advice_ends_the_wait_for_an_upgrade(command: str) -> None:
+    async with on_host1(stateful("db", "shop_data", port=80)) as live:
+        await live.post(stateful("db", "shop_data", port=80, image="deaf"))
+        await live.run(5)
+        await make(live, "host1", Availability.DRAIN)
+        for _ in range(65 if command == "rollback" else 1):
+            await live.clock.advance(10 * SECOND)
+            await live.run(0)
+        await live.run(2)
+        assert f"`shoal {command} --stack shop` ends the wait" in await explained(live, "db")
+        await (live.api.ok("POST", f"{PATH}/2/cancel") if command == "cancel" else live.roll_back())
+        await live.run(15)
+        assert nodes(live, "db") == ["host2"]
+
+
+async def test_servers_and_their_proxy_serve_until_the_worker_has_ended() -> None:
+    web = stateful("web", "shop_up", labels={"shoal.depends-on": "worker"})
+    proxy = stateful("proxy", "shop_up", read_only=True, labels={"shoal.depends-on": "web"})
+    async with on_host1(web, proxy, stateful("worker", "shop_up", image="deaf")) as live:
+        (worker,) = running(live, "worker")
+        live.amend = lambda task, status: task.status if task.id == worker.id else status
+        await make(live, "host1", Availability.DRAIN)
+        await live.run(8)
+        assert live.view.get(Task, worker.id).desired_state.stops
+        assert nodes(live, "web", "proxy") == ["host1"] * 2
+        assert "waits for task shop_worker.1 to stop" in await explained(live, "web")
+        live.amend = lambda _, status: status
+        await live.run(20)
+        assert nodes(live, "web", "proxy", "worker") == ["host2"] * 3
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+async def test_a_running_job_may_finish(hangs: bool) -> None:
+    job = stateful("report", "shop_up", image="long")
+    job["Spec"]["Mode"] = {"ReplicatedJob": {}}
+    async with on_host1(web := stateful("web", "shop_up")) as live:
+        await live.post(web, job)
+        await live.run(5)
+        (run,) = live.view.tasks_of_service(live.service("report").id)
+        await make(live, "host1", Availability.DRAIN)
+        await live.run(8)
+        assert nodes(live, "web") == ["host1"]
+        assert "waits for task shop_report.1 to finish its run" in await explained(live, "web")
+        if hangs:
+            live.amend = lambda task, status: task.status if status.state is TaskState.COMPLETE else status
+            await live.clock.advance(JOB_TIMEOUT)
+        await live.run(30)
+        assert nodes(live, "web") == ["host2"]
+        assert hangs or live.view.get(Task, run.id).status.state is TaskState.COMPLETE
+
+
+async def test_rejected_successors_are_a_problem_and_no_restarts() -> None:
+    async with on_host1(service("web", port=80)) as live:
+        rejected = TaskStatus(state=TaskState.REJECTED, error="no such image", reason=TaskReason.NO_IMAGE)
+        live.amend = lambda task, status: status if task.node_id == "host1" else rejected
+        await make(live, "host1", Availability.DRAIN)
+        await live.run(30)
+        assert nodes(live, "web") == ["host1"]
+        explanation = await explained(live, "web")
+        assert "has rejected its successor: no such image" in explanation
+        assert "service-no-image" in explanation
+        live.amend = lambda _, status: status
+        await live.run(40)
+        (moved,) = running(live, "web")
+        assert moved.node_id != "host1"
+        assert moved.restarts.count == 0
