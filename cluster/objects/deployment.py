@@ -106,7 +106,8 @@ class Deployment(StoreObject, frozen=True):
     """It only restarts tasks of the good release of this number."""
     routes: dict[str, RouteState] = {}
     doubted: dict[str, RouteDoubt] = {}
-    """Both are by service id."""
+    probed: dict[str, int] = {}
+    """The routes gave these HTTP statuses when it began. All three are by service id."""
     kept: tuple[str, ...] = ()
     """Its rollback has left the services of these names on the new version, for their data's sake."""
     failing: tuple[str, ...] = ()

@@ -4,6 +4,8 @@ import msgspec
 
 NO_ANSWER = 0
 """A probe that gets no HTTP answer in time has this status."""
+NOT_SENT = -1
+"""A probe that its node can't send has this status, which says nothing about the task."""
 
 
 class TaskUsage(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -62,6 +64,13 @@ class Probe(msgspec.Struct, frozen=True, omit_defaults=True):
     scheme: str = "http"
 
 
+class ProbeResult(msgspec.Struct, frozen=True):
+    """A probe has got this HTTP status. `sent_at` is by the node's monotonic clock, in ns."""
+
+    status: int
+    sent_at: int
+
+
 class NodeUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """Node usage has the busy time of all CPUs since the node's start (ns), and memory and disk in bytes."""
 
@@ -78,8 +87,8 @@ class NodeUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """This maps service ids to their HTTP requests since the node began to count."""
     trials: dict[str, TrialUsage] | None = None
     """This has the trials that the leader named, by service id; None from an older Shoal, which has none."""
-    probed: dict[str, int] = {}
-    """The probes that the leader asked for have got these HTTP statuses, by service id."""
+    probed: dict[str, ProbeResult] | None = None
+    """These probes have ended since the last sample, by service id; None from an older Shoal."""
 
 
 class Rate(msgspec.Struct, frozen=True, omit_defaults=True):

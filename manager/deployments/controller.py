@@ -15,7 +15,7 @@ from manager.deployments.judging.routes import Traffic
 from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.releases import history, newest
 from manager.deployments.restore_points.taking import awaits_backup, drop_needless_runs, take_backup
-from manager.dispatcher.queries.answers import Answers
+from manager.dispatcher.queries.answers import Heard
 from manager.orchestrator.updates.request_errors import proxies
 from manager.store import Event, Store, View
 from manager.store.tables import stack_of
@@ -24,7 +24,7 @@ _IN_A_TURN = 16
 _COUNT_INTERVAL = 10 * SECOND
 """After a release, requests are counted this often for a while, so that errors soon become a problem."""
 
-AskRoutes = Callable[[Collection[str], Mapping[str, Probe]], Mapping[str, Answers]]
+AskRoutes = Callable[[Collection[str], Mapping[str, Probe]], Heard]
 """As `Dispatcher.answers`."""
 
 
@@ -41,14 +41,14 @@ class Deployer(Controller):
         clock: Clock,
         rng: Random,
         generation: Callable[[], int] = lambda: 0,
-        ask_routes: AskRoutes = lambda nodes, probes: {},
+        ask_routes: AskRoutes = lambda nodes, probes: Heard(),
     ) -> None:
         """`generation`: how many times a new cluster was forced or restored, by Raft's log."""
         super().__init__(store, clock)
         self._rng, self._generation = rng, generation
         self._began = store.view().index
         self._ask_routes = ask_routes
-        self._answers: Mapping[str, Answers] = {}
+        self._heard = Heard()
         self._questions: list[Traffic] = []
 
     def subjects(self, view: View) -> set[str]:
@@ -74,7 +74,7 @@ class Deployer(Controller):
 
     async def reconcile(self) -> int | None:
         """Decide with the routes' latest answers, then ask the nodes what the decisions want to know."""
-        self._answers = self._ask_routes((), {})
+        self._heard = self._ask_routes((), {})
         until = await super().reconcile()
         if self._questions:
             probes = {id: probe for traffic in self._questions for id, probe in traffic.probes.items()}
@@ -97,7 +97,7 @@ class Deployer(Controller):
             return Plan()
         if releases[0].status.active and releases[0].generation < self._generation():
             return abandon(Context(releases[0], now, self._rng))
-        traffic = Traffic(self._answers, self.clock.now())
+        traffic = Traffic(self._heard, self.clock.now())
         if (cancellation := drop_needless_runs(view, releases[0])).steps:
             return cancellation
         if awaits_backup(view, releases[0], now):  # without its stopwatch, so all waits begin anew afterwards

@@ -111,8 +111,8 @@ class _Decision:
     def roll_out(self) -> Ending | None:
         view, deployment = self._view, self._deployment
         if self._routes.needs_baseline():
-            if routes := self._routes.baseline():
-                self.plan.do(NoteRoutes(replace(deployment, routes=routes)))
+            if noted := self._routes.baseline():
+                self.plan.do(NoteRoutes(noted))
             return None
 
         survey = forward(view, deployment, self._context.now)
@@ -136,7 +136,7 @@ class _Decision:
         self._note_doubts(verdict)
         if self.plan.steps or running or pending or verdict.pending or self._awaits_own_rollbacks(failed):
             return None
-        return endings.after_last_step(view, deployment, survey, verdict.failures)
+        return endings.after_last_step(view, deployment, survey, verdict)
 
     def roll_back(self) -> Ending | None:
         survey = backward(self._view, self._deployment, self._context.now)
@@ -178,7 +178,9 @@ class _Decision:
         broken = [each for each in failures if before[each.step.object_id] is not RouteState.FAILING]
         for step in suspects(self._view, broken[0].step, survey.steps) if broken else ():
             if task := serving_task(self._view, step):
-                task = replace(task, status=replace(task.status, error="requests get server errors"))
+                task = replace(
+                    task, status=replace(task.status, error="requests get server errors or no answer")
+                )
             if step.state is StepState.APPLIED:
                 self.plan.do(Fail(step, Standing(Progress.FAILED, broken[0].text, task)))
 

@@ -34,7 +34,7 @@ from manager.controller.loop import ControlLoop
 from manager.dispatcher.activation import ServiceActivity
 from manager.dispatcher.channel import Channel, ChannelClosed, PeerIdentity
 from manager.dispatcher.liveness import SLOWEST, heartbeat_period
-from manager.dispatcher.queries.answers import Answers
+from manager.dispatcher.queries.answers import Heard
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
 from manager.dispatcher.registration import is_valid_hello, register
@@ -232,9 +232,9 @@ class Dispatcher(ControlLoop):
         call requests new values, which a later call returns. The result is empty on a follower."""
         return self._term.inquiries.usage(tasks) if self._term is not None else {}
 
-    def answers(self, node_ids: Collection[str], probes: Mapping[str, Probe]) -> Mapping[str, Answers]:
-        """Return the routes' recent answers by service id, and request new ones; empty on a follower."""
-        return self._term.inquiries.answers(node_ids, probes) if self._term is not None else {}
+    def answers(self, node_ids: Collection[str], probes: Mapping[str, Probe]) -> Heard:
+        """Return the routes' recent answers, and request new ones; empty on a follower."""
+        return self._term.inquiries.answers(node_ids, probes) if self._term is not None else Heard()
 
     def counters(self) -> Mapping[str, NodeUsage]:
         """Return all nodes' recent usage counters by node id, and request new ones; empty on a follower."""

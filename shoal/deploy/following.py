@@ -109,7 +109,7 @@ def follow(
     result.status = Status.UNCHANGED if now.unchanged else _STATUSES.get(now.status, Status.FAILED)
     if result.status not in (Status.DEPLOYED, Status.UNCHANGED):
         result.error, result.failures = "\n".join(_ending(engine, now)), list(failures.values())
-    elif now.failing and not now.unchanged:
+    elif not now.unchanged:
         result.warnings += now.message.splitlines()
     result.kept = now.kept
     canaries = [step.name for step in now.steps if step.progress is Progress.CANARY]

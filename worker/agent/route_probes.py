@@ -6,34 +6,64 @@ The request goes straight to the task. It needs no password or certificate, and 
 import asyncio
 import re
 import socket
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from urllib.parse import quote
 
+from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
-from cluster.protocol.usage import NO_ANSWER, Probe
+from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, ProbeResult
+from cluster.seams import Clock
 from netplane.kernel import netns
 from netplane.plane import NetPlane
 from worker.model.task_ids import container_id
 
-_TIMEOUT_SECONDS = 2.0
+_TIMEOUT_SECONDS = 15.0
+"""This is long, so that a page on an overloaded machine is not taken for one that hangs."""
+_BODY_SECONDS = 1.0
+_SAMPLE_DELAY_SECONDS = 0.5
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])")
 
 
-async def probe_all(network: NetPlane, probes: Mapping[str, Probe]) -> dict[str, int]:
-    """Return the HTTP status that each probe gets, under the probe's key."""
-    statuses = await asyncio.gather(*(_probe(network, probe) for probe in probes.values()))
-    return dict(zip(probes, statuses, strict=True))
+class Prober:
+    """Probes run in the background, one for each service, so that a slow page holds up no usage sample."""
+
+    def __init__(self, clock: Clock, send: Callable[[Probe], Awaitable[int]]) -> None:
+        self._clock, self._send = clock, send
+        self._running: dict[str, asyncio.Task[ProbeResult]] = {}
+
+    async def results(self, probes: Mapping[str, Probe]) -> dict[str, ProbeResult]:
+        """Begin these probes, and return the results that are new since the last call, by service id."""
+        results = self._take_results()
+        idle = probes.keys() - self._running.keys()
+        if begun := {id: asyncio.create_task(self._run(probes[id]), name="route probe") for id in idle}:
+            self._running |= begun
+            await asyncio.wait(begun.values(), timeout=_SAMPLE_DELAY_SECONDS)
+        return results | self._take_results()
+
+    async def stop(self) -> None:
+        """Cancel the probes that are under way."""
+        running, self._running = self._running, {}
+        await cancel_and_wait(*running.values())
+
+    async def _run(self, probe: Probe) -> ProbeResult:
+        sent_at = self._clock.monotonic()
+        return ProbeResult(await self._send(probe), sent_at)
+
+    def _take_results(self) -> dict[str, ProbeResult]:
+        ended = [id for id, task in self._running.items() if task.done()]
+        return {id: self._running.pop(id).result() for id in ended}
 
 
-async def _probe(network: NetPlane, probe: Probe) -> int:
+async def send_probe(network: NetPlane, probe: Probe) -> int:
+    """Return the status that a probe gets from a task of this node."""
     sandbox = network.sandboxes().get(container_id(probe.task_id))
     if sandbox is None or sandbox.netns is None:
-        return NO_ANSWER
+        return NOT_SENT
     try:
         with await netns.inside(sandbox.netns, socket.socket) as connection:
             return await status_of(connection, probe)
     except (ShoalError, OSError):
-        return NO_ANSWER
+        return NOT_SENT
 
 
 async def status_of(connection: socket.socket, probe: Probe) -> int:
@@ -45,13 +75,17 @@ async def status_of(connection: socket.socket, probe: Probe) -> int:
     loop, start = asyncio.get_running_loop(), b""
     connection.setblocking(False)
     try:
-        async with asyncio.timeout(_TIMEOUT_SECONDS):
+        async with asyncio.timeout(_TIMEOUT_SECONDS) as timeout:
             await loop.sock_connect(connection, ("127.0.0.1", probe.port))
             await loop.sock_sendall(connection, request.encode())
             # Read to the end, as servers log an error if their client leaves early.
             while data := await loop.sock_recv(connection, 65536):
+                if not start:
+                    timeout.reschedule(loop.time() + _BODY_SECONDS)
                 start = (start + data)[:32]
                 await asyncio.sleep(0)  # an endless answer must not hold the event loop
+    except ConnectionRefusedError:
+        return NOT_SENT  # the program may listen only at the task's own address
     except (TimeoutError, ConnectionError):
         pass  # the status may have arrived before
     status = _STATUS_LINE.match(start)

@@ -113,7 +113,8 @@ class Deadlines:
             limit, elapsed = START_TIMEOUT, self._stopwatch.elapsed(task.id, (task.status.state,))
         if self._wake_after(limit - elapsed):
             return ""
-        return f"is not ready after {limit / SECOND:.0f} s (--timeout): {standing.text}"
+        origin = "--timeout" if self._deployment.timeout else "the default limit; --timeout sets another"
+        return f"is not ready after {limit / SECOND:.0f} s ({origin}): {standing.text}"
 
     def _has_start_timeout(self, step: DeploymentStep, task: Task) -> bool:
         if self._deployment.timeout:

@@ -10,7 +10,7 @@ from cluster.seams import SECOND
 from cluster.states import UpdateState
 from manager.data.upgrades import has_data
 from manager.deployments.judging.deadlines import TIMEOUT
-from manager.deployments.judging.routes import RouteFailure, serving_task
+from manager.deployments.judging.routes import RouteFailure, Verdict, serving_task
 from manager.deployments.judging.survey import Survey
 from manager.deployments.kinds.services import interference, keeps_change
 from manager.deployments.releases import history, inherited
@@ -42,12 +42,11 @@ def after_failure(view: View, deployment: Deployment, failed: Sequence[Deploymen
     return Ending(DeploymentStatus.FAILED, reasons) if overtaken or refused else None
 
 
-def after_last_step(
-    view: View, deployment: Deployment, survey: Survey, routes: Sequence[RouteFailure]
-) -> Ending:
+def after_last_step(view: View, deployment: Deployment, survey: Survey, verdict: Verdict) -> Ending:
     """Return the end of a deployment that has nothing left to write or to wait for."""
     blocked = [step for step in survey.steps if step.id in survey.blocked]
     failed, canaries = survey.having(Progress.FAILED), survey.having(Progress.CANARY)
+    routes = verdict.failures
     failing = _names(route.step for route in routes)
     if canaries and not failed:
         texts = [f"service {step.name}: {survey.standings[step.id].text}" for step in canaries]
@@ -56,7 +55,9 @@ def after_last_step(
     if not failed and not blocked:
         # These routes did not work before either. That is no fault of a release, but a rollback was in vain.
         status = DeploymentStatus.FAILED if routes and deployment.restores else DeploymentStatus.DEPLOYED
-        return Ending(status, _listed(route.text for route in routes), failing=failing)
+        return Ending(
+            status, _listed([*(route.text for route in routes), *verdict.warnings]), failing=failing
+        )
     in_vain = (f"service {step.name} {survey.standings[step.id].text} in vain" for step in blocked[:1])
     reasons = _listed([step.error for step in failed] or in_vain)
     half_done = any(step.stage < Stage.CLEAN_UP for step in blocked)

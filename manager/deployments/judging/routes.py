@@ -2,18 +2,21 @@
 
 Before its first write, a deployment notes which routes work. It watches them from when all its tasks are
 ready, while these are on probation anyway. So the errors of a gap don't count, and a good release takes no
-longer. Where visitors send too few requests, probes stand in for them.
+longer. A route passes on evidence, never because time has passed in silence: a probe has got a good answer,
+and the proxies' counts of the watched time have arrived and are not mostly errors.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from cluster.api.deployments import Progress
 from cluster.extensions.http import HTTP1, http_routes
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState, Stage, StepKind
-from cluster.protocol.usage import NO_ANSWER, Probe, RequestUsage
+from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, RequestUsage
 from cluster.seams import MILLISECOND, SECOND
 from cluster.volumes.task_data import data_of_spec
 from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_while_listening
@@ -22,27 +25,31 @@ from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey
 from manager.deployments.releases import history
 from manager.deployments.safe_defaults import takes_traffic
-from manager.dispatcher.queries.answers import Answers
+from manager.dispatcher.queries.answers import Answers, Heard
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.updates.request_errors import mostly_fail, proxies
 from manager.store import View
 
 ENOUGH_REQUESTS = 5
-"""A route is judged by this many of its latest requests. With fewer, it is probed too."""
+"""A route is judged by this many of its latest requests."""
 MIN_ERRORS = 3
-MIN_WATCH = 3 * SECOND
+MIN_COUNTED = 2 * SECOND
+"""Each proxy's counts must cover this much of the watched time."""
+REPORT_TIMEOUT = 30 * SECOND
+"""Late reports of nodes are awaited this long. Then the release goes on with a warning."""
+_TELL_DOUBT_AFTER = 3 * SECOND
 ERROR_TIMEOUT = 10 * SECOND
 """A route fails once it has answered mostly with errors for this long. Programs need time to reconnect."""
-_FIRST_PROBE_TIMEOUT = 3 * SECOND
-_UNAVAILABLE = (502, 503, 504)
+_FIRST_PROBE_TIMEOUT = 5 * SECOND
+_UNAVAILABLE = (NO_ANSWER, 502, 503, 504)
 """A server gives these answers while it, or the program behind it, still starts."""
 
 
 @dataclass
 class Traffic:
-    """A decision reads the `answers` known at the time `now`, and leaves here what to ask the nodes next."""
+    """A decision reads what was `heard` by the time `now`, and leaves here what to ask the nodes next."""
 
-    answers: Mapping[str, Answers]
+    heard: Heard
     now: int
     probes: dict[str, Probe] = field(default_factory=dict)
     next_look: int = 0
@@ -50,7 +57,7 @@ class Traffic:
 
 
 class RouteFailure(NamedTuple):
-    """The route of a step's service keeps answering with errors."""
+    """The route of a step's service keeps answering with errors, or not at all."""
 
     step: DeploymentStep
     text: str
@@ -63,6 +70,15 @@ class Verdict(NamedTuple):
     pending: bool = False
     failures: Sequence[RouteFailure] = ()
     doubted: dict[str, RouteDoubt] = {}
+    warnings: Sequence[str] = ()
+
+
+class _Fault(NamedTuple):
+    """This keeps a route from passing. It `is_proven` once enough requests have shown it."""
+
+    text: str
+    is_proven: bool
+    of_probes: bool = False
 
 
 class RouteWatch:
@@ -73,25 +89,30 @@ class RouteWatch:
 
     def needs_baseline(self) -> bool:
         """Return whether the deployment has routes to watch, and has yet to note which of them work."""
-        if not self._deployment.rolls_back or self._deployment.routes:
+        if not self._deployment.safe or self._deployment.backup or self._deployment.routes:
             return False
         steps = self._view.steps_of(self._deployment.id)
         return any(s.changed for s in steps) and any(map(_is_watched, steps)) and bool(proxies(self._view))
 
-    def baseline(self) -> dict[str, RouteState] | None:
-        """Return the state of each route by its service's id, or None while a probe is awaited."""
+    def baseline(self) -> Deployment | None:
+        """Return the deployment with the present state of its routes, or None while a probe is awaited."""
         elapsed = self._stopwatch.elapsed("baseline")
         last_release = max(each.ended_at for each in history(self._view, self._deployment.stack))
         self._traffic.next_look = 50 * MILLISECOND
-        states = {}
+        states, probed = {}, {}
         for step in filter(_is_watched, self._view.steps_of(self._deployment.id)):
-            answers = self._traffic.answers.get(step.object_id, Answers())
-            probes = answers.since(self._traffic.now - elapsed).probes
-            if not probes and elapsed < _FIRST_PROBE_TIMEOUT:
+            id, service = step.object_id, self._view.get(Service, step.object_id)
+            if not (step.was_ready and service and http_routes(service.spec)):
+                states[id] = RouteState.FAILING
+                continue
+            answers = self._traffic.heard.answers.get(id, Answers())
+            if probes := answers.since(self._traffic.now - elapsed).probes:
+                probed[id] = probes[-1][1]
+            elif elapsed < _FIRST_PROBE_TIMEOUT:
                 self._probe(step)
             requests = answers.latest(ENOUGH_REQUESTS, heard_after=last_release)
-            states[step.object_id] = _state_before(step, requests, probes[-1][1] if probes else NO_ANSWER)
-        return None if self._traffic.probes else states
+            states[id] = _state_before(requests, probed.get(id, NO_ANSWER))
+        return None if self._traffic.probes else replace(self._deployment, routes=states, probed=probed)
 
     def verdict(self, survey: Survey) -> Verdict:
         """Judge the routes by their answers since all tasks are ready."""
@@ -111,36 +132,43 @@ class RouteWatch:
         ]
         failures = [failure for verdict in verdicts for failure in verdict.failures]
         doubted = {id: doubt for verdict in verdicts for id, doubt in verdict.doubted.items()}
-        return Verdict(any(verdict.pending for verdict in verdicts), failures, doubted)
+        warnings = [warning for verdict in verdicts for warning in verdict.warnings]
+        return Verdict(any(verdict.pending for verdict in verdicts), failures, doubted, warnings)
 
     def _judge(self, step: DeploymentStep, watched_for: int) -> Verdict:
-        state = self._deployment.routes[step.object_id]
-        answers = self._traffic.answers.get(step.object_id, Answers()).since(self._traffic.now - watched_for)
-        requests = answers.latest(ENOUGH_REQUESTS)
+        id, now, wait = step.object_id, self._traffic.now, f"errors {step.id}"
+        answers = self._traffic.heard.answers.get(id, Answers()).since(now - watched_for)
         statuses = [status for _, status in answers.probes[-MIN_ERRORS:]]
-        last_status = statuses[-1] if statuses else NO_ANSWER
-        goes_by_probes = requests.requests < ENOUGH_REQUESTS and state is not RouteState.UNPROBED
-        if goes_by_probes or mostly_fail(requests):
-            self._probe(step)
-        probe_fails = last_status >= 500 or (last_status == NO_ANSWER and state is RouteState.WORKING)
-        requests_fail = mostly_fail(requests) and not _has_recovered(answers)
-        wait = f"errors {step.id}"
-        if not requests_fail and not (goes_by_probes and probe_fails):
+        self._probe(step)
+        fault = _fault_of_requests(answers)
+        if id in self._traffic.probes and self._deployment.routes[id] is not RouteState.UNPROBED:
+            # Only the watch's second half shows that visitors are served: old tasks finish requests, too.
+            of_probes = _fault_of_probes(statuses, answers.since(now - watched_for // 2))
+            fault = fault if fault and fault.is_proven else of_probes or fault
+        if fault is None:
             self._stopwatch.stop(wait)
-            return Verdict(pending=watched_for < MIN_WATCH)
+            if not self._has_counted(watched_for, MIN_COUNTED):
+                return _await_reports(step, watched_for)
+            return Verdict(warnings=_rejections(step, self._deployment.probed.get(id, NO_ANSWER), statuses))
 
-        limit, upgrading = self._error_limit(step, unavailable=any(each in _UNAVAILABLE for each in statuses))
-        if (doubted_for := min(watched_for, self._stopwatch.elapsed(wait))) < limit:
-            doubt = RouteDoubt.UPGRADING if upgrading else RouteDoubt.ERRORS
-            return Verdict(pending=True, doubted={step.object_id: doubt} if doubted_for >= MIN_WATCH else {})
-        if requests_fail and requests.failed >= MIN_ERRORS:
-            evidence = f"{requests.failed} of its last {requests.requests} requests have failed"
-        elif goes_by_probes and sum(status >= 500 for status in statuses) >= MIN_ERRORS:
-            evidence = f"Shoal's own GET requests get status {last_status}"
-        else:
-            return Verdict()
-        text = f"the route of service {step.name} answers with server errors (5xx): {evidence}"
-        return Verdict(failures=[RouteFailure(step, text, upgrading)])
+        is_silent = id in self._traffic.probes and not statuses
+        unavailable = is_silent or any(status in _UNAVAILABLE for status in statuses)
+        limit, upgrading = self._error_limit(step, unavailable=unavailable)
+        doubted_for = min(watched_for, self._stopwatch.elapsed(wait))
+        doubt = RouteDoubt.UPGRADING if upgrading else RouteDoubt.ERRORS
+        if doubted_for < limit:
+            return Verdict(pending=True, doubted={id: doubt} if doubted_for >= _TELL_DOUBT_AFTER else {})
+        text = f"the route of service {step.name} {fault.text}"
+        if fault.is_proven:
+            return Verdict(failures=[RouteFailure(step, text, upgrading)])
+        awaits_probes = fault.of_probes and self._deployment.routes[id] is RouteState.WORKING
+        if awaits_probes or not self._has_counted(watched_for, ERROR_TIMEOUT):
+            # A short --timeout ends before three probes can have timed out.
+            return _await_reports(step, doubted_for - max(limit, START_TIMEOUT))
+        return Verdict(warnings=[text])
+
+    def _has_counted(self, watched_for: int, duration: int) -> bool:
+        return self._traffic.heard.has_counted(proxies(self._view), self._traffic.now - watched_for, duration)
 
     def _error_limit(self, step: DeploymentStep, *, unavailable: bool) -> tuple[int, bool]:
         """Return how long a route may answer with errors, and whether its service may be upgrading data."""
@@ -183,12 +211,52 @@ def _is_watched(step: DeploymentStep) -> bool:
     return step.service.update_config is None or step.service.update_config.failure_action != "continue"
 
 
-def _state_before(step: DeploymentStep, requests: RequestUsage, probed: int) -> RouteState:
-    if not step.was_ready or (mostly_fail(requests) and requests.failed >= MIN_ERRORS):
+def _state_before(requests: RequestUsage, probed: int) -> RouteState:
+    if mostly_fail(requests) and requests.failed >= MIN_ERRORS:
         return RouteState.FAILING
     if probed >= 500:  # perhaps only that page fails, and visitors ask for others
         return RouteState.UNPROBED if requests.requests and not requests.failed else RouteState.FAILING
-    return RouteState.UNPROBED if probed == NO_ANSWER else RouteState.WORKING
+    return RouteState.UNPROBED if probed in (NO_ANSWER, NOT_SENT) else RouteState.WORKING
+
+
+def _fault_of_requests(answers: Answers) -> _Fault | None:
+    requests = answers.latest(ENOUGH_REQUESTS)
+    if not mostly_fail(requests) or _has_recovered(answers):
+        return None
+    evidence = f"{requests.failed} of its last {requests.requests} requests have failed"
+    return _Fault(f"answers with server errors (5xx): {evidence}", requests.failed >= MIN_ERRORS)
+
+
+def _fault_of_probes(statuses: Sequence[int], lately: Answers) -> _Fault | None:
+    """A probe has to end well. One that ends badly is outweighed by enough visitors who are served."""
+    are_bad = [status == NO_ANSWER or status >= 500 for status in statuses]
+    visits = lately.latest(ENOUGH_REQUESTS)
+    serves_visitors = visits.requests >= ENOUGH_REQUESTS and not mostly_fail(visits)
+    if statuses and (serves_visitors or not are_bad[-1]):
+        return None
+    text = "does not answer Shoal's own GET requests"
+    if statuses and statuses[-1] != NO_ANSWER:
+        text = f"answers with server errors (5xx): Shoal's own GET requests get status {statuses[-1]}"
+    return _Fault(text, sum(are_bad) >= MIN_ERRORS, of_probes=True)
+
+
+def _await_reports(step: DeploymentStep, waited: int) -> Verdict:
+    """A node that reports late is no fault of the release."""
+    if waited < REPORT_TIMEOUT:
+        return Verdict(pending=True)
+    return Verdict(warnings=[f"the route of service {step.name} is unchecked, as a node reports too slowly"])
+
+
+def _rejections(step: DeploymentStep, before: int, statuses: Sequence[int]) -> list[str]:
+    """Warn of a new 4xx. It may be on purpose, as with a new login, so it fails nothing."""
+    status = statuses[-1] if statuses else NO_ANSWER
+    # An API may always have answered 404 at its root. A 400 there is still news.
+    is_news = 200 <= before < 400 or (status == 400 and 400 < before < 500)
+    if not (400 <= status < 500 and is_news):
+        return []
+    change = f"now answers Shoal's own GET requests with status {status}, and before with {before}"
+    advice = f"If that is not on purpose, see `shoal service logs {step.name}`"
+    return [f"the route of service {step.name} {change}. {advice}"]
 
 
 def _has_recovered(answers: Answers) -> bool:

@@ -3,7 +3,7 @@
 It reads that from the nodes' usage samples, whoever has asked for them. Times are the leader's, in Unix ns.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from cluster.protocol.usage import NodeUsage, RequestUsage, requests_between
@@ -13,6 +13,7 @@ REMEMBERED = 300 * SECOND
 _SAME_ROUND = 2 * SECOND
 """Counts that are this close are taken together, so that no single node speaks for a route."""
 _MAX_ENTRIES = 200
+_MAX_SPANS = 20
 _TRIM_INTERVAL = 5 * SECOND
 
 
@@ -48,22 +49,44 @@ class Answers(NamedTuple):
         return RequestUsage(total, failed)
 
 
+Spans = tuple[tuple[int, int], ...]
+"""A node's latest counts have begun and ended at these times, whether they had requests or not."""
+
+
+class Heard(NamedTuple):
+    """The leader knows these `answers` by service id, and these `spans` of each node that can be asked."""
+
+    answers: Mapping[str, Answers] = {}
+    spans: Mapping[str, Spans] = {}
+
+    def has_counted(self, node_ids: Iterable[str], since: int, duration: int) -> bool:
+        """Return whether the counts that have arrived from each node cover a duration after a time."""
+        return all(
+            sum(ended - began for began, ended in self.spans[id] if began >= since) >= duration
+            for id in node_ids
+            if id in self.spans
+        )
+
+
 class AnswerLog:
     """The log has the answers by service id. Its values are immutable, as decisions may run in threads."""
 
     def __init__(self) -> None:
         self._answers: dict[str, Answers] = {}
+        self._spans: dict[str, Spans] = {}
         self._trimmed_at = 0
 
-    def add(self, before: NodeUsage | None, usage: NodeUsage, now: int) -> None:
+    def add(self, node_id: str, before: NodeUsage | None, usage: NodeUsage, now: int) -> None:
         """Record what a node has counted since its sample `before`, and what its probes have got."""
         self._trim(now)
-        for service_id in usage.requests.keys() | usage.probed.keys():
+        began, probed = now - (usage.at - (before or usage).at), usage.probed or {}
+        self._spans[node_id] = (*self._spans.get(node_id, ()), (began, now))[-_MAX_SPANS:]
+        for service_id in usage.requests.keys() | probed.keys():
             counts, probes = self._answers.get(service_id, Answers())
             if before is not None and (routed := requests_between(before, usage, service_id)).requests:
-                counts += (Count(now - (usage.at - before.at), now, routed),)
-            if service_id in usage.probed:
-                probes += ((now, usage.probed[service_id]),)
+                counts += (Count(began, now, routed),)
+            if result := probed.get(service_id):
+                probes += ((now - (usage.at - result.sent_at), result.status),)
             if counts or probes:
                 self._answers[service_id] = Answers(counts[-_MAX_ENTRIES:], probes[-_MAX_ENTRIES:])
 
@@ -72,11 +95,16 @@ class AnswerLog:
         self._trim(now)
         return dict(self._answers)
 
+    def heard(self, node_ids: Iterable[str], now: int) -> Heard:
+        """Return the answers of the last minutes, and which times these nodes have counted."""
+        return Heard(self.recent(now), {id: self._spans.get(id, ()) for id in node_ids})
+
     def _trim(self, now: int) -> None:
         if now < self._trimmed_at:  # the clock was set back, so old answers would pass for new ones
-            self._answers = {}
+            self._answers, self._spans = {}, {}
         elif now < self._trimmed_at + _TRIM_INTERVAL:
             return
         kept = ((id, answers.since(now - REMEMBERED)) for id, answers in self._answers.items())
         self._answers = {id: answers for id, answers in kept if answers.counts or answers.probes}
+        self._spans = {id: spans for id, spans in self._spans.items() if spans[-1][1] > now - REMEMBERED}
         self._trimmed_at = now

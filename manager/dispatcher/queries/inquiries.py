@@ -17,7 +17,7 @@ from cluster.protocol.messages import (
 )
 from cluster.protocol.usage import NodeUsage, Probe, Trial
 from cluster.seams import Clock, Random
-from manager.dispatcher.queries.answers import Answers
+from manager.dispatcher.queries.answers import Heard
 from manager.dispatcher.queries.connectivity import Paths
 from manager.dispatcher.queries.diagnoses import Diagnoses
 from manager.dispatcher.queries.down_nodes import DownNodes
@@ -103,13 +103,13 @@ class Inquiries:
         self._usages.connections = tasks
         return self.requests(tasks, self._usages.trials)
 
-    def answers(self, node_ids: Collection[str], probes: Mapping[str, Probe]) -> Mapping[str, Answers]:
+    def answers(self, node_ids: Collection[str], probes: Mapping[str, Probe]) -> Heard:
         """Return the routes' recent answers. Ask these nodes for new counts, and have the probes sent."""
         for service_id, probe in probes.items():
             self._usages.probe(service_id, probe)
         if asked := [*node_ids, *(probe.node_id for probe in probes.values())]:
             self.requests(asked, self._usages.trials)
-        return self._usages.answers()
+        return self._usages.heard(self._sessions)
 
     def counters(self) -> Mapping[str, NodeUsage]:
         """Return all nodes' recent usage counters, and ask them for updates."""

@@ -4,10 +4,22 @@ or the trends' recorder asks, and then lets the values expire."""
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cluster.protocol.messages import UsageRequest
-from cluster.protocol.usage import NodeUsage, Probe, Rate, Trial, busy, rates, request_rates
+from cluster.protocol.usage import (
+    NOT_SENT,
+    NodeUsage,
+    Probe,
+    ProbeResult,
+    Rate,
+    Trial,
+    busy,
+    rates,
+    request_rates,
+)
 from cluster.seams import MILLISECOND, SECOND, Clock
-from manager.dispatcher.queries.answers import AnswerLog, Answers
+from manager.dispatcher.queries.answers import AnswerLog, Answers, Heard
 from manager.dispatcher.session import Session
 
 ASK_AGAIN = 1500 * MILLISECOND
@@ -49,6 +61,7 @@ class Usages:
         self.trials: Mapping[str, Trial] = {}
         """Nodes count the HTTP requests of these trials apart, by service id."""
         self._probes: dict[str, dict[str, Probe]] = {}
+        self._sent_probes: dict[str, dict[str, Probe]] = {}
         self._answers = AnswerLog()
 
     def probe(self, service_id: str, probe: Probe) -> None:
@@ -59,6 +72,10 @@ class Usages:
         """Return how the routes have answered lately, by service id."""
         return self._answers.recent(self._clock.now())
 
+    def heard(self, sessions: Mapping[str, Session]) -> Heard:
+        """Return the routes' answers, and which times the nodes of these sessions have counted."""
+        return self._answers.heard([id for id, each in sessions.items() if each.usage], self._clock.now())
+
     def look(self, sessions: Mapping[str, Session]) -> Mapping[str, Used]:
         """Return the known usage, and ask these nodes for new samples, which the next call returns."""
         now = self._clock.monotonic()
@@ -66,11 +83,13 @@ class Usages:
         for node_id, session in sessions.items():
             if session.usage and node_id not in self._asked:
                 self._asked[node_id] = now
+                if probes := self._probes.pop(node_id, {}):
+                    self._sent_probes[node_id] = probes
                 session.send(
                     UsageRequest(
                         connections=self.connections.get(node_id, ()),
                         trials=dict(self.trials),
-                        probes=self._probes.pop(node_id, {}),
+                        probes=probes,
                     )
                 )
         self._used = {id: used for id, used in self._used.items() if now - used.heard < _KEPT}
@@ -80,7 +99,10 @@ class Usages:
         """Record a node's usage sample."""
         known = self._used.get(node_id)
         before = known.usage if known is not None else None
-        self._answers.add(before, usage, self._clock.now())
+        probes = self._sent_probes.pop(node_id, {})
+        if probes and usage.probed is None:  # an older node ignores probes, so nothing must wait for them
+            usage = replace(usage, probed=dict.fromkeys(probes, ProbeResult(NOT_SENT, usage.at)))
+        self._answers.add(node_id, before, usage, self._clock.now())
         self._used[node_id] = Used(
             usage,
             busy(before, usage),

@@ -28,7 +28,7 @@ from shoal.daemon.membership import Membership, MembershipStore
 from worker.agent.agent import Agent, NodeEvents
 from worker.agent.execution.task_executor import TaskExecutor
 from worker.agent.find_leader import SessionClosed
-from worker.agent.route_probes import probe_all
+from worker.agent.route_probes import Prober, send_probe
 from worker.agent.session import Session
 from worker.agent.state import AgentState
 from worker.agent.transport import TLSConnector
@@ -79,6 +79,7 @@ class AgentRunner:
         self._moves = moves
         self._archive = LogArchive(engine.data_root / "task-logs", clock)
         volumes.removed_stacks.forget_logs = self._archive.forget
+        self._prober = Prober(clock, lambda probe: send_probe(self._network, probe))
         self._log_limit = LogLimit(engine.runtime, store.worker)
         self.one_offs = OneOffs(engine.runtime, clock)
         self._local_volumes: dict[str, int] = {}
@@ -280,6 +281,7 @@ class AgentRunner:
         await self.one_offs.close()
         self._tasks = []
         self._agent = self._session = None
+        await self._prober.stop()
 
     async def abandon(self) -> None:
         """End the node's tasks and its part in the cluster's networks, when it leaves."""
@@ -308,7 +310,7 @@ class AgentRunner:
 
     async def _count(self, request: UsageRequest) -> NodeUsage:
         trials = await self._network.http_trials(request.trials)
-        probed = await probe_all(self._network, request.probes)
+        probed = await self._prober.results(request.probes)
         usage = await asyncio.to_thread(count, self._engine, self._clock, frozenset(request.connections))
         requests = by_service(await self._network.http_requests())
         return replace(usage, requests=requests, trials=trials, probed=probed)

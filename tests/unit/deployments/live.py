@@ -43,6 +43,7 @@ from manager.data.claims import ClaimController
 from manager.data_moves import nodes as moves
 from manager.data_moves.controller import DataMover
 from manager.deployments.controller import AskRoutes, Deployer
+from manager.dispatcher.queries.answers import Heard
 from manager.orchestrator.failover import TaskFailover
 from manager.orchestrator.orchestrator import Orchestrator
 from manager.orchestrator.reaper import Reaper
@@ -91,7 +92,7 @@ class Live:
         self.starts: Counter[tuple[str, str]] = Counter()
         self.each_tick: Callable[[], object] = lambda: None
         self.generation = 0
-        self.ask_routes: AskRoutes = lambda nodes, probes: {}
+        self.ask_routes: AskRoutes = lambda nodes, probes: Heard()
         self.pull: Callable[[Task], TaskStatus | None] = lambda _: None
         """A status from this overrules the one that a node reports of an image's pull."""
         self.amend: Callable[[Task, TaskStatus], TaskStatus] = lambda _, status: status

@@ -6,10 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Node, Task, TaskStatus
-from cluster.protocol.usage import NodeUsage, Probe, RequestUsage
+from cluster.protocol.usage import NO_ANSWER, NOT_SENT, NodeUsage, Probe, ProbeResult, RequestUsage
 from cluster.seams import SECOND
 from cluster.states import TaskReason, TaskState
-from manager.dispatcher.queries.answers import AnswerLog, Answers
+from manager.dispatcher.queries.answers import AnswerLog, Heard
 from manager.dispatcher.queries.usages import ASK_AGAIN
 from tests.unit.deployments.following import deploy
 from tests.unit.deployments.live import PATH, Json, Live, service
@@ -49,30 +49,33 @@ class Ingress:
         self._live, self._visits, self._log = live, visits, AnswerLog()
         self._sample = NodeUsage(at=live.clock.monotonic())
         self.status: Callable[[], int] = self._status_of_web
+        self.of_probe: Callable[[int], int] = lambda status: status
+        self.interval = ASK_AGAIN
 
     async def open(self, *services: Json) -> "Ingress":
         node = self._live.view.get(Node, "host1")
         opened = replace(node, description=replace(node.description, http_port=80))
         await self._live.store.update(lambda tx: tx.update(opened))
-        await self._live.deploy(*services)
         self._live.ask_routes = self._ask
+        self.first_release = await self._live.deploy(*services)
         return self
 
     def _status_of_web(self) -> int:
         images = self._live.images().get("web")
         return 502 if not images else 500 if "bad" in min(images) else 200
 
-    def _ask(self, nodes: Collection[str], probes: Mapping[str, Probe]) -> Mapping[str, Answers]:
+    def _ask(self, nodes: Collection[str], probes: Mapping[str, Probe]) -> Heard:
         clock, before = self._live.clock, self._sample
-        if nodes and clock.monotonic() - before.at >= ASK_AGAIN:
+        if nodes and self._live.images().get("proxy") and clock.monotonic() - before.at >= self.interval:
             id, status = self._live.service("proxy").id, self.status()
             old = before.requests.get(id, RequestUsage())
             new = RequestUsage(old.requests + self._visits, old.failed + self._visits * (status >= 500))
+            result = ProbeResult(self.of_probe(status), clock.monotonic())
             self._sample = NodeUsage(
-                clock.monotonic(), requests={id: new}, probed=dict.fromkeys(probes, status)
+                clock.monotonic(), requests={id: new}, probed=dict.fromkeys(probes, result)
             )
-            self._log.add(before, self._sample, clock.now())
-        return self._log.recent(clock.now())
+            self._log.add("host1", before, self._sample, clock.now())
+        return self._log.heard(["host1"], clock.now())
 
 
 @pytest.mark.parametrize("visits", [0, 1, 50])
@@ -107,6 +110,48 @@ async def test_a_route_that_was_broken_fails_no_release_but_a_rollback(live: Liv
     assert (release["Status"], release["Failing"]) == ("deployed", ["shop_proxy"])
     assert (await live.roll_back())["Status"] == "failed"
     assert live.images()["web"] == {"bad"}
+
+
+@pytest.mark.parametrize(
+    ("status", "seconds", "ending", "text"),
+    [(NO_ANSWER, 80, "rolled-back", "does not answer"), (NOT_SENT, 10, "deployed", "")],
+)
+async def test_a_route_must_answer_if_its_node_can_probe_it(
+    live: Live, status: int, seconds: int, ending: str, text: str
+) -> None:
+    ingress = await Ingress(live, 0).open(*site("v1"))
+    ingress.status = lambda: status if live.images().get("web") == {"v2"} else 200
+    release = await live.ended(await live.post(*site("v2")), seconds)
+    assert release["Status"] == ending
+    assert text in release["Message"]
+
+
+@pytest.mark.parametrize(
+    ("image", "interval", "ending"),
+    [("bad", 9, "rolled-back"), ("v2", 9, "deployed"), ("v2", 999, "deployed")],
+)
+async def test_late_counts_are_awaited(live: Live, image: str, interval: int, ending: str) -> None:
+    ingress = await Ingress(live, 2).open(*site("v1"))
+    ingress.of_probe, ingress.interval = lambda _: 200, interval * SECOND
+    release = await live.deploy(*site(image))
+    assert release["Status"] == ending
+    assert ("is unchecked" in release["Message"]) is (interval == 999)
+
+
+@pytest.mark.parametrize(("old", "new", "warnings"), [(200, 403, 1), (404, 400, 1), (404, 404, 0)])
+async def test_a_new_rejection_is_a_warning(live: Live, old: int, new: int, warnings: int) -> None:
+    ingress = await Ingress(live, 50).open(*site("v1"))
+    ingress.status = lambda: new if live.starts["web", "v2"] else old
+    result, _ = await deploy(live, *site("v2"))
+    assert (result.status.exit_code, len(result.warnings)) == (0, warnings)
+
+
+async def test_a_first_release_or_a_new_route_with_errors_ends_with_a_warning(live: Live) -> None:
+    ingress = await Ingress(live, 0).open(*site("bad"))
+    await live.deploy(service("proxy", "nginx"), *site("bad")[1:])
+    for release in (ingress.first_release, await live.deploy(*site("bad"))):
+        assert release["Status"] == "deployed"
+        assert "get status 500" in release["Message"]
 
 
 async def test_a_site_that_still_answers_errors_after_the_rollback_is_not_called_up(live: Live) -> None:

@@ -2,11 +2,14 @@
 
 import asyncio
 import socket
+from unittest.mock import Mock
 
 import pytest
 
-from cluster.protocol.usage import NO_ANSWER, Probe
-from worker.agent.route_probes import status_of
+from cluster.protocol.usage import NO_ANSWER, NOT_SENT, NodeUsage, Probe, ProbeResult
+from manager.dispatcher.queries.usages import Usages
+from tests.fakes.clock import ManualClock, settle
+from worker.agent.route_probes import Prober, status_of
 
 
 @pytest.mark.parametrize(
@@ -31,3 +34,22 @@ async def test_a_probe_gives_the_status(answer: bytes, status: int) -> None:
         with socket.socket() as connection:
             assert await status_of(connection, probe) == status
     assert requests[0].startswith(b"GET /api/ HTTP/1.1\r\nHost: shop.test\r\nX-Forwarded-Proto: https\r\n")
+
+
+async def test_a_slow_answer_comes_with_a_later_sample() -> None:
+    clock, answer = ManualClock(), asyncio.Future[int]()
+    prober, sent_at = Prober(clock, lambda _: answer), clock.monotonic()
+    assert await prober.results({"web": Probe("node", "task", 80, "shop.test")}) == {}
+    await clock.advance(5)
+    answer.set_result(200)
+    await settle()
+    assert await prober.results({}) == {"web": ProbeResult(200, sent_at)}
+    assert await prober.results({}) == {}
+
+
+def test_nothing_waits_for_the_probe_of_an_older_node() -> None:
+    usages = Usages(clock := ManualClock())
+    usages.probe("web", Probe("node", "task", 80, "shop.test"))
+    usages.look({"node": Mock()})
+    usages.answered("node", NodeUsage(at=1))
+    assert usages.answers()["web"].probes == ((clock.now(), NOT_SENT),)
