@@ -41,4 +41,5 @@ def _is_expected(task: Task) -> bool:
         return False
     if task.status.state is TaskState.RUNNING:
         return task.status.fit or task.status.reason == TaskReason.MACHINE_STOPS
-    return task.restarts.streak < CRASH_LOOP
+    # The streak of a task that relieves a running one counts rejected preparations, which are no crashes.
+    return bool(task.relieves) or task.restarts.streak < CRASH_LOOP

@@ -6,6 +6,7 @@ from cluster.objects import Task, TaskStatus
 from cluster.seams import SECOND
 from cluster.states import Availability, TaskReason, TaskState
 from manager.data.stop_order import JOB_TIMEOUT
+from manager.dispatcher.gaps import holds_clients
 from tests.unit.data_moves.cluster import make, on_host1, running, stateful
 from tests.unit.deployments.live import PATH, Live, service
 
@@ -97,7 +98,10 @@ async def test_rejected_successors_are_a_problem_and_no_restarts() -> None:
         assert "has rejected its successor: no such image" in explanation
         assert "service-no-image" in explanation
         live.amend = lambda _, status: status
+        held: set[bool] = set()
+        live.each_tick = lambda: held.add(holds_clients(live.view, live.service("web")))
         await live.run(40)
+        assert held == {True}
         (moved,) = running(live, "web")
         assert moved.node_id != "host1"
         assert moved.restarts.count == 0
