@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from cluster.extensions.readiness import PORTS
 from cluster.extensions.task_ends import STAYS_UNREADY
 from cluster.objects import Node, ReplicatedVolume, Service, Task, TaskStatus
-from cluster.spec import ContainerSpec, effective
+from cluster.spec import effective
 from cluster.states import NodeState, RestartCondition, TaskReason, TaskState
 from cluster.volumes.replicated import volumes_of
 from manager.explain.data import advice_for, missing_data_advice, second_server_advice, writer_advice
@@ -18,6 +18,7 @@ from manager.explain.formatting import host, many, place, span
 from manager.explain.runs import ended_before, failure_advice, how_it_ended, siblings
 from manager.explain.snapshot import NoChance, snapshot_of
 from manager.orchestrator.jobs.global_job import is_global_job
+from manager.orchestrator.readiness import time_to_stop
 from manager.orchestrator.restart import ENDED_BY_ITSELF, TIMEOUT, judge
 from manager.orchestrator.snapshot import ServiceSnapshot, age, stopped
 from manager.orchestrator.start_order import waits_for
@@ -217,10 +218,7 @@ def _waiting(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | No
                 "two tasks of a slot never run at once"
             )
             if not _node_awaited(report, view, snapshot, other):
-                grace = effective.stop_grace_period(other.spec.container_spec or ContainerSpec())
-                report.next.append(
-                    f"it starts when that is reported; that task's grace period is {span(grace)}"
-                )
+                report.next.append(f"it starts when that is reported; that task's {time_to_stop(other)}")
             return
     report.why.append("it is ready, and about to be started")
 

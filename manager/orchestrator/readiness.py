@@ -224,9 +224,14 @@ def waits_for_stop(view: View, task: Task) -> str:
     for old in view.tasks_of_service(task.service_id):
         runs = TaskState.STARTING <= old.status.state <= TaskState.RUNNING and not old.status.finishing
         if runs and old.desired_state.stops and old.slot_key == task.slot_key and not on_down_node(view, old):
-            grace = stop_grace_period(old.spec.container_spec or ContainerSpec())
-            return f"waiting for the old task {old.name} to stop; its grace period is {grace / SECOND:g} s"
+            return f"waiting for the old task {old.name} to stop; {time_to_stop(old)}"
     return ""
+
+
+def time_to_stop(task: Task) -> str:
+    """Say how long a task may take to stop. The agent waits for requests before it sends the stop signal."""
+    seconds = stop_grace_period(task.spec.container_spec or ContainerSpec()) / SECOND
+    return f"open requests may get up to {seconds:g} s, and then its grace period is {seconds:g} s"
 
 
 def _is_final(task: Task) -> bool:

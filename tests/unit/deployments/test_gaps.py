@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from cluster.objects import DataClaim, Node, Task, TaskStatus
 from cluster.states import Availability, TaskState
 from manager.dispatcher.gaps import holds_clients
+from manager.orchestrator.readiness import time_to_stop
 from tests.unit.deployments.live import Json, Live, service
 from tests.unit.deployments.shop import running
 
@@ -83,3 +84,35 @@ async def test_a_drain_ends_a_task_whose_successor_finds_no_node(live: Live) -> 
     for node in live.view.all(Node):
         await set_availability(live, node.id, Availability.DRAIN)
     assert live.images() == {}
+
+
+@pytest.mark.parametrize("replicas", [1, 4])
+@pytest.mark.parametrize("gets_ready", [False, True])
+async def test_a_drain_during_a_start_first_release_leaves_no_gap(
+    live: Live, replicas: int, gets_ready: bool
+) -> None:
+    await live.deploy(service("web", port=8080, replicas=replicas))
+    drained = max(running(live, "v1"), key=lambda task: task.slot).node_id
+
+    def never_ready(task: Task, status: TaskStatus) -> TaskStatus:
+        is_new = task.spec.image == "v2" and status.state is TaskState.RUNNING
+        return TaskStatus(state=TaskState.STARTING) if is_new else status
+
+    def all_serve() -> None:
+        assert len({task.slot for task in live.view.all(Task) if task.running}) == replicas
+
+    live.amend, live.each_tick = never_ready, all_serve
+    release = await live.post(service("web", "v2", port=8080, replicas=replicas))
+    await live.run(5)
+    await set_availability(live, drained, Availability.DRAIN)
+    await live.elect()
+    if gets_ready:
+        live.amend = lambda _, status: status
+    assert (await live.ended(release))["Status"] == ("deployed" if gets_ready else "rolled-back")
+    await live.run(3)
+    assert live.images() == {"web": {"v2" if gets_ready else "v1"}}
+    assert drained not in {task.node_id for task in live.view.all(Task) if task.running}
+
+
+def test_the_time_to_stop_includes_the_wait_for_requests() -> None:
+    assert time_to_stop(Task(id="t")) == "open requests may get up to 10 s, and then its grace period is 10 s"
