@@ -113,6 +113,7 @@ class HttpIngress:
         self._passwords: Passwords = {}
         self._error_changed = troubled
         self._changed = asyncio.Event()
+        self._withdrawal = asyncio.Event()
         self._told = False
         self._known = asyncio.Event()
         """This event is set once the node has the managers' routes, not only those that it had saved."""
@@ -307,6 +308,8 @@ class HttpIngress:
     async def _steer(self) -> None:
         if self._ports:
             await self._proxy.steer(*self._wanted())
+            if self._proxy.untidy:
+                self._withdrawal.set()
 
     async def _bring_in_line(self, edge: Edge, running: str | None) -> str:
         """Have the proxy run as it is wanted now, without the certificates and routes that it refuses.
@@ -354,8 +357,13 @@ class HttpIngress:
     async def _tidy(self) -> None:
         """Tidy up after changes, and tell the managers of ports that take no connection."""
         while True:
-            await asyncio.sleep(_TIDY_SECONDS if self._proxy.untidy else _WATCH_SECONDS)
+            self._withdrawal.clear()
+            if not self._proxy.untidy:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_WATCH_SECONDS):
+                        await self._withdrawal.wait()  # a stopping task waits for the tidying
             if self._proxy.untidy:
+                await asyncio.sleep(_TIDY_SECONDS)
                 await self._proxy.tidy()
             if (refused := await self._proxy.refused_ports()) != self.refused_ports:
                 self.refused_ports = refused

@@ -95,6 +95,7 @@ class Process:
         self._refusals, self._errors = Refusals(), 0
         self._unused_since: dict[tuple[str, str], float] = {}
         self._undeletable: set[tuple[str, str]] = set()
+        self._sticky: frozenset[str] = frozenset()
         self._descriptor = os.pidfd_open(self.pid)
         if mark and mark.encode() not in Path(f"/proc/{self.pid}/cmdline").read_bytes().split(b"\0"):
             os.close(self._descriptor)
@@ -155,6 +156,7 @@ class Process:
             if not placement.layout.servers.get(name, {}).get(server)
         }
         self.layout, self.state, self.sure = placement.layout, state, not complaints
+        self._sticky = placement.sticky
         self.complete = placement.complete and not complaints
 
     async def _change(self, changes: Sequence[str], withdrawn: Collection[str]) -> str:
@@ -200,11 +202,9 @@ class Process:
         """Delete the withdrawn servers whose requests are over, and end those that hang. Raises OSError."""
         off = {name for name, servers in self.layout.servers.items() if not all(servers.values())}
         stats = rows(await self._asked_all(each for name in off for each in servers_commands(name)))
-        busy = {
-            (row["pxname"].removesuffix(ONCE), row["svname"])
-            for row in stats
-            if "MAINT" in (row.get("status") or "") and row["scur"] != "0"
-        }
+        disabled = [row for row in stats if "MAINT" in (row.get("status") or "")]
+        await self._close_idle(disabled)
+        busy = {(row["pxname"].removesuffix(ONCE), row["svname"]) for row in disabled if row["scur"] != "0"}
         if busy:
             addresses = {server_address(server) for _, server in busy}
             await asyncio.to_thread(end_stuck, self.pid, self.duplicate, addresses)
@@ -213,6 +213,18 @@ class Process:
         for (name, server), since in self._unused_since.items():
             if now - since >= _UNUSED_SECONDS and self.sure:
                 await self._delete(name, server)
+
+    async def _close_idle(self, disabled: Iterable[Mapping[str, str]]) -> None:
+        """Close the idle connections of the servers with these statistics: a graceful stop waits for them.
+
+        HAProxy closes them only as a server enters maintenance, and keeps those that were busy then. So the
+        server enters it again, from the state `drain`, in which only a sticky cookie could lead to it.
+        """
+        for row in disabled:
+            has_idle = any(int(row.get(field) or 0) for field in ("idle_conn_cur", "safe_conn_cur"))
+            if has_idle and self.sure and row["pxname"].removesuffix(ONCE) not in self._sticky:
+                set_state = f"set server {row['pxname']}/{row['svname']} state"
+                await self.asked(f"{set_state} drain; {set_state} maint")
 
     async def _delete(self, name: str, server: str) -> None:
         """Delete a server from both sections or from neither, so that they stay alike."""

@@ -36,6 +36,7 @@ class Connection(NamedTuple):
     has_sent: bool = False
     bytes_sent: int = 0  # and acknowledged
     bytes_received: int = 0
+    address: str = ""  # the local one
 
 
 def connections(address: str) -> list[Connection]:
@@ -66,6 +67,7 @@ def connections(address: str) -> list[Connection]:
                         segments > 0,
                         bytes_sent,
                         bytes_received,
+                        address,
                     )
                 )
     return at_address

@@ -288,6 +288,22 @@ async def a_held_request_goes_on_without_a_retry_of_tcp(run_dir: Path) -> None:
         assert await waiting == (200, A)
 
 
+async def a_withdrawn_task_is_left_no_idle_connection(run_dir: Path) -> None:
+    accepted: asyncio.Queue[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = asyncio.Queue()
+    await asyncio.start_server(lambda reader, writer: accepted.put_nowait((reader, writer)), A, 8080)
+    node, client = Node(run_dir), Client()
+    await node.join(site("web", A))
+    waiting = asyncio.create_task(client.ask("web"))
+    reader, writer = await accepted.get()
+    await reader.readuntil(b"\r\n\r\n")
+    await node.route(site("web", B))
+    writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
+    assert await waiting == (200, "ok")
+    await node.proxy.tidy()
+    with contextlib.suppress(ConnectionResetError):
+        await asyncio.wait_for(reader.read(), 3)  # HAProxy by itself takes 5 s or more
+
+
 async def a_request_to_a_machine_without_power_goes_elsewhere(run_dir: Path) -> None:
     await Task(A).start()
     await Task(B).start()
@@ -332,6 +348,7 @@ async def a_frozen_proxy_is_reported_until_it_answers(run_dir: Path) -> None:
         requests_count_for_the_version_that_got_them,
         a_request_waits_for_tasks_that_are_slow_to_listen,
         a_held_request_goes_on_without_a_retry_of_tcp,
+        a_withdrawn_task_is_left_no_idle_connection,
         a_request_to_a_machine_without_power_goes_elsewhere,
         a_frozen_proxy_is_reported_until_it_answers,
     ],

@@ -15,7 +15,7 @@ from cluster.values.stack_label import DEFAULTS
 from netplane.kernel.netlink.tcp_diag import Connection
 from netplane.model import Sandbox
 from netplane.plane import NetPlane
-from worker.agent.execution.draining import Drainer, is_in_flight, may_be_in_flight
+from worker.agent.execution.draining import Drainer, is_further_request, is_in_flight, may_be_in_flight
 from worker.model.task_ids import container_id
 
 
@@ -47,6 +47,25 @@ def test_a_download_prolongs_a_gap_and_a_busy_pool_does_not() -> None:
     busy = Connection(80, 50_000, MILLISECOND, 2 * MILLISECOND, True, 10**6, 10**6)
     assert not is_in_flight(busy, SECOND, 10 * SECOND)
     assert is_in_flight(busy._replace(since_received=5 * SECOND), SECOND, 10 * SECOND)
+
+
+@pytest.mark.parametrize(
+    ("received", "sent", "by_route", "by_port"),
+    [
+        pytest.param(3000, 4000, True, True, id="a slow request"),
+        pytest.param(10, 4000, True, True, id="an upload"),
+        pytest.param(3000, 3000, True, False, id="a request right after an answer, or a quick answer"),
+        pytest.param(3100, 3000, False, False, id="answered"),
+        pytest.param(10, 50, False, False, id="a client that goes on asking"),
+        pytest.param(11_000, 12_000, False, False, id="a long poll"),
+    ],
+)
+def test_the_last_task_answers_on_kept_connections_from_outside(
+    received: int, sent: int, by_route: bool, by_port: bool
+) -> None:
+    connection = Connection(80, 0, received * MILLISECOND, sent * MILLISECOND, True, 900, 99)
+    assert is_further_request(connection, 2 * SECOND, 10 * SECOND, proxied=True) is by_route
+    assert is_further_request(connection, 2 * SECOND, 10 * SECOND, proxied=False) is by_port
 
 
 class SkippingClock:

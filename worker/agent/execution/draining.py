@@ -11,10 +11,11 @@ from functools import partial
 
 from cluster.api.deployments import SAFE
 from cluster.errors import ShoalError
-from cluster.extensions.readiness import outer_ports
+from cluster.extensions.readiness import outer_ports, published_targets
 from cluster.objects import Task
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.seams import MILLISECOND, SECOND, Clock
+from cluster.spec import ServiceSpec
 from cluster.values.stack_label import DEFAULTS
 from netplane.kernel import netns
 from netplane.kernel.listening import tcp_listeners
@@ -63,6 +64,18 @@ def is_in_flight(connection: Connection, waited: int, limit: int) -> bool:
     return unanswered and max(waited, connection.since_received) < _QUICK_ANSWER
 
 
+def is_further_request(connection: Connection, waited: int, limit: int, *, proxied: bool) -> bool:
+    """Return whether a kept connection from outside has a request that has had no answer during the drain.
+
+    The kernel's times are too coarse to order an answer and a request that follows at once. The proxy closes
+    its idle connections to a withdrawn task, so on a `proxied` connection such a tie counts as a request.
+    """
+    is_tie = connection.since_received == connection.since_sent
+    unanswered = _client_spoke_last(connection) or (proxied and is_tie)
+    began_in_time = connection.since_sent + _QUICK_ANSWER > waited
+    return connection.has_sent and unanswered and began_in_time and connection.since_received < limit
+
+
 def _client_spoke_last(connection: Connection) -> bool:
     return not connection.has_sent or connection.since_received < connection.since_sent
 
@@ -95,7 +108,10 @@ class Drainer:
         ingress = {network.id for network in self._networks().values() if network.ingress}
         by_network = (*sandbox.addresses.items(), *sandbox.addresses6.items())
         addresses = [bare(address) for id, address in by_network if address and (safe or id in ingress)]
-        outer = outer_ports(task.service_labels, task.endpoint.spec if task.endpoint else None)
+        from_outside = {bare(address) for id, address in by_network if address and id in ingress}
+        endpoint = task.endpoint.spec if task.endpoint else None
+        outer = outer_ports(task.service_labels, endpoint)
+        published = published_targets(ServiceSpec(endpoint_spec=endpoint))
         read = partial(_accepted, addresses, None if safe else outer)
         limit_alone = min(grace, LAST_TASK_DRAINS_WITHIN) if safe else 0
         begun = self._clock.monotonic()
@@ -113,7 +129,11 @@ class Drainer:
             if others_serve:
                 busy = any(may_be_in_flight(each, waited) for each in accepted)
             else:
-                busy = any(is_in_flight(each, waited, limit_alone) for each in accepted)
+                busy = any(is_in_flight(each, waited, limit_alone) for each in accepted) or any(
+                    is_further_request(each, waited, limit_alone, proxied=each.port not in published)
+                    for each in accepted
+                    if each.address in from_outside
+                )
             if not busy:
                 return
             await self._clock.sleep(min(max(_MIN_POLL, waited // 8), _MAX_POLL))
