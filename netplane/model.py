@@ -102,6 +102,8 @@ class SandboxSpec(msgspec.Struct, frozen=True):
     linked: tuple[LinkedPort, ...] = ()
     one_name_address: bool = False
     """The host name has one network's address, to which the others lead (netplane.sandbox.name_address)."""
+    steady_retries: bool = False
+    """Its attempts to connect are repeated every second, so that they go on soon after a service's gap."""
 
 
 class Sandbox(msgspec.Struct, frozen=True):

@@ -137,6 +137,8 @@ class Lifecycle:
                 owner=spec.user_namespace,
                 silent=spec.silent,
             )
+            if spec.steady_retries:  # the container's own sysctls are set later, and win
+                await netns.inside(path, builder.retry_steadily)
             if isolated := [each.port for each in interfaces if by_id[each.network_id].isolated]:
                 await self._work.run(links.isolate_ports, isolated)
             if (named := named_interface(spec, interfaces)) is not None:

@@ -28,6 +28,9 @@ _MESH_TABLE = 1000
 _MESH_PRIORITY = 1000
 _ENODEV, _ENOENT = 19, 2
 _UDP_SILENCE_SECONDS = "300"
+# This outlasts a gap. The doubling pauses that follow then end an attempt after the usual 131 s, because
+# `tcp_syn_retries` also limits its time (tcp_write_timeout in the kernel's net/ipv4/tcp_timer.c).
+_STEADY_RETRIES = "68"
 
 
 @dataclass
@@ -249,6 +252,11 @@ def open_name_server(port: int) -> tuple[socket.socket, socket.socket]:
             continue
         return udp, tcp
     raise NetworkError("no port is free for the name server in the sandbox")
+
+
+def retry_steadily() -> None:
+    """Have the calling thread's namespace repeat unanswered SYNs every second. Linux can since 6.5."""
+    sysctl.write("ipv4/tcp_syn_linear_timeouts", _STEADY_RETRIES, optional=True)
 
 
 def _prepare(*, ingress: bool) -> None:

@@ -21,6 +21,7 @@ from cluster.protocol.dataplane import (
 from netplane.kernel.bpf import kernel, programs
 from netplane.kernel.bpf.connect import directory_of, missing
 from netplane.model import Attachment, SandboxSpec
+from tests.host.netplane.lab_cluster import Cluster
 from tests.support.network_lab import Host, Lab
 
 pytestmark = pytest.mark.host
@@ -313,3 +314,12 @@ def test_what_a_killed_daemon_left_goes_with_the_next_that_is_in_no_cluster(lab:
     host.start_plane()
     host.call("stop")
     assert not directory.exists()
+
+
+def test_steady_retries_outlast_a_gap_and_stay_in_their_sandbox(lab: Lab) -> None:
+    cluster = Cluster(lab, 1)
+    steady, plain = cluster.task("t1", 1, 10, steady_retries=True), cluster.task("t2", 1, 11)
+    setting = Path("/proc/sys/net/ipv4/tcp_syn_linear_timeouts")
+    if setting.exists():  # an older kernel only has to make the sandbox
+        host = cluster.hosts[0]
+        assert int(host.run(f"cat {setting}", plain)) < 60 < int(host.run(f"cat {setting}", steady))

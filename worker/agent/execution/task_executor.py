@@ -9,6 +9,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from cluster.api.deployments import SAFE
 from cluster.errors import NotFound, ShoalError
 from cluster.extensions.network_policy import policy as network_policy
 from cluster.extensions.publish import places
@@ -459,6 +460,7 @@ class TaskExecutor:
                 allow=network_policy(task.service_labels),
                 extra_hosts=extra_hosts(spec),
                 one_name_address=DEFAULTS in task.service_labels,
+                steady_retries=task.service_labels.get(DEFAULTS) == SAFE,
                 user_namespace=owner.path if owner else None,
             )
         )
