@@ -1,7 +1,7 @@
 """A readiness check decides whether a task gets connections. Unlike a health check, it replaces no task."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -22,6 +22,8 @@ OBSERVES_PORTS = "observed-ports"
 """A node with this feature obeys `Task.expectation`. Earlier ones wait only for the ports of the label."""
 MAX_PORTS = 32
 """So many of a task's exposed ports count, and so many of those that it serves."""
+_FIRST_RANDOM_PORT = 32768
+"""The kernel picks ports from here on for programs that ask for any, as JMX and Erlang do."""
 _EXPOSED = re.compile(r"([1-9][0-9]{0,4})(/tcp)?")
 _PAGE = re.compile(r":?([0-9]{1,5})(/[!-~]*)?")
 
@@ -64,6 +66,11 @@ def tcp_ports(exposed: Iterable[str]) -> list[int]:
 def exposed_ports(labels: Labels) -> list[int]:
     """Return the TCP ports that a service's file exposes."""
     return tcp_ports((labels or {}).get(EXPOSE, "").split(","))
+
+
+def fixed_ports(ports: Iterable[int], declared: Collection[int]) -> set[int]:
+    """Return the ports without those that the kernel may have picked."""
+    return {port for port in ports if port < _FIRST_RANDOM_PORT or port in declared}
 
 
 def routed_ports(spec: ServiceSpec) -> set[int]:

@@ -131,6 +131,8 @@ class Expectation(Record, frozen=True):
 
     served: Served | None = None  # by its predecessors
     is_release: bool = False  # it replaces another version
+    has_new_image: bool = False  # that version had another image
+    has_unchanged_proxy: bool = False  # its release leaves a working proxy pointed at the served ports
     is_called: bool = False  # other services depend on it; only told if no served port is known
     host: str = ""  # its readiness check asks for this host name
     https: bool = False  # clients reach that name by HTTPS

@@ -23,8 +23,13 @@ def quote_of(error: BaseException | None) -> str:
 
 
 def quoted(writer: str, output: bytes) -> str:
-    """Return a quote of the end of a program's output."""
-    text = " ".join(output.decode(errors="replace").split())[-_MAX_CHARACTERS:]
+    """Return a quote of the last whole lines of a program's output, or of the end of a long last line."""
+    lines = (" ".join(line.split()) for line in output.decode(errors="replace").splitlines())
+    text = "\n".join(line for line in lines if line.strip("^~ "))  # a traceback's underlines need columns
+    if len(text) > _MAX_CHARACTERS:
+        whole_lines = text[-_MAX_CHARACTERS - 1 :].partition("\n")[2]
+        text = whole_lines or "…" + text[1 - _MAX_CHARACTERS :]
+    text = text.replace("\n", " ")
     return f'{writer} wrote "{text}"' if text else f"{writer} wrote nothing"
 
 

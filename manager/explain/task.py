@@ -227,8 +227,11 @@ def _starting(report: TaskExplanation) -> None:
     task = report.task
     if task.status.blocked:
         _lead_with(report, f"it is not ready: {task.status.error}")
-    report.why.append("its container starts; it counts as running once its hooks and checks have succeeded")
-    report.next.append("then it gets its share of connections")
+    else:
+        report.why.append(
+            "its container starts; it counts as running once its hooks and checks have succeeded"
+        )
+    report.next.append("once it is ready, it gets its share of connections")
     if task.status.reason == TaskReason.NOT_LISTENING:
         report.advice.append(
             f"Have the program listen at that port on all addresses (0.0.0.0), or name its ports in {PORTS}."

@@ -7,6 +7,7 @@ from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
 from cluster.extensions.http import HttpRoute, http_routes
 from cluster.extensions.readiness import readiness
 from cluster.objects import Service, Task
+from cluster.objects.deployment import DeploymentStatus, RouteState
 from cluster.objects.service import Served
 from cluster.objects.task import Expectation
 from cluster.spec import ServiceSpec
@@ -58,7 +59,29 @@ def _from_predecessors(view: View, service: Service) -> Expectation:
         return Expectation(served=served, is_called=bool(_callers(view, service)))
     last = next((task for task in _replicas(view, service) if task.running_at), None)
     is_release = service.updating or (last is not None and dirty(service, last, None))
-    return Expectation(served=served, is_release=is_release)
+    image_differs = last is not None and last.spec.image != service.spec.task_template.image
+    return Expectation(
+        served=served,
+        is_release=is_release,
+        has_new_image=is_release and image_differs,
+        has_unchanged_proxy=is_release and _has_unchanged_proxy(view, service),
+    )
+
+
+def _has_unchanged_proxy(view: View, service: Service) -> bool:
+    """Return whether the running deployment leaves the service's routed dependents alone, and one works.
+
+    Only a service that starts first counts: there the old task serves on while the new one is held back.
+    """
+    config, stack = service.spec.update_config, (service.spec.labels or {}).get(STACK, "")
+    running = (each for each in view.deployments_of(stack) if each.status is DeploymentStatus.RUNNING)
+    deployment = next(running, None)
+    if deployment is None or deployment.restores or config is None or config.order != "start-first":
+        return False
+    names = {spec.name for spec in _callers(view, service) if _routes(spec)}
+    proxies = [step for step in view.steps_of(deployment.id) if step.service and step.name in names]
+    works = any(deployment.routes.get(step.object_id) is RouteState.WORKING for step in proxies)
+    return works and not any(step.changed for step in proxies)
 
 
 def _replicas(view: View, service: Service) -> list[Task]:

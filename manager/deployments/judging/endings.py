@@ -10,6 +10,7 @@ from cluster.seams import SECOND
 from cluster.states import UpdateState
 from manager.data.upgrades import has_data
 from manager.deployments.judging.deadlines import TIMEOUT
+from manager.deployments.judging.ports import lost_ports
 from manager.deployments.judging.routes import RouteFailure, Verdict, serving_task
 from manager.deployments.judging.survey import Survey
 from manager.deployments.kinds.services import interference, keeps_change
@@ -111,6 +112,12 @@ def with_running_migrations(view: View, deployment: Deployment, ending: Ending) 
     ]
     note = f"\nStill running at its end: {_listed(running, ', ')}. A migration is left to finish"
     return ending._replace(message=ending.message + note) if running else ending
+
+
+def with_lost_ports(view: View, deployment: Deployment, ending: Ending) -> Ending:
+    """Add to the message which ports the new tasks no longer serve. A rollback's message may have some."""
+    notes = _listed(note for note in lost_ports(view, deployment) if note not in ending.message)
+    return ending._replace(message="\n".join(filter(None, (ending.message, notes))))
 
 
 def update_state(view: View, step: DeploymentStep) -> UpdateState | None:

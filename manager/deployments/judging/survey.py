@@ -3,16 +3,22 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from msgspec.structs import replace
+
 from cluster.api.deployments import Progress
+from cluster.extensions.depends_on import HEALTHY, STARTED
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import Stage, StepAction, StepKind, StepState, Wait
+from cluster.values.stack_label import DEFAULTS
 from manager.data.upgrades import upgrading_task
 from manager.deployments.context import DONE, Standing
 from manager.deployments.judging.keeping import keeping
 from manager.deployments.releases import history, inherited
+from manager.deployments.safe_defaults import takes_traffic
 from manager.deployments.steps import kind_of
 from manager.orchestrator.readiness import readiness
 from manager.store import View
+from manager.task_versions import dirty
 
 _OVER = (Progress.DONE, Progress.SKIPPED)
 _HALTED = (Progress.FAILED, Progress.CANARY)
@@ -110,8 +116,24 @@ def _awaited(
     removal = latest.get(step.name) if step.object_kind is StepKind.SERVICE else None
     if removal is not None and (progress := survey.standings[removal.id].progress) is not Progress.DONE:
         return "waits for its old tasks to stop", progress in _HALTED or removal.id in survey.blocked
-    unmet = [each for wait in step.waits if (each := _unmet(view, survey, wait, latest.get(wait.name)))]
+    waits = (_in_effect(view, step, wait) for wait in step.waits)
+    unmet = [each for wait in waits if (each := _unmet(view, survey, wait, latest.get(wait.name)))]
     return max(unmet, key=lambda each: each[1], default=("", False))
+
+
+def _in_effect(view: View, step: DeploymentStep, wait: Wait) -> Wait:
+    """Return the wait that keeps a safe stack's new server from calling the old version of its dependency.
+
+    A new task that has merely started gets no connections: they go to the old one, perhaps at another port.
+    """
+    spec, other = step.service, view.by_name(Service, wait.name)
+    if wait.condition != STARTED or spec is None or other is None or not other.updating:
+        return wait
+    replaces_server = step.was_ready and step.changed and takes_traffic(spec)
+    if not replaces_server or DEFAULTS not in (spec.labels or ()):
+        return wait
+    serving = (task for task in view.tasks_of_service(other.id) if task.running and task.one_off is None)
+    return replace(wait, condition=HEALTHY) if any(dirty(other, task, None) for task in serving) else wait
 
 
 def _unmet(view: View, survey: Survey, wait: Wait, other: DeploymentStep | None) -> tuple[str, bool] | None:

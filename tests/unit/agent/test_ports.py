@@ -18,6 +18,7 @@ from cluster.objects.task import Expectation
 from cluster.seams import SECOND
 from cluster.spec import EndpointSpec, PortConfig
 from cluster.values.stack_label import DEFAULTS
+from cluster.values.task_output import quoted
 from netplane.kernel.listening import tcp_listeners
 from netplane.kernel.netlink.tcp_diag import Connection, connections
 from netplane.model import Sandbox
@@ -180,6 +181,20 @@ def test_how_long_a_release_waits_for_a_port(served, exposed_before, exposed, li
     task = Task(id="t", service_labels={DEFAULTS: "safe"}, expectation=expected)
     missing = PortRules(task, frozenset(exposed)).missing(Sockets(frozenset(listening)))
     assert (missing.limit if missing else 0) == (waits and waits * SECOND)
+
+
+@pytest.mark.parametrize(("has_new_image", "limit"), [(True, None), (False, 60 * SECOND)])
+@pytest.mark.parametrize("listening", [{4369}, {4369, 25672}])
+def test_side_ports_do_not_stand_in_for_the_main_port(listening, has_new_image, limit) -> None:
+    before = Served(ports=(5672, 25672), declared=(4369, 5672, 25672))
+    expected = Expectation(served=before, is_release=True, has_new_image=has_new_image)
+    task = Task(id="t", service_labels={DEFAULTS: "safe"}, expectation=expected)
+    assert PortRules(task, frozenset(before.declared)).missing(Sockets(frozenset(listening))) == (5672, limit)
+
+
+def test_a_checks_quote_begins_with_a_whole_line() -> None:
+    assert quoted("it", b"x" * 300 + b"\n  ^^^\n  raise\nError\n") == 'it wrote "raise Error"'
+    assert quoted("it", b"x" * 300) == f'it wrote "…{"x" * 199}"'
 
 
 async def test_a_task_serves_only_the_ports_of_its_own_program_however_old_it_is(host: HostTask) -> None:

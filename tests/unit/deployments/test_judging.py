@@ -78,6 +78,16 @@ class Ingress:
         return self._log.heard(["host1"], clock.now())
 
 
+async def test_a_port_that_moves_without_its_proxy_leaves_the_old_task_unless_stated(live: Live) -> None:
+    proxy = service("proxy", Spec={"Labels": ROUTE["Labels"] | {"shoal.depends-on": "web"}})
+    await Ingress(live, 0).open(proxy, service("web"))
+    release = await live.deploy(proxy, service("web", "on81"))
+    assert (release["Status"], live.starts["web", "v1"]) == ("rolled-back", 1)
+    assert "nothing listens on port 80" in release["Message"]
+    stated = service("web", "on81", Spec={"Labels": {"shoal.ready.ports": "81"}})
+    assert (await live.deploy(proxy, stated))["Status"] == "deployed"
+
+
 @pytest.mark.parametrize("visits", [0, 1, 50])
 async def test_errors_behind_a_proxy_take_the_application_back_but_not_its_database(
     live: Live, visits: int

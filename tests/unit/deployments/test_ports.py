@@ -146,6 +146,30 @@ async def test_an_inner_port_must_go_on_listening_or_move(live: Live, image: str
     assert all(task.status.listening for task in live.view.all(Task) if task.running)
 
 
+def behind_proxy(app: str, proxy: str) -> list[Json]:
+    route = {"shoal.http.host": "shop.test", "shoal.http.port": "80", "shoal.depends-on": "app"}
+    return [service("app", app), service("proxy", proxy, Spec={"Labels": route})]
+
+
+@pytest.mark.parametrize(("proxy", "status"), [("v2", "deployed"), ("crash", "rolled-back")])
+async def test_a_proxy_follows_a_moved_port_and_the_move_is_told(live: Live, proxy: str, status: str) -> None:
+    await live.deploy(*behind_proxy("v1", "v1"))
+    release = await live.post(*behind_proxy("on81", proxy))
+    await live.run(15)
+    assert not live.starts["proxy", proxy]
+    release = await live.ended(release)
+    assert release["Status"] == status
+    assert release["Message"].count("shop_app: the new version does not listen on port 80") == 1
+
+
+async def test_a_task_that_is_not_ready_is_explained_by_its_obstacle_alone(live: Live) -> None:
+    await live.post(web("local"))
+    await live.run(5)
+    explanation = str(await live.api.ok("GET", "/shoal/services/shop_web/explain"))
+    assert "it is not ready: port 80" in explanation
+    assert "its container starts" not in explanation
+
+
 async def test_the_served_ports_outlast_the_last_task(live: Live) -> None:
     await live.deploy(service("app"))
     await live.deploy(service("app", replicas=0))

@@ -9,7 +9,14 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from cluster.extensions.readiness import PORTS, exposed_ports, outer_ports, ready_ports, routed_ports
+from cluster.extensions.readiness import (
+    PORTS,
+    exposed_ports,
+    fixed_ports,
+    outer_ports,
+    ready_ports,
+    routed_ports,
+)
 from cluster.objects import Task
 from cluster.objects.service import Served
 from cluster.objects.task import Expectation
@@ -23,8 +30,6 @@ PORT_TIMEOUT = 20 * SECOND
 """A port that may be absent on purpose is awaited so long after the task last opened one."""
 LONG_TIMEOUT = 60 * SECOND
 """Likewise, if nothing suggests a purpose."""
-_FIRST_RANDOM_PORT = 32768
-"""The kernel picks ports from here on for programs that ask for any, as JMX and Erlang do."""
 
 
 class Sockets(NamedTuple):
@@ -107,28 +112,33 @@ class PortRules:
 
     def _fixed(self, ports: Collection[int], before: Served) -> set[int]:
         """Return the ports without those that the kernel may have picked."""
-        named = {*self.declared, *before.declared}
-        return {port for port in ports if port < _FIRST_RANDOM_PORT or port in named}
+        return fixed_ports(ports, (*self.declared, *before.declared))
 
     def _limit(self, port: int, sockets: Sockets) -> int | None:
         """Return how long to wait for a port that the predecessor served."""
         expectation = self.task.expectation or Expectation()
         before, declared = expectation.served or Served(), self.declared
         listening = self._fixed(sockets.open, before)
-        has_moved = bool(listening.difference(before.ports)) or (sockets.in_volume and not before.in_volume)
-        is_silent = not listening and not has_moved
+        has_new_socket = sockets.in_volume and not before.in_volume
+        is_silent = not listening and not has_new_socket
         if expectation.is_release and port in outer_ports_of(self.task):
             return None
         if port in Counter(before.declared) - Counter(declared):  # the file or the image has dropped it
             if newly_declared := set(declared).difference(before.declared):
                 return None if is_silent else 0 if newly_declared & listening else PORT_TIMEOUT
             return PORT_TIMEOUT if is_silent or port in declared else 0
-        if has_moved:
+        if expectation.has_unchanged_proxy and listening.isdisjoint(before.ports):
+            return None
+        # A port that was declared all along is not new. A daemon may hold it, as Erlang's epmd does.
+        if has_new_socket or listening.difference(before.ports, before.declared):
             return PORT_TIMEOUT
-        if is_silent or port in sockets.closed:
-            # The same version may be a follower of a leader that alone listens.
-            return None if expectation.is_release or port in declared else LONG_TIMEOUT
-        return LONG_TIMEOUT if port in declared else PORT_TIMEOUT
+        is_broken = is_silent or port in sockets.closed
+        if port in declared:
+            # Settings can turn a port off, but can't take back the EXPOSE of an unchanged image.
+            return None if is_broken or expectation.has_new_image else LONG_TIMEOUT
+        if is_broken:  # the same version may be a follower of a leader that alone listens
+            return None if expectation.is_release else LONG_TIMEOUT
+        return PORT_TIMEOUT
 
     def _first_port(self, sockets: Sockets, expectation: Expectation) -> Missing | None:
         """Return the declared port to wait for, when no predecessor has listened anywhere.

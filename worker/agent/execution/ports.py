@@ -11,7 +11,7 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from cluster.errors import ShoalError
-from cluster.extensions.readiness import MAX_PORTS, ready_ports
+from cluster.extensions.readiness import MAX_PORTS, fixed_ports, ready_ports
 from cluster.objects import Task
 from cluster.objects.service import Served
 from cluster.protocol.dataplane import NetworkRecord
@@ -86,7 +86,12 @@ def _obstacle(rules: PortRules, missing: Missing, look: _Look, quiet: int) -> Ob
     if missing.limit is not None:
         return Obstacle(TaskReason.WARMING_UP, f"{text}; it is awaited for up to {missing.limit // SECOND} s")
     if quiet >= PORT_TIMEOUT and not rules.is_stated and port not in outer_ports_of(rules.task):
-        text += "; if that is on purpose, give the service `x-shoal: {ready: {ports: none}}`"
+        others = sorted(fixed_ports(look.sockets.open, rules.declared))[:_MAX_NAMED]
+        if others and rules.task.expectation and rules.task.expectation.has_unchanged_proxy:
+            text += ", but the proxy in front of it is unchanged"
+        text += (
+            f"; if that is on purpose, give the service `x-shoal: {{ready: {{ports: {others or 'none'}}}}}`"
+        )
     on_loopback = port in look.listeners and not accepts(look.listeners[port])
     return Obstacle(TaskReason.NOT_LISTENING, text, loopback=(port,) if on_loopback else ())
 
