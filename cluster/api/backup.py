@@ -76,7 +76,7 @@ class RunResult(_Body, frozen=True, omit_defaults=True):
 
     `damaged` says that a check's `error` is about the repository's data, not about reaching it; of a backup,
     that its first warning is. `quotes` are as in `BackupRun`; managers up to 0.2.0 refuse them, and
-    `error_type`.
+    `error_type`. A restore point lacks what is `unsaved`, as a server had it only in memory.
     """
 
     error: str = ""
@@ -88,3 +88,4 @@ class RunResult(_Body, frozen=True, omit_defaults=True):
     damaged: bool = False
     quotes: tuple[str, ...] = ()
     error_type: str = ""
+    unsaved: tuple[str, ...] = ()

@@ -60,6 +60,8 @@ class RestorePoint(Record, frozen=True):
     """The backup must have these, as services write them with a new image."""
     uncovered: tuple[str, ...] = ()
     """Those services also write this data, which backups leave out."""
+    unsaved: tuple[str, ...] = ()
+    """The backup lacks this, as a server had it only in memory."""
     backup: str = ""
     """The run of this id was asked for last."""
     attempts: int = 0

@@ -52,6 +52,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     loopback: tuple[int, ...] = ()  # those of the others that listen only on a loopback address
     missing_data: tuple[str, ...] = ()  # those of its `claimed_data` that it waits for
     databases: dict[str, str] = {}  # by a mount's source, the server whose data the node has seen there
+    embedded_database: bool = False  # the node has seen one, such as SQLite, which replicas may share
     finishing: bool = False  # it has got its stop signal, and has a long grace period to end in
     ipv4_only: tuple[str, ...] = ()  # its ports, as "80:tcp", that take no IPv6 although its networks have it
     served: Served | None = None  # only in a safe stack, once it runs

@@ -12,6 +12,7 @@ class VolumeSource(msgspec.Struct, frozen=True, kw_only=True):
     A volume is left out by design; a problem is a failure. `driver` is `local` or `shoal`.
     `slots`, as "SERVICE.SLOT", use this node's volume; it is `claimed` if they have the data guard.
     A copy that was `left_behind` is no service's. One that is `expected` is a failure if its node lacks it.
+    The `redis_tasks` must save before it is read.
     """
 
     name: str
@@ -28,6 +29,7 @@ class VolumeSource(msgspec.Struct, frozen=True, kw_only=True):
     claimed: bool = False
     left_behind: bool = False
     expected: bool = False
+    redis_tasks: tuple[str, ...] = ()
 
 
 class VolumeTarget(msgspec.Struct, frozen=True, kw_only=True):

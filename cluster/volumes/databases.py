@@ -11,6 +11,10 @@ from cluster.objects import Task, TaskStatus
 from cluster.spec import ServiceSpec, TaskSpec
 from cluster.volumes.task_data import Data, data_of, data_of_spec, is_declared
 
+REDIS = "Redis"
+EMBEDDED = "embedded"
+"""A node finds this in place of a server's name where the database is built into the program."""
+
 
 class Database(NamedTuple):
     """A node has recognised `data` as the files of this `server`, such as PostgreSQL."""
@@ -45,6 +49,13 @@ def database_in(data: Iterable[Data], statuses: Iterable[TaskStatus]) -> Databas
     """Return the first of this data that one of the statuses reports as a database."""
     servers = {source: server for status in statuses for source, server in status.databases.items()}
     return next((Database(servers[each.source], each) for each in data if each.source in servers), None)
+
+
+def with_databases(status: TaskStatus, found: dict[str, str]) -> TaskStatus:
+    """Add what a node has found to a status. Only servers go into `databases`, which limits replicas."""
+    servers = {source: name for source, name in found.items() if name != EMBEDDED}
+    embedded = status.embedded_database or EMBEDDED in found.values()
+    return replace(status, databases=servers | status.databases, embedded_database=embedded)
 
 
 def _common(spec: TaskSpec, own: list[Data], of_next_slot: list[Data]) -> list[Data]:

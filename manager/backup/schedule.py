@@ -124,7 +124,7 @@ def _restore_point_ended(backups: Backups, run: BackupRun, result: RunResult, no
     lacking = sorted(set(run.needs) - {each.name for each in result.volumes})
     faults = result.warnings or [f"it has left out volume {name}" for name in lacking]
     error = (result.error or "; ".join(faults))[:MAX_LINE_LENGTH]
-    over = replace(run, progress=None, needs=(), ended_at=now, error=error)
+    over = replace(run, progress=None, needs=(), ended_at=now, error=error, left_out=_bounded(result.unsaved))
     return replace(backups, running=None, restore_points=(*backups.restore_points, over)[-_RESULTS_KEPT:])
 
 

@@ -43,6 +43,11 @@ def is_database(view: View, step: DeploymentStep) -> bool:
     return any(task.status.databases for task in view.tasks_of_service(step.object_id))
 
 
+def has_embedded_database(view: View, step: DeploymentStep) -> bool:
+    """Return whether a node has recognised a database without a server, such as SQLite, in that data."""
+    return any(task.status.embedded_database for task in view.tasks_of_service(step.object_id))
+
+
 def image_id(image: str) -> str:
     """Return an image's digest, or its name if it has none: one build may have a name for each service."""
     return image.rpartition("@")[2]

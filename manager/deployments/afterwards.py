@@ -55,7 +55,7 @@ def watch(view: View, release: Deployment, now: int) -> Plan:
             status, text = DeploymentStatus.FAILED, survey.standings[failed[0].id].text
             if release.rolls_back and (step := _aborted(view, release, failed)):
                 status = DeploymentStatus.ROLLING_BACK
-                text = text if step.changed else f"service {step.name} is back at its previous version"
+                text = text if step.changed else f"the update of service {step.name} was given up"
             plan.do(SetStatus(release, status, text, now))
         elif len(survey.having(Progress.DONE, Progress.SKIPPED)) == len(survey.steps):
             plan.do(SetStatus(release, DeploymentStatus.DEPLOYED, "", now))

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.api.deployments import Progress
-from cluster.objects import DeploymentStep
+from cluster.objects import DeploymentStep, Task
 from cluster.objects.deployment import (
     DeploymentStatus,
     RouteDoubt,
@@ -174,11 +174,11 @@ class _Decision:
                     self.plan.do(request)
 
     def _blame(self, survey: Survey, failures: Sequence[RouteFailure]) -> None:
-        """Fail the steps behind the first route that has stopped working. Each names a task, for its log."""
+        """Fail the steps behind the first route that has stopped working. Servers name a task's log."""
         before = self._deployment.routes
         broken = [each for each in failures if before[each.step.object_id] is not RouteState.FAILING]
         for step in suspects(self._view, broken[0].step, survey.steps) if broken else ():
-            if task := serving_task(self._view, step):
+            if task := _answering_task(self._view, step):
                 task = replace(
                     task, status=replace(task.status, error="requests get server errors or no answer")
                 )
@@ -200,3 +200,10 @@ class _Decision:
     def _awaits_log_readers(self, step: DeploymentStep) -> bool:
         loses_log = step.task_id and step.object_kind is StepKind.SERVICE and step.action is StepAction.CREATE
         return bool(loses_log) and self._deadlines.has_time(f"log {step.id}", LOG_TIME)
+
+
+def _answering_task(view: View, step: DeploymentStep) -> Task | None:
+    """Return a task that may have answered requests. A worker, which listens nowhere, has not."""
+    task = serving_task(view, step)
+    served = task.status.served if task else None
+    return None if served is not None and not served.ports else task

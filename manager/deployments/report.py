@@ -12,6 +12,7 @@ from cluster.values.timestamps import rfc3339
 from manager.data.overlap import finishing_notes
 from manager.deployments.context import Standing
 from manager.deployments.judging.survey import backward, final_standing, forward
+from manager.deployments.judging.way_out import way_out
 from manager.deployments.releases import inherited_steps, newest, services_of
 from manager.deployments.restore_points.reporting import message_of, with_backup_step
 from manager.deployments.safe_defaults import takes_traffic
@@ -74,6 +75,7 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
         row(deployment),
         warnings=list(deployment.warnings),
         finishing=list(finishing),
+        way_out=way_out(view, deployment),
         steps=with_backup_step(view, deployment, reports, now),
         serving=[serving(view, each, now) for each in public],
     )
@@ -103,6 +105,7 @@ def within(view: View, release: Release, deployment: Deployment, stacks: tuple[s
     return replace(
         release,
         message=masked(release.message),
+        way_out=list(map(masked, release.way_out)),
         warnings=[each for each in release.warnings if masked(each) == each],
         steps=[
             replace(each, message=masked(each.message)) for each in release.steps if each.name not in hidden

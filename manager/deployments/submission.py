@@ -25,13 +25,13 @@ from manager.data.upgrades import upgrading_task
 from manager.deployments import expiry
 from manager.deployments.context import Context
 from manager.deployments.judging.keeping import downgrade_warnings
+from manager.deployments.judging.way_out import way_out
 from manager.deployments.planner import Planner
 from manager.deployments.releases import (
     history,
     in_force,
     inherited_steps,
     is_unfinished,
-    last_good,
     newest,
     revision,
     services_of,
@@ -125,7 +125,7 @@ def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: P
     told += (*unmounted(planner.view, left_out), *planner.warnings)
     told += downgrade_warnings(view, deployment, planner.steps)
     releases = history(view, stack) if present and not (restores or wanted.backup) else []
-    warnings = (*_crash_warning(releases), *told[:_MAX_TOLD])
+    warnings = (*_crash_warning(view, releases), *told[:_MAX_TOLD])
     steps, refusals = planner.steps, planner.refusals
     if last is not None and is_unfinished(last) and deployment.rolls_back:
         steps = _with_first_versions(steps, [*view.steps_of(last.id), *inherited_steps(view, last)])
@@ -176,13 +176,12 @@ def _left_on_trial(
     ]
 
 
-def _crash_warning(releases: Sequence[Deployment]) -> list[str]:
+def _crash_warning(view: View, releases: Sequence[Deployment]) -> list[str]:
     last = in_force(releases)
     if last is None or last.status is not DeploymentStatus.CRASHING:
         return []
-    good = last_good(releases)
-    back = f". `shoal rollback --stack {last.stack}` goes back to release {good.number}" if good else ""
-    return [f"release {last.number} was crashing: {last.message}{back}"]
+    advice = " ".join(way_out(view, releases[0]))
+    return [f"release {last.number} was crashing: {last.message}. {advice}".rstrip(". ")]
 
 
 def _repeated(releases: Sequence[Deployment], steps: Sequence[DeploymentStep]) -> int:

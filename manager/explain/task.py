@@ -12,6 +12,7 @@ from cluster.objects import Node, ReplicatedVolume, Service, Task, TaskStatus
 from cluster.spec import effective
 from cluster.states import NodeState, RestartCondition, TaskReason, TaskState
 from cluster.volumes.replicated import volumes_of
+from cluster.volumes.task_data import data_of
 from manager.explain.data import advice_for, missing_data_advice, second_server_advice, writer_advice
 from manager.explain.failover import left_data_of, wait_for
 from manager.explain.formatting import host, many, place, span
@@ -128,7 +129,7 @@ def _wanted(
     elif task.desired_state < TaskState.RUNNING:
         _waiting(report, view, snapshot, now)
     elif status.state == TaskState.STARTING:
-        _starting(report)
+        _starting(report, view)
     else:
         report.why.append(f"node {report.node} gets it ready: {status.message or status.state.word}")
         report.next.append("it starts when its image is there and its network is set up")
@@ -223,7 +224,7 @@ def _waiting(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | No
     report.why.append("it is ready, and about to be started")
 
 
-def _starting(report: TaskExplanation) -> None:
+def _starting(report: TaskExplanation, view: View) -> None:
     task = report.task
     if task.status.blocked:
         _lead_with(report, f"it is not ready: {task.status.error}")
@@ -233,9 +234,19 @@ def _starting(report: TaskExplanation) -> None:
         )
     report.next.append("once it is ready, it gets its share of connections")
     if task.status.reason == TaskReason.NOT_LISTENING:
-        report.advice.append(
-            f"Have the program listen at that port on all addresses (0.0.0.0), or name its ports in {PORTS}."
-        )
+        report.advice.append(_listening_advice(view, task))
+
+
+def _listening_advice(view: View, task: Task) -> str:
+    cure = f"the program listen at that port on all addresses (0.0.0.0), or name its ports in {PORTS}."
+    service = view.get(Service, task.service_id)
+    has_data = any(data.written for data in data_of(task))
+    if service is None or not service.updating or not has_data or task.status.confined:
+        return f"Have {cure}"
+    return (
+        "It may be upgrading its data, which a stop could damage: "
+        f"`shoal service logs {service.spec.name}` shows what it does. If it is not upgrading, have {cure}"
+    )
 
 
 def _lead_with(report: TaskExplanation, why: str) -> None:

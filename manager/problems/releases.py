@@ -9,6 +9,7 @@ from cluster.objects.notifications import Told
 from cluster.seams import SECOND
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
+from manager.deployments.judging.way_out import way_out
 from manager.deployments.kinds.services import interference
 from manager.deployments.releases import history, in_force, last_good, newest
 from manager.deployments.report import serving
@@ -90,7 +91,10 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     advice = f"`shoal service logs {name}` may say why."
     if release := in_force(releases):
         text += f" Stack {stack} runs release {release.number}."
-        if good := last_good(releases[releases.index(release) :]):
+        is_unrepaired = release.status is not DeploymentStatus.DEPLOYED or releases[0].restores
+        if is_unrepaired and (repairs := way_out(snapshot.view, releases[0])):
+            advice = " ".join([advice, *repairs])
+        elif good := last_good(releases[releases.index(release) :]):
             # After a release that was taken back, a plain rollback would only return to the present one.
             option = "" if release is releases[0] else f" --release {good.number}"
             advice += f" `shoal rollback --stack {stack}{option}` returns to release {good.number}."
@@ -100,7 +104,7 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
 def _of_release(snapshot: Snapshot, release: Deployment) -> Problem | None:
     view, now = snapshot.view, snapshot.now
     steps, subject = list(_services(view, release)), f"Release {release.number} of stack {release.stack}"
-    advice = _way_back(view, release.stack)
+    advice = " ".join(way_out(view, release)) or "Deploy a corrected release."
     if release.status is DeploymentStatus.CRASHING:
         if not (services := [each for _, each in steps if _crashes(view, release, each, now)]):
             return None
@@ -112,9 +116,7 @@ def _of_release(snapshot: Snapshot, release: Deployment) -> Problem | None:
         undone = ", and was rolled back" if release.status is DeploymentStatus.ROLLED_BACK else ""
         undone += f" except for {', '.join(release.kept)}" if undone and release.kept else ""
         kind, text, services = UNDONE, f"{subject} has failed{undone}.", [each for _, each in steps]
-        advice = (
-            f"`shoal releases --stack {release.stack} {release.number}` says why. Deploy a corrected release."
-        )
+        advice = f"`shoal releases --stack {release.stack} {release.number}` says why. {advice}"
     else:
         return None
     ids = tuple(each.id for each in services)
@@ -133,12 +135,6 @@ def _of_release(snapshot: Snapshot, release: Deployment) -> Problem | None:
         services=ids,
         part_of=tasks_key(next(failing, "")),
     )
-
-
-def _way_back(view: View, stack: str) -> str:
-    if (good := last_good(history(view, stack))) is None:
-        return "There is no earlier good release: deploy a corrected one."
-    return f"`shoal rollback --stack {stack}` returns to release {good.number}."
 
 
 def _named(services: Sequence[Service]) -> str:

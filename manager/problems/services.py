@@ -9,6 +9,7 @@ from cluster.seams import SECOND
 from cluster.states import UpdateState
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.data.moving import moves_of
+from manager.deployments.judging.way_out import way_out
 from manager.deployments.releases import newest
 from manager.explain.formatting import sentence
 from manager.explain.leaving import stays
@@ -257,12 +258,20 @@ def _is_planned(snapshot: Snapshot, service: Service, fault: Fault) -> bool:
     return any(moves) or is_held_as_planned(view, service, snapshot.now)
 
 
+def _after_failed_way_back(view: View, service: Service) -> str:
+    """Return the stack's way out, if its last release has ended with this service's rollback paused."""
+    release, status = newest(view, stack_of(service)), service.update_status
+    if release is None or status is None or status.state is not UpdateState.ROLLBACK_PAUSED:
+        return ""
+    return " ".join(way_out(view, release)) if status.started_version < release.version else ""
+
+
 def _of_update(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
     if (status := service.update_status) is None or service.stopped:
         return
     name = service.spec.name
     if update_paused(service):
-        advice = (
+        advice = _after_failed_way_back(snapshot.view, service) or (
             f"Fix it and `shoal service update {name}`, which goes on, or `shoal service rollback {name}`."
         )
         text = f"Service {name}: {sentence(status.message or 'its update is paused')}"

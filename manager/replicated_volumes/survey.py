@@ -1,21 +1,27 @@
 """A survey lists the volumes that a backup takes, as far as the managers know them. Pure."""
 
+import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 
 from msgspec.structs import replace
 
 from cluster.extensions.backup import EXCLUDE, excludes
-from cluster.objects import Node, ReplicatedVolume, Service
+from cluster.objects import Node, ReplicatedVolume, Service, Task
 from cluster.rbac import STACK
+from cluster.states import TaskState
 from cluster.volumes import replicated
 from cluster.volumes.backup import DATA_MISSING, NODE_DOWN, Host, Survey, VolumeSource
+from cluster.volumes.databases import REDIS
 from cluster.volumes.local_data import local_names, local_volumes
+from cluster.volumes.task_data import data_of
 from manager.data.copies import Copies, awaited_data
 from manager.replicated_volumes.nodes import host, knows_leases, owner_host, reached
 from manager.replicated_volumes.operations import exists
 from manager.replicated_volumes.users import volume_names
 from manager.store import View
+
+_REDIS_IMAGE = re.compile(r"(.*/)?(redis|valkey)([:@][^/]*)?")
 
 
 def survey(view: View) -> Survey:
@@ -26,7 +32,29 @@ def survey(view: View) -> Survey:
     volumes = (
         replace(each, left_out=why) if _all(each, excluded) else each for each in _volumes(view, hosts)
     )
-    return Survey(tuple(hosts.values()), tuple(volumes), tuple(awaited_data(view)))
+    sources = tuple(replace(each, redis_tasks=_redis_tasks(view, each)) for each in volumes)
+    return Survey(tuple(hosts.values()), sources, tuple(awaited_data(view)))
+
+
+def _redis_tasks(view: View, volume: VolumeSource) -> tuple[str, ...]:
+    """Return the ids of the running tasks in which Redis or Valkey has its data in this volume."""
+    services = filter(None, (view.by_name(Service, name) for name in volume.services))
+    tasks = [
+        task
+        for service in services
+        for task in view.tasks_of_service(service.id)
+        if task.node_id == volume.node_id and task.status.state is TaskState.RUNNING and not task.one_off
+    ]
+    recognised = tuple(task.id for task in tasks if task.status.databases.get(volume.name) == REDIS)
+    return recognised or tuple(task.id for task in tasks if _seems_redis(task, volume.name))
+
+
+def _seems_redis(task: Task, volume: str) -> bool:
+    """Nodes look only into volumes that replicas would share. For the others, the image's name tells."""
+    if task.status.databases or not _REDIS_IMAGE.fullmatch(task.spec.image):
+        return False
+    written = {data.source for data in data_of(task) if data.written}
+    return volume in written or volume in replicated.volumes_of(task)
 
 
 def _excluded(view: View) -> set[tuple[str, str]]:

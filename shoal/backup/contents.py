@@ -6,6 +6,7 @@ from functools import partial
 from cluster.engine_json import Json
 from cluster.extensions.backup import DUMP
 from cluster.rbac import STACK
+from shoal.backup import redis
 from shoal.backup.coverage import mounts_left_out, others_left_out, volumes_of
 from shoal.backup.dumps import read_dump
 from shoal.backup.images import list_images
@@ -41,7 +42,10 @@ class ClusterContents:
                 )
             else:
                 read = partial(read_volume, self._swarm, volume)
-                images.sources.append(Source(part, what, f"{volume.name}.tar", read))
+                save = (
+                    partial(redis.save, self._swarm.proxy, volume.redis_tasks) if volume.redis_tasks else None
+                )
+                images.sources.append(Source(part, what, f"{volume.name}.tar", read, save))
         await self._add_services(images)
         named = {each.key for each in images.left_out}
         images.left_out.extend(each for each in others_left_out(survey, held) if each.key not in named)

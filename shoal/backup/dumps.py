@@ -26,10 +26,18 @@ async def write_dump(proxy: Manager, task: str, command: tuple[str, ...], dump: 
 
 
 async def read_dump(
-    proxy: Manager, target: str, command: tuple[str, ...], stdin: AsyncIterator[bytes] | None = None
+    proxy: Manager,
+    target: str,
+    command: tuple[str, ...],
+    stdin: AsyncIterator[bytes] | None = None,
+    *,
+    own: bool = False,
 ) -> AsyncGenerator[bytes, None]:
-    """Yield a command's output. Raises ShoalError unless all of it has come and the exit code is 0."""
-    request = TunnelRequest("exec", target, wait=True, command=command, dump=True)
+    """Yield a command's output. Raises ShoalError unless all of it has come and the exit code is 0.
+
+    The managers check the command against the service's labels, unless it is Shoal's `own` fixed text.
+    """
+    request = TunnelRequest("exec", target, wait=True, command=command, dump=not own)
     async with proxy.tunnel(request) as (link, _):
 
         async def send(data: bytes) -> None:

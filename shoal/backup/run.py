@@ -54,6 +54,7 @@ SILENCE_SECONDS = 3600.0
 RESTORE_POINT_LIFETIME = 14 * 24 * 3600 * SECOND
 """A restore point stays until a whole backup is so much newer. No count limits them, as repeated attempts at
 a release would displace the one from before the first."""
+_UNSAVED = "unsaved:"
 T = TypeVar("T")
 
 
@@ -64,6 +65,8 @@ class Source(NamedTuple):
     what: str
     file: str
     read: Callable[[], AsyncIterator[bytes]]
+    save: Callable[[], Awaitable[None]] | None = None
+    """This first makes a server write to the volume what it has only in memory."""
 
 
 class Inventory(NamedTuple):
@@ -153,7 +156,9 @@ class Run:
         except ShoalError as error:
             if not (self.control.cancelled.is_set() or (self.after_break and isinstance(error, Locked))):
                 warnings.append(f"removing old backups: {error}")
+        unsaved = [each for each in manifest.left_out if self.stack and each.key.startswith(_UNSAVED)]
         return RunResult(
+            unsaved=tuple(f"{each.what} ({each.reason})" for each in unsaved),
             warnings=tuple(warnings),
             left_out=tuple(f"{each.what}: {each.reason}" for each in manifest.left_out),
             complete=not (manifest.failed or self.damaged),
@@ -210,6 +215,7 @@ class Run:
         dumping: Counter[str] = Counter()
         for number, source in enumerate(inventory.sources, 1):
             begun = self._begin(source.what, number, len(inventory.sources))
+            inventory.left_out.extend(await self._save(source, dumping))
             try:
                 stored = await self._store_part(source, dumping)
             except ResticError:
@@ -244,14 +250,32 @@ class Run:
         self.control.progress = BackupProgress(part=part, since=self.now(), number=number, total=total)
         return self.control.progress.since
 
+    async def _save(self, source: Source, dumping: Counter[str]) -> list[Missing]:
+        """Have a volume's server save. If it does not, the volume is still stored: return what it lacks."""
+        if source.save is None:
+            return []
+        try:
+            async with self._dump_time(source, dumping):
+                await source.save()
+        except (ShoalError, OSError) as error:
+            what = f"what Redis had not yet saved to {source.what}"
+            reason = str(error) or type(error).__name__
+            return [Missing(_UNSAVED + source.part.key, what, reason, stack=source.part.stack)]
+        return []
+
     async def _store_part(self, source: Source, dumping: Counter[str]) -> Stored:
-        """`dumping` has the time that each stack's dumps took: more services must not give a team more."""
         if not isinstance(source.part, DumpPart):
             return await self._store(source.file, source.read())
+        async with self._dump_time(source, dumping):
+            return await self._stream(source.file, source.read(), self.settings.limits.dump_size)
+
+    @contextlib.asynccontextmanager
+    async def _dump_time(self, source: Source, dumping: Counter[str]) -> AsyncIterator[None]:
+        """`dumping` has the time that each stack's dumps took: more services must not give a team more."""
         owner, begun, limits = source.part.stack or source.part.key, self.now(), self.settings.limits
         try:
             async with _deadline(limits.dump_timeout, "its stack's dumps", "--dump-timeout", dumping[owner]):
-                return await self._stream(source.file, source.read(), limits.dump_size)
+                yield
         finally:
             dumping[owner] += self.now() - begun
 

@@ -57,10 +57,12 @@ async def run_due(swarm: ThisNode, clock: Clock) -> None:
     try:
         await _patiently(partial(proxy.call, "POST", path, msgspec.to_builtins(result)), clock)
     except ShoalError as error:
-        if error.status != InvalidArgument.status or not (result.quotes or result.error_type):
+        if error.status != InvalidArgument.status or not (
+            result.quotes or result.error_type or result.unsaved
+        ):
             raise
         plain = msgspec.structs.replace(
-            result, quotes=(), error_type=""
+            result, quotes=(), error_type="", unsaved=()
         )  # for a leader of an earlier release
         await _patiently(partial(proxy.call, "POST", path, msgspec.to_builtins(plain)), clock)
 

@@ -56,6 +56,8 @@ class News:
                 yield position, self._line_of(step)
             if step.progress is Progress.SKIPPED:
                 yield position, f"{step.message}; the deployment goes on without it"
+            elif step.kind == "backup" and step.written and step.message:
+                yield position, f"warning: backup {step.name}: {step.message}"
             elif step.progress is Progress.UNDONE:
                 yield position, f"{step.kind} {step.name}: undone"
             elif release.active and step.message and step.progress is not Progress.DONE:
@@ -108,7 +110,7 @@ def follow(
         tell(line)
     result.status = Status.UNCHANGED if now.unchanged else _STATUSES.get(now.status, Status.FAILED)
     if result.status not in (Status.DEPLOYED, Status.UNCHANGED):
-        result.error, result.failures = "\n".join(_ending(engine, now)), list(failures.values())
+        result.error, result.failures = "\n".join(_ending(now)), list(failures.values())
     elif not now.unchanged:
         result.warnings += now.message.splitlines()
     result.kept = now.kept
@@ -179,8 +181,8 @@ def _log(engine: Engine, task_id: str) -> list[str]:
         return [f"(the log can't be read: {error})"]
 
 
-def _ending(engine: Engine, release: Release) -> Iterator[str]:
-    """Yield why a release is not deployed, what serves now, and the way back."""
+def _ending(release: Release) -> Iterator[str]:
+    """Yield why a release is not deployed, what serves now, and the way out."""
     yield release.message or f"release {release.number} is {release.status}"
     if release.status in ("canary", "superseded"):
         return
@@ -203,10 +205,4 @@ def _ending(engine: Engine, release: Release) -> Iterator[str]:
         yield f"The site is up: {', '.join(counts)}."
     for name in release.failing[:_MAX_FAILURES]:
         yield f"`shoal service logs {name}` shows that service's output."
-    if release.kept or (left and release.status != "rolled-back"):
-        with suppress(ShoalError):  # the cause matters more
-            listed = deployments.releases(engine, release.stack)
-            if listed and listed.rollback_to:
-                command = f"`shoal rollback --stack {release.stack}`"
-                risk = ", and puts the old version on that data" if release.kept else ""
-                yield f"{command} goes back to release {listed.rollback_to}{risk}."
+    yield from release.way_out

@@ -87,7 +87,7 @@ export class Releases {
     const release = await get(`${path}/${encodeURIComponent(this.number ?? releases[0].Number)}`);
     const done = release.Steps.filter((step) => ["done", "skipped"].includes(step.Progress)).length;
     const progress = release.Status === "running" ? `, ${done} of ${release.Steps.length} steps done` : "";
-    const lines = release.Message.split("\n").filter(Boolean).map((line) => make("p", {}, line));
+    const lines = [...release.Message.split("\n"), ...(release.WayOut ?? [])].filter(Boolean).map((line) => make("p", {}, line));
     patch(this.about, [make("h2", {}, `Release ${release.Number}: ${result(release)}${progress}`), ...lines]);
     this.steps.show(release.Steps.filter((step) => step.Action !== "keep" || step.Progress !== "done"));
   }

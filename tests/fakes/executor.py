@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 from cluster.objects import ContainerStatus, Task
+from cluster.volumes.databases import with_databases
 from worker.agent.executor import (
     ContainerPresence,
     Ended,
@@ -79,7 +80,7 @@ class FakeExecutor:
         return await asyncio.Future[tuple[str, ...]]() if wait else ()
 
     async def databases(self, task: Task, *, wait: bool = False) -> dict[str, str] | None:
-        if wait and self.servers == task.status.databases:
+        if wait and with_databases(task.status, self.servers) == task.status:
             await asyncio.Event().wait()
         runs = f"start {task.id}" in self.calls or self.found.get(task.id) is ContainerPresence.RUNNING
         return dict(self.servers) if runs else None

@@ -19,7 +19,7 @@ from cluster.seams import SECOND, Clock
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskReason, TaskState
 from cluster.values.task_output import quote_of
-from cluster.volumes.databases import common_data, database_in, protected_data
+from cluster.volumes.databases import common_data, database_in, protected_data, with_databases
 from cluster.volumes.finishing import has_long_grace, makes_way, written_together
 from cluster.volumes.local_data import local_names
 from cluster.volumes.replicated import volumes_of
@@ -371,8 +371,8 @@ class TaskDriver:
 
     def _note_databases(self, found: dict[str, str] | None) -> None:
         """A task stays a database's server for life, also while its program restarts."""
-        if found and found.keys() - self.status.databases.keys():
-            self.status = replace(self.status, databases=found | self.status.databases)
+        if found and (status := with_databases(self.status, found)) != self.status:
+            self.status = status
             self._report(self.task, self.status)
 
     async def _watch_ipv4_only(self) -> None:

@@ -14,8 +14,10 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from cluster.files import closing_fd
+from cluster.volumes.databases import EMBEDDED, REDIS
 from worker.model.container import ContainerConfig, MountPoint
 from worker.runtime import rootfs
+from worker.volumes.embedded import EmbeddedSearch
 
 MAX_DEPTH = 3
 MAX_FOLDERS = 200
@@ -35,7 +37,7 @@ class Server(NamedTuple):
     variable: str = ""
 
 
-_REDIS = Server("Redis", ("appendonlydir/appendonly.aof.manifest",), ("redis-server", "valkey-server"))
+_REDIS = Server(REDIS, ("appendonlydir/appendonly.aof.manifest",), ("redis-server", "valkey-server"))
 SERVERS = (
     Server(
         "PostgreSQL",
@@ -82,7 +84,7 @@ def databases_of(
     """Return the server's name for each of the `sources` in which a container has a database. It may block.
 
     `neighbours` are other services' containers. The files of a neighbour's server make no database of a
-    backup sidecar.
+    backup sidecar. A database without a server has the name `EMBEDDED`.
     """
     found = dict((*_by_command(config), *_by_processes(config, pids)))
     for point in config.mounts:
@@ -125,6 +127,7 @@ def _by_files(point: MountPoint) -> str:
     if point.source is None:
         return ""
     queue = deque([(point.subpath or ".", 0)])
+    embedded = EmbeddedSearch()
     with suppress(OSError), rootfs.opened(point.source) as root:
         for _ in range(MAX_FOLDERS):
             if not queue:
@@ -135,10 +138,11 @@ def _by_files(point: MountPoint) -> str:
                     entries = {each.name: each for each in islice(listing, MAX_ENTRIES)}
                 if name := _server_of(folder, entries):
                     return name
+                embedded.look_in(folder, entries)
                 if depth < MAX_DEPTH and len(queue) < MAX_FOLDERS:
                     inner = (each.name for each in entries.values() if each.is_dir(follow_symlinks=False))
                     queue += ((f"{path}/{each}", depth + 1) for each in sorted(inner))
-    return ""
+    return EMBEDDED if embedded.found else ""
 
 
 def _server_of(folder: int, entries: "dict[str, os.DirEntry[str]]") -> str:

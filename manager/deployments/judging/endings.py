@@ -95,7 +95,7 @@ def after_rollback(
         for each in inherited(history(view, deployment.stack), deployment)
     ]
     lines = [deployment.message, *also[:_MAX_LISTED], *faults[:_MAX_LISTED]]
-    lines += _not_undone(view, survey, kept, stuck)
+    lines += _not_undone(view, deployment, survey, kept, stuck)
     failing = [step for step in stuck if step.before is not None]
     failing += [step for step in survey.steps if step.was_ready and _is_down(view, step, now)]
     failing += [route.step for route in routes]
@@ -137,14 +137,17 @@ def _status_after_rollback(deployment: Deployment, steps: Sequence[DeploymentSte
 
 
 def _not_undone(
-    view: View, survey: Survey, kept: Sequence[DeploymentStep], stuck: Sequence[DeploymentStep]
+    view: View,
+    deployment: Deployment,
+    survey: Survey,
+    kept: Sequence[DeploymentStep],
+    stuck: Sequence[DeploymentStep],
 ) -> Iterator[str]:
     if names := _names(step for step in stuck if has_data(view, step)):
-        yield (
-            f"The new version may have changed the data of {_listed(names, ', ')}. If the old one refuses "
-            "that data, run `shoal deploy` with a corrected new version, or restore a backup"
-        )
-    if kept:
+        yield f"Release {deployment.number} may have changed the data of {_listed(names, ', ')}"
+    if kept and deployment.restores:
+        yield f"Gone back to release {deployment.restores}, and left there: {_listed(_names(kept), ', ')}"
+    elif kept:
         yield (
             f"Kept on the new version: {_listed(_names(kept), ', ')}. "
             "The old version may not be able to read the data that the new one has written"

@@ -10,6 +10,7 @@ from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import StepAction, StepKind, StepState
 from manager.data.upgrades import (
     has_data,
+    has_embedded_database,
     has_new_image,
     image_id,
     is_database,
@@ -42,8 +43,8 @@ def keeping(view: View, deployment: Deployment, steps: Sequence[DeploymentStep])
     with_data = [s for s in sound if s.id in upgrading or (has_data(view, s) and _has_run(view, s))]
     kept_images = {new_image(step) for step in with_data} - failed_images
     kept = [step for step in sound if new_image(step) in kept_images]
-    # A database's image is often that of a client too, such as a service that dumps it.
-    kept += [step for step in with_data if is_database(view, step)]
+    # Unlike uploads, a database has a schema. Its service stays even if another with its image fails.
+    kept += [step for step in with_data if is_database(view, step) or has_embedded_database(view, step)]
     kept += [step for step in steps if step.id in upgrading]
     return Keeping(_with_needs(kept, [step for step in steps if step.id not in failed]), upgrading)
 

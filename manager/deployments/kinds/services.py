@@ -164,7 +164,7 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
         return _stopped(view, step) if step.gate else DONE
     status = service.update_status
     if step.action is StepAction.UPDATE and status is not None and is_back(service):
-        text = f"service {step.name} is back at its previous version: {status.cause or status.message}"
+        text = f"the update of service {step.name} was given up: {status.cause or status.message}"
         return Standing(Progress.FAILED, text, _last_failure(view, step))
     state = readiness(view, service, COMPLETED if step.migration else READY, now)
     if state.failed:

@@ -5,17 +5,10 @@ from msgspec.structs import replace
 from cluster.api.deployments import Progress, StepReport
 from cluster.objects import Deployment
 from cluster.objects.backup import BACKUP
-from cluster.objects.deployment import DeploymentStatus, RestorePoint, StepAction, StepKind
+from cluster.objects.deployment import RestorePoint, StepAction, StepKind
 from manager.deployments.restore_points.taking import awaits_backup, backups_of
 from manager.planning.comparison import listed
 from manager.store import View
-
-_GONE_WRONG = (
-    DeploymentStatus.FAILED,
-    DeploymentStatus.ROLLED_BACK,
-    DeploymentStatus.CANCELLED,
-    DeploymentStatus.CRASHING,
-)
 
 
 def restore_advice(deployment: Deployment) -> str:
@@ -24,7 +17,8 @@ def restore_advice(deployment: Deployment) -> str:
     if point is None or not point.stored:
         return ""
     command = f"shoal restore stack {deployment.stack} --backup {point.backup}"
-    lacks = f" It does not bring back {listed(list(point.uncovered))}." if point.uncovered else ""
+    missing = [*point.uncovered, *point.unsaved]
+    lacks = f" It does not bring back {listed(missing)}." if missing else ""
     return (
         f"To return to the images and the data from before release {deployment.number}, an admin runs "
         f"`{command}`. That sets aside what was written since.{lacks}"
@@ -32,7 +26,7 @@ def restore_advice(deployment: Deployment) -> str:
 
 
 def message_of(deployment: Deployment, *, for_team: bool = False) -> str:
-    """Return a release's message, with why its backup has failed, or with the way to its restore point.
+    """Return a release's message, with why its backup has failed.
 
     A team may know nothing of the repository, which a backup's error can name.
     """
@@ -42,8 +36,6 @@ def message_of(deployment: Deployment, *, for_team: bool = False) -> str:
         lines.append(
             "Remove the cause and deploy again, or add --no-backup to deploy without a restore point"
         )
-    elif deployment.status in _GONE_WRONG:
-        lines.append(restore_advice(deployment))
     return "\n".join(filter(None, lines))
 
 
@@ -57,7 +49,8 @@ def with_backup_step(
         kind=BACKUP, name=point.backup or deployment.stack, action=StepAction.CREATE, id=point.backup
     )
     if point.stored:
-        backup = replace(backup, progress=Progress.DONE, written=True)
+        lacks = f"it lacks {listed(list(point.unsaved))}" if point.unsaved else ""
+        backup = replace(backup, progress=Progress.DONE, written=True, message=lacks)
     elif point.error:
         backup = replace(backup, progress=Progress.FAILED)
     elif awaits_backup(view, deployment, now):

@@ -56,8 +56,9 @@ def take_backup(view: View, context: Context) -> Plan:
     point = deployment.restore_point
     assert point is not None
     error = _result(backups, point) if backups and point.backup else None
-    if error == "":
-        plan.do(SetRestorePoint(deployment, replace(point, stored=True)))
+    if backups and error == "":
+        unsaved = next(run.left_out for run in backups.restore_points if run.id == point.backup)
+        plan.do(SetRestorePoint(deployment, replace(point, stored=True, unsaved=unsaved)))
     elif obstacle := _obstacle(view, backups):
         plan.do(SetRestorePoint(deployment, replace(point, error=obstacle)))
     elif not point.backup or (error in (BROKEN_OFF, GAVE_WAY) and point.attempts < ATTEMPTS):

@@ -65,10 +65,12 @@ def status(session: Session, as_json: bool) -> None:
         print_line("", "Not ready yet:", *(f"  {descope(name)}: {why}" for name, why in waits.items()))
     print_line("", "Problems:" if problems else "No other problems." if waits else "No problems.")
     advised = {each["Key"]: each["Advice"] for each in problems}
+    printed = ""
     for each in problems:
         print_line(f"  {each['Text']}")
-        if each["Advice"] not in ("", advised.get(each["PartOf"])):
-            print_line(f"    {each['Advice']}")
+        if each["Advice"] not in ("", advised.get(each["PartOf"])) and not printed.endswith(each["Advice"]):
+            printed = each["Advice"]
+            print_line(f"    {printed}")
 
 
 def _waits(tasks: list[Json], services: list[Json]) -> dict[str, str]:

@@ -80,7 +80,7 @@ def _print_details(release: Release) -> None:
         f"A task of {each.name} failed: {each.task_error}" for each in release.steps if each.task_error
     )
     warnings = (f"warning: {each}" for each in release.warnings)
-    if lines := "\n".join([release.message, *failures, *warnings]).strip().splitlines():
+    if lines := "\n".join([release.message, *failures, *release.way_out, *warnings]).strip().splitlines():
         print_line("", *lines)
     if release.steps:
         print_line("")

@@ -9,6 +9,7 @@ from cluster.objects import Task, TaskStatus
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, Mount, TaskSpec
 from cluster.states import TaskReason, TaskState
+from cluster.volumes.databases import EMBEDDED
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.executor import FakeExecutor
 from worker.agent.driver import TaskDriver
@@ -118,3 +119,11 @@ async def test_what_is_not_held_back(node, second):
     node.add()
     node.add(**second)
     assert await node.running_after(1) == 2
+
+
+async def test_an_embedded_database_is_reported_and_holds_no_replica_back(node):
+    node.executor.servers = {"data": EMBEDDED}
+    node.add()
+    node.add()
+    assert await node.running_after(10) == 2
+    assert all(each.status.embedded_database and not each.status.databases for each in node.drivers)

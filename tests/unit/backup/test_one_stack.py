@@ -4,14 +4,15 @@ from datetime import UTC
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
-from cluster.errors import InvalidArgument
+from cluster.errors import InvalidArgument, Unavailable
 from cluster.objects.backup import BackupSettings, Retention
 from shoal.backup.catalog import Entry
 from shoal.backup.manifest import MANIFEST_TAG, RESTORE_POINT_TAG, Manifest
 from shoal.backup.restic import Stored
 from shoal.backup.restoring.plan import cluster_plan, stack_plan
-from shoal.backup.run import Run, kept
+from shoal.backup.run import Inventory, Run, kept
 from tests.unit.backup.runs import DAY, Contents, Sink, confirm
 from tests.unit.backup.samples import state
 
@@ -42,3 +43,28 @@ def test_it_restores_neither_the_cluster_nor_another_stack():
         cluster_plan([point], state())
     with pytest.raises(InvalidArgument, match="only the data of stack shop"):
         stack_plan([point], state(), "blog", [])
+
+
+@pytest.mark.parametrize("saves", [True, False])
+async def test_redis_saves_before_its_volume_is_read_or_the_lack_is_named(saves):
+    events, contents = [], Contents()
+    (source,) = (await contents.inventory()).sources
+
+    async def save():
+        events.append("save")
+        if not saves:
+            raise Unavailable("why")
+
+    def read():
+        events.append("read")
+        return source.read()
+
+    async def inventory():
+        return Inventory(
+            [source._replace(part=replace(source.part, stack="shop"), read=read, save=save)], [], []
+        )
+
+    contents.inventory, opened = inventory, SimpleNamespace(repository=Sink())
+    result = await Run("b", "c", BackupSettings(), opened, int, confirm, stack="shop").back_up(contents)
+    assert (events, len(result.volumes), result.warnings) == (["save", "read"], 1, ())
+    assert result.unsaved == (() if saves else ("what Redis had not yet saved to db (why)",))

@@ -73,9 +73,9 @@ async def test_a_good_release_is_no_outage(live: Live, image: str) -> None:
 @pytest.mark.parametrize(
     ("bad", "status", "cause"),
     [
-        (shop("crash"), "rolled-back", "service shop_web is back at its previous version"),
+        (shop("crash"), "rolled-back", "service shop_web was given up"),
         (shop("deaf"), "rolled-back", "shop_web is not ready after 60 s (the default limit;"),
-        (shop("v2", "crash"), "rolled-back", "service shop_worker is back at its previous version"),
+        (shop("v2", "crash"), "rolled-back", "service shop_worker was given up"),
         (shop("v2", migrate="crash"), "failed", "service shop_migrate: task: non-zero exit (1)"),
         ([*shop("v2"), service("new", "crash")], "rolled-back", "shop_new does not start"),
     ],

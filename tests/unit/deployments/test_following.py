@@ -29,7 +29,7 @@ async def test_a_plain_stack_s_failure_says_that_the_site_is_down_and_the_way_ba
     assert result.status is Status.FAILED
     assert result.error.splitlines()[-2:] == [
         "The site is DOWN: no task of shop_web takes traffic.",
-        "`shoal rollback --stack shop` goes back to release 1.",
+        "`shoal rollback --stack shop` returns to release 1.",
     ]
 
 

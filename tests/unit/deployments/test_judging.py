@@ -6,12 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Node, Task, TaskStatus
+from cluster.objects.task import Served
 from cluster.protocol.usage import NO_ANSWER, NOT_SENT, NodeUsage, Probe, ProbeResult, RequestUsage
 from cluster.seams import SECOND
 from cluster.states import TaskReason, TaskState
 from manager.dispatcher.queries.answers import AnswerLog, Heard
 from manager.dispatcher.queries.usages import ASK_AGAIN
-from tests.unit.deployments.following import deploy
+from tests.unit.deployments.following import deploy, problems
 from tests.unit.deployments.live import PATH, Json, Live, service
 from tests.unit.deployments.shop import preview, secret, with_secret
 
@@ -304,3 +305,36 @@ async def test_a_cancel_or_an_abort_downgrades_no_database(live: Live, path: str
     await live.run(1)
     assert (await live.ended(posted))["Kept"] == ["shop_db"]
     assert live.images() == {"db": {"db8"}, "web": {"v1"}}
+
+
+@pytest.mark.parametrize("embedded", [False, True])
+async def test_an_embedded_database_stays_when_its_image_fails_elsewhere(live: Live, embedded: bool) -> None:
+    def amend(task: Task, status: TaskStatus) -> TaskStatus:
+        if (task.service_name, task.spec.image) == ("shop_side", "v2") and task.running:
+            return TaskStatus(state=TaskState.FAILED)
+        return replace(status, embedded_database=embedded and task.service_name == "shop_db")
+
+    live.amend = amend
+    await live.deploy(db("v1"), service("side"))
+    await live.deploy(db("v2"), service("side", "v2", DependsOn="db"))
+    assert live.images() == {"db": {"v2" if embedded else "v1"}, "side": {"v1"}}
+
+
+async def test_server_errors_take_back_an_embedded_database_and_name_no_worker(live: Live) -> None:
+    def amend(task: Task, status: TaskStatus) -> TaskStatus:
+        served = Served() if task.service_name == "shop_worker" else None
+        return replace(status, served=served, embedded_database=True)
+
+    live.amend, worker = amend, service("worker", "bad", Container=volume("uploads"), DependsOn="db")
+    proxy = service("proxy", "nginx", Spec=ROUTE)
+    await Ingress(live, 5).open(proxy, *site("v1")[1:])
+    release = await live.deploy(proxy, site("bad")[1], worker, db("db7"))
+    assert [step["Name"] for step in release["Steps"] if step["Task"]] == ["shop_web"]
+    assert live.images()["web"] == live.images()["worker"] == {"v1"}
+
+
+async def test_the_problem_of_a_task_that_may_be_upgrading_says_so(live: Live) -> None:
+    await live.deploy(db("db7"))
+    await live.post(db("deaf8"))
+    await skip(live, 20)
+    assert any("may be upgrading its data" in each.advice for each in (await problems(live)).values())

@@ -1,28 +1,12 @@
 """A bad release is a problem that names the way back, and a rollback by version leaves the list true."""
 
-from typing import Any
-
 import pytest
 
 from cluster.objects import Deployment, DeploymentStep, Task
-from cluster.values.problem import Problem
-from manager.dispatcher.queries.observed import Observed
-from manager.overview import Overviews
+from tests.unit.deployments.following import problems
 from tests.unit.deployments.live import PATH, Json, Live, service
 
 WAY_BACK = "`shoal rollback --stack shop` returns to release 1."
-
-
-async def problems(live: Live) -> dict[str, Problem]:
-    """Return the problems as the notifier gets them, from nodes that send no logs."""
-
-    async def no_lines(*_: object) -> dict[str, str]:
-        return {}
-
-    overviews: Any = Overviews()
-    overviews.monitor.explainer.last_lines.of = no_lines
-    await overviews.make(live.view, live.view, Observed(), "", live.clock.now(), None)
-    return {each.key: each for each in overviews.problems}
 
 
 async def listed(live: Live) -> tuple[list[str], int]:
@@ -87,7 +71,7 @@ async def test_a_failed_deployment_is_one_problem_with_its_effects(
     alarming = [each for each in (await problems(live)).values() if not each.expected]
     assert sum(not each.part_of for each in alarming) == 1
     assert [each.kind.name for each in alarming if each.key == "release/shop"] == [kind]
-    assert sum(WAY_BACK in each.advice for each in alarming) == (kind == "release-failed")
+    assert sum(WAY_BACK in each.advice for each in alarming) == (defaults == "plain")
     await live.clock.advance(600 * 10**9)
     assert ("release/shop" in await problems(live)) == (kind == "release-failed")
 

@@ -5,10 +5,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import TaskStatus
+from cluster.objects import Task, TaskStatus
 from cluster.objects.backup import BackupRun, Backups
 from cluster.states import TaskState
 from manager.backup.schedule import BROKEN_OFF
+from tests.unit.deployments.following import problems
 from tests.unit.deployments.live import CI, PATH, Json, Live, migration, service
 from tests.unit.deployments.shop import preview
 
@@ -74,7 +75,7 @@ async def test_the_backup_comes_between_pulls_and_changes_and_outlasts_deadline_
 async def test_a_failed_release_names_its_restore_point(shop: Live) -> None:
     release = await shop.post(db("crash"))
     id = await end_run(shop, STORED)
-    assert f"`shoal restore stack shop --backup {id}`" in (await shop.ended(release))["Message"]
+    assert f"`shoal restore stack shop --backup {id}`" in (await shop.ended(release))["WayOut"][-1]
 
 
 async def test_a_rollback_names_the_restore_point_and_waits_for_none(shop: Live) -> None:
@@ -139,3 +140,22 @@ async def test_the_plan_says_whether_there_is_one(live: Live, record: Backups, m
     assert "backup" not in str(
         (await preview(live, db("v1", Recreate=True, **more), service("web", "v2")))["Lines"]
     )
+
+
+def refuse_old_version(task: Task, status: TaskStatus) -> TaskStatus:
+    starts = task.service_name == "shop_db" and status.state is TaskState.RUNNING and not task.running
+    return TaskStatus(state=TaskState.FAILED) if starts and task.spec.image == "v1" else status
+
+
+@pytest.mark.parametrize("image", ["crash", "v2"])
+async def test_a_version_that_refuses_the_data_is_not_advised(shop: Live, image: str) -> None:
+    posted, shop.amend = await shop.post(db(image)), refuse_old_version
+    id = await end_run(shop, STORED | {"Unsaved": ["some writes"]})
+    await shop.ended(posted)
+    advice = " ".join((await shop.roll_back())["WayOut"])
+    assert "shoal rollback" not in advice
+    assert f"--backup {id}`" in advice
+    assert advice.endswith("It does not bring back some writes.")
+    found = await problems(shop)
+    assert found["release/shop"].advice.endswith(advice)
+    assert not any("service rollback" in each.advice for each in found.values())

@@ -61,7 +61,7 @@ async def test_a_crashed_release_must_outlive_itself(live: Live) -> None:
     [warning] = (await preview(live, web))["Warnings"]
     assert warning.startswith("release 2 was crashing: service shop_web has crashed")
     assert "`restart: unless-stopped`" in warning
-    assert warning.endswith("goes back to release 1")
+    assert warning.endswith("returns to release 1")
     for _ in range(2):
         assert (await live.deploy(web))["Status"] == "rolled-back"
         await live.run(30)

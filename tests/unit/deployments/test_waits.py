@@ -58,7 +58,7 @@ async def test_a_service_that_never_gets_back_is_not_waited_for_for_ever(live: L
     await live.deploy(service("web", "deaf", Spec=back), Defaults="plain", Timeout=5)
     release = await live.ended(await live.post(service("web", "crash", Spec=back), Timeout=20), 60)
     assert release["Status"] == "failed"
-    assert "is back at its previous" in release["Message"]
+    assert "was given up" in release["Message"]
 
 
 async def test_a_reboot_during_the_update_is_no_failure(live: Live) -> None:

@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from cluster.volumes.databases import EMBEDDED
 from worker.model.container import ContainerConfig, MountKind, MountPoint
 from worker.volumes.databases import MAX_ENTRIES, MAX_FOLDERS, databases_of
 
@@ -108,4 +109,12 @@ def test_the_scan_is_bounded_and_finds_a_database_among_many_files(tmp_path, mon
     assert server(container(tmp_path)) is None
     assert len(listed) == MAX_FOLDERS
     fill(tmp_path, POSTGRES)
+    assert server(container(tmp_path)) == "PostgreSQL"
+
+
+@pytest.mark.parametrize("path", ["db", "app/notes.data"])
+def test_an_embedded_database_goes_by_its_header_and_hides_no_server(tmp_path, path):
+    fill(tmp_path, path, "SQLite format 3\0")
+    assert server(container(tmp_path)) == EMBEDDED
+    fill(tmp_path / "x/pg", POSTGRES)
     assert server(container(tmp_path)) == "PostgreSQL"

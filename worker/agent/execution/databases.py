@@ -3,7 +3,7 @@
 from cluster.errors import NotFound
 from cluster.objects import Task
 from cluster.seams import SECOND, Clock
-from cluster.volumes.databases import common_data
+from cluster.volumes.databases import common_data, with_databases
 from worker.model.container import ContainerStatus
 from worker.model.task_ids import container_id
 from worker.runtime.oci import OCIRuntime
@@ -38,7 +38,7 @@ async def new_databases(runtime: OCIRuntime, clock: Clock, task: Task) -> dict[s
     interval = SECOND
     while True:
         found = await present_databases(runtime, task)
-        if found and found.keys() - task.status.databases.keys():
+        if found and with_databases(task.status, found) != task.status:
             return found
         await clock.sleep(interval)
         interval = min(2 * interval, MAX_INTERVAL)

@@ -1,0 +1,93 @@
+"""This decides what to advise after a release has gone wrong. Commands and problems all show it. Pure."""
+
+from collections.abc import Sequence
+
+from cluster.objects import Deployment, Service
+from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
+from cluster.states import UpdateState
+from manager.data.upgrades import image_id, is_back, new_image
+from manager.deployments.releases import history, last_good
+from manager.deployments.restore_points.reporting import restore_advice
+from manager.planning.comparison import listed
+from manager.store import View
+
+_GONE_WRONG = (
+    DeploymentStatus.FAILED,
+    DeploymentStatus.ROLLED_BACK,
+    DeploymentStatus.CANCELLED,
+    DeploymentStatus.CRASHING,
+)
+_GO_FORWARD = "Run `shoal deploy` with a corrected version that can read the present data."
+
+
+def way_out(view: View, release: Deployment) -> list[str]:
+    """Return the sentences that say what to do now; none if the release has left nothing to repair."""
+    if release.status not in _GONE_WRONG:
+        return []
+    releases = history(view, release.stack)
+    if not releases or releases[0].id != release.id:
+        return _first_restore_point([release])
+    good = last_good(releases)
+    if good is None:
+        advice = ["There is no earlier good release: deploy a corrected one."]
+        return (advice if _has_left_changes(view, release) else []) + _first_restore_point([release])
+
+    oldest_first = releases[::-1]
+    failures = [each for each in oldest_first if each.number > good.number and each.status in _GONE_WRONG]
+    if names := _failed_on_good_version(view, release, good):
+        # A later restore point has the data that the good version has refused.
+        stuck = [each for each in failures if set(names) & set(each.failing)]
+        why = (
+            f"A rollback would not help: {listed(names)} failed on the version of release {good.number}, too."
+        )
+        return [why, _GO_FORWARD, *(_first_restore_point([*stuck, release]) or _other_backups(view, release))]
+    if release.restores and not release.cancelled_by and release.status is not DeploymentStatus.CRASHING:
+        later = [each for each in oldest_first if each.number > release.restores]
+        why = f"The rollback to release {release.restores} has not worked."
+        return [why, _GO_FORWARD, *(_first_restore_point(later) or _other_backups(view, release))]
+
+    lasting = [each for each in reversed(failures) if _has_left_changes(view, each)]
+    restore = _first_restore_point([release, *lasting])
+    if not lasting:
+        return restore
+    rollback = f"`shoal rollback --stack {release.stack}` returns to release {good.number}"
+    if kept := sorted({name for each in lasting for name in each.kept}):
+        return [_GO_FORWARD, f"{rollback}, but puts the old version on the data of {listed(kept)}.", *restore]
+    return [f"{rollback}.", *restore]
+
+
+def _failed_on_good_version(view: View, release: Deployment, good: Deployment) -> list[str]:
+    """Return the services that have gone back to the good release's image, and did not work with it."""
+    names = []
+    for step in view.steps_of(good.id):
+        service = view.get(Service, step.object_id)
+        if service is None or service.update_status is None or not is_back(service):
+            continue
+        failed = step.name in release.failing or service.update_status.state is UpdateState.ROLLBACK_PAUSED
+        if failed and image_id(service.spec.task_template.image) == new_image(step):
+            names.append(step.name)
+    return names
+
+
+def _has_left_changes(view: View, release: Deployment) -> bool:
+    if release.kept or release.status is DeploymentStatus.CRASHING:
+        return True
+    return release.status is not DeploymentStatus.ROLLED_BACK and any(
+        step.changed and step.since and step.state is not StepState.UNDONE and not step.migration
+        for step in view.steps_of(release.id)
+        if step.object_kind is StepKind.SERVICE
+    )
+
+
+def _first_restore_point(releases: Sequence[Deployment]) -> list[str]:
+    return list(filter(None, map(restore_advice, releases)))[:1]
+
+
+def _other_backups(view: View, release: Deployment) -> list[str]:
+    cluster = view.cluster()
+    if cluster is None or cluster.backups is None or not cluster.backups.stored_at:
+        return []
+    command = f"shoal restore stack {release.stack} --backup ID"
+    return [
+        f"To return to earlier data, an admin picks a backup from `shoal backup ls`, and runs `{command}`."
+    ]
