@@ -41,9 +41,10 @@ def way_out(view: View, release: Deployment) -> list[str]:
             f"A rollback would not help: {listed(names)} failed on the version of release {good.number}, too."
         )
         return [why, _GO_FORWARD, *(_first_restore_point([*stuck, release]) or _other_backups(view, release))]
-    if release.restores and not release.cancelled_by and release.status is not DeploymentStatus.CRASHING:
-        later = [each for each in oldest_first if each.number > release.restores]
-        why = f"The rollback to release {release.restores} has not worked."
+    attempts = [release, *(each for each in failures if each.restores == good.number)]
+    if tried := next(filter(_is_failed_rollback, attempts), None):
+        later = [release, *(each for each in oldest_first if each.number > tried.restores)]
+        why = f"The rollback to release {tried.restores} has not worked."
         return [why, _GO_FORWARD, *(_first_restore_point(later) or _other_backups(view, release))]
 
     lasting = [each for each in reversed(failures) if _has_left_changes(view, each)]
@@ -54,6 +55,11 @@ def way_out(view: View, release: Deployment) -> list[str]:
     if kept := sorted({name for each in lasting for name in each.kept}):
         return [_GO_FORWARD, f"{rollback}, but puts the old version on the data of {listed(kept)}.", *restore]
     return [f"{rollback}.", *restore]
+
+
+def _is_failed_rollback(release: Deployment) -> bool:
+    failed = release.status in (DeploymentStatus.FAILED, DeploymentStatus.ROLLED_BACK)
+    return failed and bool(release.restores) and not release.cancelled_by
 
 
 def _failed_on_good_version(view: View, release: Deployment, good: Deployment) -> list[str]:

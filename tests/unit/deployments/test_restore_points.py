@@ -159,3 +159,13 @@ async def test_a_version_that_refuses_the_data_is_not_advised(shop: Live, image:
     found = await problems(shop)
     assert found["release/shop"].advice.endswith(advice)
     assert not any("service rollback" in each.advice for each in found.values())
+
+
+async def test_a_failed_rollback_says_what_it_took_back_and_is_not_advised_later(live: Live) -> None:
+    other = {"Mounts": [VOLUME | {"Source": "shop_other"}]}
+    await live.deploy(db("v1"), service("pg", "pg1", Container=other), service("web", "w1"))
+    upgraded = db("v2"), service("pg", "pg2", Container=other), service("web", "crash", DependsOn="db")
+    await live.deploy(*upgraded)
+    live.amend = refuse_old_version
+    assert "Gone back to release 1, and left there: shop_pg" in (await live.roll_back())["Message"]
+    assert "shoal rollback" not in str((await live.deploy(*upgraded))["WayOut"])
