@@ -116,7 +116,8 @@ def _of_release(snapshot: Snapshot, release: Deployment) -> Problem | None:
         undone = ", and was rolled back" if release.status is DeploymentStatus.ROLLED_BACK else ""
         undone += f" except for {', '.join(release.kept)}" if undone and release.kept else ""
         kind, text, services = UNDONE, f"{subject} has failed{undone}.", [each for _, each in steps]
-        advice = f"`shoal releases --stack {release.stack} {release.number}` says why. {advice}"
+        if not release.failing:  # otherwise the way out is long, and advice is cut to a limit
+            advice = f"`shoal releases --stack {release.stack} {release.number}` says why. {advice}"
     else:
         return None
     ids = tuple(each.id for each in services)
