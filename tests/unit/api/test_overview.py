@@ -35,6 +35,8 @@ class Seconds:
     def monotonic(self) -> int:
         return self.now_ * 10**9
 
+    now = monotonic
+
 
 def used(api: Api, *counts: dict[str, TaskUsage]) -> None:
     """What node n1 counted, second after second."""
