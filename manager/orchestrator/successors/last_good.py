@@ -43,5 +43,5 @@ def _has_somewhere_to_go(snapshot: ServiceSnapshot, slot: Slot, old: Task) -> bo
     same_version = (task for task in slot.runnable if snapshot.dirty(task) == snapshot.dirty(old))
     if any(task.status.state < TaskState.ASSIGNED and task.status.error for task in same_version):
         return False
-    active = (node for node in snapshot.nodes.values() if node.spec.availability is Availability.ACTIVE)
+    active = (node for _, node in snapshot.nodes.items() if node.spec.availability is Availability.ACTIVE)
     return any(not misplaced_on(node, old) for node in active)
