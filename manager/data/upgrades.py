@@ -79,15 +79,37 @@ def upgrading_task(view: View, step: DeploymentStep) -> Task | None:
 
 
 def awaited_upgrade(view: View, task: Task) -> str:
-    """Return what a move waits for and how to end the wait, if this task may be upgrading its data; or ""."""
-    if task.desired_state is not TaskState.RUNNING or DEFAULTS not in task.service_labels:
+    """Return what a move waits for and how to end the wait, if this task takes part in an upgrade; or ""."""
+    if task.desired_state.stops or DEFAULTS not in task.service_labels or on_down_node(view, task):
+        return ""
+    return _own_upgrade(view, task) or _running_migration(view, task)
+
+
+def _running_migration(view: View, task: Task) -> str:
+    """Describe the wait for a migration that this task runs, or that depends on the task's service."""
+    releases = view.deployments_of(task.service_labels.get(STACK, ""))
+    if not releases or task.status.state is not TaskState.RUNNING:
+        return ""
+    newest = max(releases, key=lambda each: each.number)
+    for step in view.steps_of(newest.id):
+        if not step.migration or task.service_name not in (step.name, *(wait.name for wait in step.waits)):
+            continue
+        runs = (run for run in view.tasks_of_service(step.object_id) if run.status.state is TaskState.RUNNING)
+        if any(not run.desired_state.stops and not on_down_node(view, run) for run in runs):
+            return f"migration {step.name} to finish. `shoal service rm {step.name}` stops it half-way"
+    return ""
+
+
+def _own_upgrade(view: View, task: Task) -> str:
+    """Describe the wait for a new task that may be upgrading its own data."""
+    if task.desired_state is not TaskState.RUNNING:
         return ""
     service, applied = view.get(Service, task.service_id), _last_applied(view, task)
     if service is None or applied is None:
         return ""
     release, step = applied
     is_doubted = release.status.active and release.doubted.get(service.id) is RouteDoubt.UPGRADING
-    answers_errors = is_doubted and task.running and not on_down_node(view, task)
+    answers_errors = is_doubted and task.running
     if not (answers_errors or _first_upgrading(view, step, [task])):
         return ""
     command = _ending_command(release, service)

@@ -24,15 +24,12 @@ def stays(view: View, service: Service, wanted: Sequence[Task]) -> Iterator[Stay
     """Yield why wanted tasks are still on nodes that they must leave, unless a move of data says so."""
     relieved = {task.relieves for task in wanted}
     for task in wanted:
-        upgrade = awaited_upgrade(view, task) if task.status.state is TaskState.STARTING else ""
-        if not upgrade and not (task.id in relieved and task.running):
-            continue
         if not (cause := misplaced_on(view.get(Node, task.node_id), task)):
             continue
-        if upgrade:
+        if upgrade := awaited_upgrade(view, task):
             if not any(move.phase.under_way for move in moves_of(view, service)):
                 yield Stay(f"{cause}, but Shoal waits for {upgrade}")
-        elif (rejected := _rejected_successor(view, task)) is not None:
+        elif task.id in relieved and task.running and (rejected := _rejected_successor(view, task)):
             yield Stay(
                 f"{cause}, but task {place(task)} still runs there, as node {host(view, rejected.node_id)} "
                 f"has rejected its successor: {rejected.status.error}",

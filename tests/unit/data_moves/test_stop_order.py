@@ -8,7 +8,7 @@ from cluster.states import Availability, TaskReason, TaskState
 from manager.data.stop_order import JOB_TIMEOUT
 from manager.dispatcher.gaps import holds_clients
 from tests.unit.data_moves.cluster import make, on_host1, running, stateful
-from tests.unit.deployments.live import PATH, Live, service
+from tests.unit.deployments.live import PATH, Live, migration, service
 
 
 async def explained(live: Live, name: str) -> str:
@@ -49,6 +49,26 @@ async def test_the_advice_ends_the_wait_for_an_upgrade(command: str) -> None:
         await (live.api.ok("POST", f"{PATH}/2/cancel") if command == "cancel" else live.roll_back())
         await live.run(15)
         assert nodes(live, "db") == ["host2"]
+
+
+async def test_a_drain_waits_for_a_migration_and_leaves_it_its_database() -> None:
+    async with on_host1(db := stateful("db", "shop_data", port=80)) as live:
+        job = migration("long")
+        job["Spec"]["Labels"] = {"shoal.depends-on": "db"}
+        web = service("web", Spec={"Labels": {"shoal.depends-on": "migrate:service_completed_successfully"}})
+        release = await live.post(db, job, web)
+        await live.run(8)
+        (run,) = live.view.tasks_of_service(live.service("migrate").id)
+        for node in ("host1", run.node_id):
+            await make(live, node, Availability.DRAIN)
+        await live.run(10)
+        assert nodes(live, "db") == ["host1"]
+        for name in ("db", "migrate"):
+            assert "waits for migration shop_migrate to finish" in await explained(live, name)
+        assert (await live.ended(release))["Status"] == "deployed"
+        await live.run(20)
+        assert live.view.get(Task, run.id).status.state is TaskState.COMPLETE
+        assert nodes(live, "db") in (["host2"], ["host3"])
 
 
 async def test_servers_and_their_proxy_serve_until_the_worker_has_ended() -> None:
