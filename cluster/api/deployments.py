@@ -207,6 +207,7 @@ class Release(_Message, frozen=True):
     `Unchanged`: nothing was to do, and this is the release that runs already.
     Its rollback has `Kept` these services on the new version. Those in `Failing` did not work at its end.
     `Finishing` has a sentence for each service whose old tasks are still at work after the release.
+    Of the services in `Serving`, some may be `Stopped`, or `Moving` off a drained node while clients wait.
     `WayOut` says what to do now about a release that has gone wrong; lists leave it out.
     """
 
@@ -230,6 +231,8 @@ class Release(_Message, frozen=True):
     failing: list[str] = []
     finishing: list[str] = []
     way_out: list[str] = []
+    stopped: list[str] = []
+    moving: list[str] = []
 
 
 class Releases(_Message, frozen=True):

@@ -42,7 +42,7 @@ FORGOTTEN = 24 * 3600 * SECOND
 RESTART_ADVICE = "With `restart: unless-stopped`, a task that crashes is replaced"
 
 
-def watch(view: View, release: Deployment, now: int) -> Plan:
+def watch(view: View, release: Deployment, now: int, *, may_resume: bool = True) -> Plan:
     """Decide whether a stack's newest release has begun to crash, or its canary has been judged."""
     plan = Plan()
     if release.status is DeploymentStatus.DEPLOYED and now < release.ended_at + WATCHED:
@@ -58,7 +58,10 @@ def watch(view: View, release: Deployment, now: int) -> Plan:
                 text = text if step.changed else f"the update of service {step.name} was given up"
             plan.do(SetStatus(release, status, text, now))
         elif len(survey.having(Progress.DONE, Progress.SKIPPED)) == len(survey.steps):
-            plan.do(SetStatus(release, DeploymentStatus.DEPLOYED, "", now))
+            # Its routes were not watched while two versions answered, so the deployment resumes for that.
+            resumes = release.routes and may_resume
+            status = DeploymentStatus.RUNNING if resumes else DeploymentStatus.DEPLOYED
+            plan.do(SetStatus(release, status, "", now))
     return plan
 
 

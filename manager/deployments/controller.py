@@ -95,7 +95,8 @@ class Deployer(Controller):
         id, stopwatch = stopwatches.pop(subject, ("", None))
         if not releases:
             return Plan()
-        if releases[0].status.active and releases[0].generation < self._generation():
+        predates_recovery = releases[0].generation < self._generation()
+        if releases[0].status.active and predates_recovery:
             return abandon(Context(releases[0], now, self._rng))
         traffic = Traffic(self._heard, self.clock.now())
         if (cancellation := drop_needless_runs(view, releases[0])).steps:
@@ -108,7 +109,7 @@ class Deployer(Controller):
             stopwatches[subject] = releases[0].id, stopwatch
             plan = decide(view, Context(releases[0], now, self._rng), Term(stopwatch, self._began, traffic))
         else:
-            plan = watch(view, releases[0], now)
+            plan = watch(view, releases[0], now, may_resume=not predates_recovery)
             plan.merge(trim(view, releases, now))
             if releases[0].routes and now < releases[0].ended_at + WATCHED:
                 traffic.next_look = _COUNT_INTERVAL

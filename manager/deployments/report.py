@@ -11,6 +11,7 @@ from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
 from manager.data.overlap import finishing_notes
 from manager.deployments.context import Standing
+from manager.deployments.judging.drains import is_moving
 from manager.deployments.judging.survey import backward, final_standing, forward
 from manager.deployments.judging.way_out import way_out
 from manager.deployments.releases import inherited_steps, newest, services_of
@@ -78,6 +79,8 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
         way_out=way_out(view, deployment),
         steps=with_backup_step(view, deployment, reports, now),
         serving=[serving(view, each, now) for each in public],
+        stopped=[each.spec.name for each in public if each.stopped],
+        moving=[each.spec.name for each in public if is_moving(view, each)],
     )
 
 

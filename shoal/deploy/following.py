@@ -196,13 +196,25 @@ def _ending(release: Release) -> Iterator[str]:
         ended = "has failed" if release.status == "failed" else f"is {release.status.replace('-', ' ')}"
         exception = f", except for {', '.join(release.kept)}" if release.kept else ""
         yield f"Release {release.number} {ended}: the services are as before{exception}."
-    if down := [each.service for each in release.serving if each.wanted and not each.running]:
-        yield f"The site is DOWN: no task of {', '.join(down)} takes traffic."
-    elif release.failing:
-        yield f"Not working: {', '.join(release.failing[:_MAX_WAITS])}. The site may be DOWN."
-    elif serving := [each for each in release.serving if each.wanted][:_MAX_WAITS]:
-        counts = (f"{each.service} with {each.running} of {each.wanted} tasks" for each in serving)
-        yield f"The site is up: {', '.join(counts)}."
+    yield from _state_of_site(release)
     for name in release.failing[:_MAX_FAILURES]:
         yield f"`shoal service logs {name}` shows that service's output."
     yield from release.way_out
+
+
+def _state_of_site(release: Release) -> Iterator[str]:
+    without_task = [each.service for each in release.serving if each.wanted and not each.running]
+    down = [name for name in without_task if name not in release.moving]
+    if not any(each.wanted for each in release.serving):
+        down = release.stopped
+    if down:
+        yield f"The site is DOWN: no task of {', '.join(down)} takes traffic."
+    elif release.failing:
+        yield f"Not working: {', '.join(release.failing[:_MAX_WAITS])}. The site may be DOWN."
+    elif without_task:
+        yield f"A drain is moving {', '.join(without_task)} to another node. New connections wait for that."
+    elif serving := [each for each in release.serving if each.wanted][:_MAX_WAITS]:
+        counts = (f"{each.service} with {each.running} of {each.wanted} tasks" for each in serving)
+        yield f"The site is up: {', '.join(counts)}."
+    if release.stopped:
+        yield f"Stopped: {', '.join(release.stopped)}. `shoal compose start` starts the stopped services."

@@ -5,13 +5,14 @@ from typing import NamedTuple
 
 from cluster.api.deployments import Progress
 from cluster.objects import Deployment, DeploymentStep, Service, Task
-from cluster.objects.deployment import DeploymentStatus, RouteState, Stage, StepAction, StepKind, StepState
+from cluster.objects.deployment import DeploymentStatus, Stage, StepAction, StepKind, StepState
 from cluster.seams import SECOND
 from cluster.states import UpdateState
 from manager.data.upgrades import has_data
 from manager.deployments.judging.deadlines import TIMEOUT
+from manager.deployments.judging.drains import is_moving
 from manager.deployments.judging.ports import lost_ports
-from manager.deployments.judging.routes import RouteFailure, Verdict, serving_task
+from manager.deployments.judging.routes import RouteFailure, Verdict, has_to_work, serving_task
 from manager.deployments.judging.survey import Survey
 from manager.deployments.kinds.services import interference, keeps_change
 from manager.deployments.releases import history, inherited
@@ -81,7 +82,7 @@ def after_rollback(
     """Return the end of a deployment that has been taken back as far as it can be."""
     stuck = [step for step in survey.steps if step.state is StepState.STUCK]
     kept = [step for step in survey.steps if step.id in survey.kept and step.service]
-    broken = [each for each in routes if deployment.routes[each.step.object_id] is not RouteState.FAILING]
+    broken = [each for each in routes if has_to_work(view, deployment, each.step)]
     errors = [*(step.error for step in stuck), *(route.text for route in broken)]
     faults = [f"The way back has failed, too: {error}" for error in errors]
     faults += map(_left_running, survey.upgrading)
@@ -158,7 +159,7 @@ def _not_undone(
 
 def _is_down(view: View, step: DeploymentStep, now: int) -> bool:
     service = view.get(Service, step.object_id)
-    if service is None or step.one_way or serving_task(view, step):
+    if service is None or step.one_way or serving_task(view, step) or is_moving(view, service):
         return False
     return not readiness(view, service, now=now).works
 

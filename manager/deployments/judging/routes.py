@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from cluster.api.deployments import Progress
 from cluster.extensions.http import HTTP1, http_routes
 from cluster.objects import Deployment, DeploymentStep, Service, Task
-from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState, Stage, StepKind
+from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState, Stage, StepKind, StepState
 from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, RequestUsage
 from cluster.seams import MILLISECOND, SECOND
 from cluster.volumes.task_data import data_of_spec
@@ -23,10 +23,11 @@ from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_w
 from manager.deployments.judging.deadlines import START_TIMEOUT, TIMEOUT, stopping_tasks
 from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey
-from manager.deployments.releases import history
+from manager.deployments.releases import history, services_of
 from manager.deployments.safe_defaults import takes_traffic
 from manager.dispatcher.queries.answers import Answers, Heard
 from manager.failover.awaited import on_down_node
+from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.updates.request_errors import mostly_fail, proxies
 from manager.store import View
 
@@ -112,7 +113,28 @@ class RouteWatch:
                 self._probe(step)
             requests = answers.latest(ENOUGH_REQUESTS, heard_after=last_release)
             states[id] = _state_before(requests, probed.get(id, NO_ANSWER))
+            # The errors that visitors get from a stopped site say nothing about its version.
+            if states[id] is not RouteState.WORKING and self._ends_a_stop():
+                states[id] = self._state_when_released(step)
+            elif service.stopped:
+                states[id] = RouteState.UNPROBED
         return None if self._traffic.probes else replace(self._deployment, routes=states, probed=probed)
+
+    def _ends_a_stop(self) -> bool:
+        """Return whether the stack has stopped services, and the deployment starts them all."""
+        services = services_of(self._view, self._deployment.stack)
+        stopped = {each.id for each in services if each.stopped and not is_job(each)}
+        changed = {step.object_id for step in self._view.steps_of(self._deployment.id) if step.changed}
+        return bool(stopped) and stopped <= changed
+
+    def _state_when_released(self, step: DeploymentStep) -> RouteState:
+        """Return the state in which the last deployed release has left a step's routes."""
+        releases = history(self._view, self._deployment.stack)
+        last = next((each for each in releases if each.status is DeploymentStatus.DEPLOYED), None)
+        if last is None or step.name in last.failing:
+            return RouteState.FAILING
+        was_probed = last.routes.get(step.object_id, RouteState.UNPROBED) is not RouteState.UNPROBED
+        return RouteState.WORKING if was_probed else RouteState.UNPROBED
 
     def verdict(self, survey: Survey) -> Verdict:
         """Judge the routes by their answers since all tasks are ready."""
@@ -173,7 +195,7 @@ class RouteWatch:
     def _error_limit(self, step: DeploymentStep, *, unavailable: bool) -> tuple[int, bool]:
         """Return how long a route may answer with errors, and whether its service may be upgrading data."""
         deployment = self._deployment
-        if not unavailable or deployment.routes[step.object_id] is RouteState.FAILING:
+        if not unavailable or not has_to_work(self._view, deployment, step):
             return ERROR_TIMEOUT, False
         if deployment.timeout:
             return deployment.timeout, False
@@ -196,6 +218,13 @@ class RouteWatch:
                 path="/" if route.strip_prefix else route.path,
                 scheme="https" if route.tls else "http",
             )
+
+
+def has_to_work(view: View, deployment: Deployment, step: DeploymentStep) -> bool:
+    """Return whether a step's route worked before, unless a rollback stops services again."""
+    undone = (each for each in view.steps_of(deployment.id) if each.state is StepState.UNDONE)
+    stops_again = any(each.before is not None and each.before.stopped for each in undone)
+    return deployment.routes[step.object_id] is not RouteState.FAILING and not stops_again
 
 
 def serving_task(view: View, step: DeploymentStep) -> Task | None:

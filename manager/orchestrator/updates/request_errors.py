@@ -12,12 +12,14 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from cluster.api.deployments import SAFE
 from cluster.extensions.canary import release
 from cluster.extensions.http import is_routed
 from cluster.objects import Node, Service, Task
 from cluster.protocol.usage import NodeUsage, RequestUsage, Trial, requests_between
 from cluster.seams import SECOND, Clock
 from cluster.states import TaskState, UpdateState
+from cluster.values.stack_label import DEFAULTS
 from manager.controller.loop import PeriodicController
 from manager.dispatcher.queries.usages import Used
 from manager.store import Store, Transaction, View
@@ -30,6 +32,8 @@ COUNTS = 12
 """Errors are a share of the requests of so many periods, the last minute; of more if these had too few."""
 MIN_REQUESTS = 20
 """Of fewer requests nothing is said."""
+SAFE_CANARY_ERRORS = 0.5
+"""A safe stack's canary has this limit unless its file sets one."""
 STARTUP = 30 * SECOND
 """A task without a health check may not listen yet for so long."""
 _BOTH_VERSIONS = " (counted for both versions together: the nodes that take the requests run an older Shoal)"
@@ -42,6 +46,8 @@ Samples = Mapping[str, NodeUsage]
 
 def awaits_requests(service: Service) -> bool:
     """Return whether the service's update is to be judged by its errors, and has had too few requests."""
+    if release(service.spec.labels).errors >= 1:  # the default limit holds up no quiet site's promotion
+        return False
     return _watched(service) and service.update_status is not None and not service.update_status.judged
 
 
@@ -154,7 +160,7 @@ class RequestErrors(PeriodicController):
         self, view: View, used: Mapping[str, Used], service: Service
     ) -> Callable[[Transaction], None] | None:
         """Note a period's requests, and return the write that records the verdict, if that is new."""
-        watch, labels = self._watches[_update(service)], service.spec.labels
+        watch = self._watches[_update(service)]
         now = self.clock.now()
         started = min((task.running_at or now for task in _new_tasks(view, service)), default=now)
         watch.note(used, service, starting=now - started < STARTUP)
@@ -169,7 +175,7 @@ class RequestErrors(PeriodicController):
             )
         caveat = _BOTH_VERSIONS if fallback else ""
         self.reasons[service.id] = reason + caveat
-        if excess := too_many(periods, release(labels).errors):
+        if excess := too_many(periods, _error_limit(service)):
             return partial(_record, service=service, reason=excess + caveat)
         if total.requests >= MIN_REQUESTS and awaits_requests(service):
             return partial(_record, service=service, reason="")
@@ -201,7 +207,15 @@ def _update(service: Service) -> tuple[str, int]:
 def _watched(service: Service) -> bool:
     status = service.update_status
     updating = status is not None and status.state is UpdateState.UPDATING and not status.failing
-    return updating and is_routed(service.spec.labels) and release(service.spec.labels).errors < 1
+    return updating and is_routed(service.spec.labels) and _error_limit(service) < 1
+
+
+def _error_limit(service: Service) -> float:
+    """Return the share of the new version's requests that may fail."""
+    labels = service.spec.labels or {}
+    settings = release(labels)
+    has_default = settings.errors >= 1 and settings.canary and labels.get(DEFAULTS) == SAFE
+    return SAFE_CANARY_ERRORS if has_default else settings.errors
 
 
 def proxies(view: View) -> list[str]:

@@ -1,10 +1,15 @@
 """A client posts a deployment to the real API, and tells its way and its end."""
 
+from msgspec.structs import replace
+
 from cluster.api.deployments import Progress, Release, StepReport
+from cluster.objects import Node, Task, TaskStatus
+from cluster.states import Availability, TaskState
 from shoal.deploy.following import News
 from shoal.deploy.result import Status
-from tests.unit.deployments.following import deploy
-from tests.unit.deployments.live import Live, service
+from tests.unit.deployments.following import deploy, problems
+from tests.unit.deployments.live import Live, migration, service
+from tests.unit.deployments.shop import running
 
 
 async def test_a_release_is_followed_to_its_end(live: Live) -> None:
@@ -31,6 +36,38 @@ async def test_a_plain_stack_s_failure_says_that_the_site_is_down_and_the_way_ba
         "The site is DOWN: no task of shop_web takes traffic.",
         "`shoal rollback --stack shop` returns to release 1.",
     ]
+
+
+async def test_a_site_that_is_stopped_again_is_down(live: Live) -> None:
+    await live.deploy(service("web", port=80))
+    await live.api.ok("POST", "/shoal/services/shop_web/stop")
+    result, _ = await deploy(live, service("web", "crash", port=80))
+    assert "The site is DOWN" in result.error
+    assert "`shoal compose start`" in result.error
+
+
+async def test_a_site_that_a_drain_moves_is_not_down(live: Live) -> None:
+    def keep_starting(task: Task, status: TaskStatus) -> TaskStatus:
+        is_successor = task.service_id == old.service_id and task.id != old.id
+        return replace(status, state=min(status.state, TaskState.STARTING)) if is_successor else status
+
+    await live.deploy(service("web", port=80))
+    (old,) = running(live, "v1")
+    live.amend, node = keep_starting, live.view.get(Node, old.node_id)
+    drained = replace(node, spec=replace(node.spec, availability=Availability.DRAIN))
+    await live.store.update(lambda tx: tx.update(drained))
+    await live.run(3)
+    result, _ = await deploy(live, service("web", port=80), migration("crash"))
+    assert "DOWN" not in result.error
+    assert "A drain is moving shop_web" in result.error
+
+
+async def test_a_service_that_only_goes_back_with_its_release_has_no_problem(live: Live) -> None:
+    await live.deploy(service("web"), service("worker"))
+    await live.deploy(service("web", "crash", DependsOn="worker"), service("worker", "v2"))
+    await live.run(20)
+    assert live.service("worker").update_status.cause
+    assert {each.subject for each in (await problems(live)).values()} & {"shop", "shop_worker"} == {"shop"}
 
 
 def test_a_wait_is_told_once_when_it_lasts() -> None:

@@ -165,6 +165,25 @@ async def test_a_first_release_or_a_new_route_with_errors_ends_with_a_warning(li
         assert "get status 500" in release["Message"]
 
 
+@pytest.mark.parametrize(("image", "ending"), [("bad", "rolled-back"), ("v2", "deployed")])
+async def test_a_promoted_canary_is_judged_by_its_answers(live: Live, image: str, ending: str) -> None:
+    proxy, canary = service("proxy", Spec=ROUTE), {"Labels": {"shoal.release.canary": "1"}}
+    await Ingress(live, 0).open(proxy, service("web", replicas=2, Spec=canary))
+    release = await live.deploy(proxy, service("web", image, replicas=2, Spec=canary))
+    await live.api.ok("POST", "/shoal/services/shop_web/promote")
+    await live.run(40)
+    assert (await live.ended(release))["Status"] == ending
+    assert "bad" not in live.images()["web"]
+
+
+@pytest.mark.parametrize(("stopped", "visits"), [("web", 5), ("proxy", 0)])
+async def test_a_stop_excuses_no_errors(live: Live, stopped: str, visits: int) -> None:
+    await Ingress(live, visits).open(*site("v1"))
+    await live.api.ok("POST", f"/shoal/services/shop_{stopped}/stop")
+    await live.run(3)
+    assert (await live.deploy(*site("bad")))["Status"] == "rolled-back"
+
+
 async def test_a_site_that_still_answers_errors_after_the_rollback_is_not_called_up(live: Live) -> None:
     ingress = await Ingress(live, 3).open(*site("v1"))
     ingress.status = lambda: 500 if live.starts["web", "v2"] else 200

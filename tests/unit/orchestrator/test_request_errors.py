@@ -113,9 +113,9 @@ class Site:
             for id in nodes
         }
 
-    async def run(self) -> Service:
+    async def run(self, labels: dict[str, str] = LABELS) -> Service:
         """Let the update go on for half a minute, and return the service."""
-        spec = ServiceSpec(name="web", labels=LABELS, task_template=TaskSpec(force_update=1))
+        spec = ServiceSpec(name="web", labels=labels, task_template=TaskSpec(force_update=1))
         done = UpdateStatus(state=UpdateState.COMPLETED)
         plain = {key: value for key, value in LABELS.items() if "http" in key}
         unrouted = {key: value for key, value in LABELS.items() if "http" not in key}
@@ -158,6 +158,14 @@ async def test_the_new_version_is_judged_by_its_own_requests(
     assert service.update_status == replace(UPDATING, failing=verdict, judged=True)
     assert site.proposer.index == site.written + 1
     assert bool(site.trials) == bool(site.controller.reasons) == (not verdict)
+
+
+async def test_a_safe_stack_s_canary_has_a_default_limit_that_awaits_no_requests() -> None:
+    labels = {key: value for key, value in LABELS.items() if "http" in key}
+    labels |= {"io.shoal.stack.defaults": "safe", "shoal.release.canary": "1"}
+    assert (await Site("new").run(labels)).update_status.failing
+    assert not (await Site("old").run(labels)).update_status.failing
+    assert not awaits_requests(await Site("new", rate=0).run(labels))
 
 
 async def test_where_only_older_nodes_take_requests_both_versions_count_and_the_verdict_says_so() -> None:
