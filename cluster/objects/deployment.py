@@ -242,6 +242,8 @@ class DeploymentStep(StoreObject, frozen=True):
     service: ServiceSpec | None = None
     """The spec is in its stored form, with ids."""
     before: Service | None = None
+    earlier_image: str = ""
+    """The service is created on data that a removed one has written with this image."""
     network_names: dict[str, str] = {}
     sent_objects: tuple[str, ...] | None = None
     registry_auth: str = ""

@@ -58,14 +58,26 @@ def new_image(step: DeploymentStep) -> str:
     return image_id(step.service.task_template.image) if step.service else ""
 
 
+def old_image_name(step: DeploymentStep) -> str:
+    """Return the image that a step's service had before, even if it was removed since; or ""."""
+    if step.before is None:
+        return step.earlier_image
+    return (step.before.last_good or step.before).spec.task_template.image
+
+
 def old_image(step: DeploymentStep) -> str:
-    """Return the `image_id` to which a step's service would go back, or ""."""
-    return image_id((step.before.last_good or step.before).spec.task_template.image) if step.before else ""
+    """Return the `image_id` that a step's service had before, or ""."""
+    return image_id(old_image_name(step))
 
 
 def has_new_image(step: DeploymentStep) -> bool:
-    """Return whether a step gives an existing service another image."""
-    return step.service is not None and step.before is not None and new_image(step) != old_image(step)
+    """Return whether a step gives a service another image than it had."""
+    return step.service is not None and old_image(step) not in ("", new_image(step))
+
+
+def changes_image_on_data(view: View, step: DeploymentStep) -> bool:
+    """Return whether a planned step runs another image on data that is there already."""
+    return has_new_image(step) and (bool(step.earlier_image) or has_data(view, step))
 
 
 def is_built(step: DeploymentStep) -> bool:

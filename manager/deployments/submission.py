@@ -24,7 +24,7 @@ from manager.admission.data_loss import Level
 from manager.data.upgrades import upgrading_task
 from manager.deployments import expiry
 from manager.deployments.context import Context
-from manager.deployments.judging.keeping import downgrade_warnings
+from manager.deployments.judging.earlier_images import downgrade_warnings, with_earlier_images
 from manager.deployments.judging.way_out import way_out
 from manager.deployments.planner import Planner
 from manager.deployments.releases import (
@@ -123,10 +123,10 @@ def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: P
     empty = [each for level, each in losses if level is Level.EMPTY]
     told = [each.message for level, each in losses if level is not Level.EMPTY]
     told += (*unmounted(planner.view, left_out), *planner.warnings)
-    told += downgrade_warnings(view, deployment, planner.steps)
+    steps, refusals = with_earlier_images(view, stack, planner.steps), planner.refusals
+    told += downgrade_warnings(view, deployment, steps)
     releases = history(view, stack) if present and not (restores or wanted.backup) else []
     warnings = (*_crash_warning(view, releases), *told[:_MAX_TOLD])
-    steps, refusals = planner.steps, planner.refusals
     if last is not None and is_unfinished(last) and deployment.rolls_back:
         steps = _with_first_versions(steps, [*view.steps_of(last.id), *inherited_steps(view, last)])
         refusals = refusals or ([] if restores else _left_on_trial(present, steps, last))

@@ -15,10 +15,9 @@ from manager.data.upgrades import (
     image_id,
     is_database,
     new_image,
-    old_image,
     upgrading_task,
 )
-from manager.deployments.releases import history, needs_of
+from manager.deployments.releases import needs_of
 from manager.store import View
 
 
@@ -33,7 +32,7 @@ class Keeping(NamedTuple):
 def keeping(view: View, deployment: Deployment, steps: Sequence[DeploymentStep]) -> Keeping:
     """Return what the rollback of these steps leaves alone at present."""
     upgrading = {step.id: task for step in steps if step.changed and (task := upgrading_task(view, step))}
-    upgraded = [step for step in steps if step.since and has_new_image(step) and not step.one_way]
+    upgraded = [s for s in steps if s.since and s.before and has_new_image(s) and not s.one_way]
     failed = {step.id for step in steps if step.error}
     failed |= {step.id for step in upgraded if _has_gone_back(view, step)}
     if deployment.cancelled_by:  # that is how a person ends the wait for an upgrade
@@ -80,23 +79,3 @@ def _with_needs(kept: Sequence[DeploymentStep], steps: Sequence[DeploymentStep])
             ids |= {step.id, *(each.id for each in payloads if each.object_id in used)}
             unvisited += [each for each in created if each.name in awaited]
     return ids
-
-
-def downgrade_warnings(view: View, deployment: Deployment, steps: Sequence[DeploymentStep]) -> list[str]:
-    """Warn of each planned step that puts an earlier image back on a service's data."""
-    changing = [step for step in steps if has_new_image(step) and has_data(view, step)]
-    if not changing or deployment.backup:
-        return []
-    # Of two images, the one that the service had first is taken for the older.
-    order: dict[tuple[str, str], int] = {}
-    for release in reversed(history(view, deployment.stack)):
-        for step in view.steps_of(release.id):
-            for image in (old_image(step), new_image(step)):
-                order.setdefault((step.name, image), len(order))
-    return [
-        f"service {step.name} gets an older image, and its data stays as the newer one has left it. If that "
-        "has upgraded the data, the older one may refuse or damage it"
-        for step in changing
-        if order.get((step.name, new_image(step)), len(order))
-        < order.get((step.name, old_image(step)), len(order))
-    ]

@@ -29,7 +29,8 @@ def way_out(view: View, release: Deployment) -> list[str]:
         return _first_restore_point([release])
     good = last_good(releases)
     if good is None:
-        advice = ["There is no earlier good release: deploy a corrected one."]
+        since = " since the stack was last removed" if _was_removed(releases) else ""
+        advice = [f"There is no earlier good release{since}: deploy a corrected one."]
         return (advice if _has_left_changes(view, release) else []) + _first_restore_point([release])
 
     oldest_first = releases[::-1]
@@ -55,6 +56,12 @@ def way_out(view: View, release: Deployment) -> list[str]:
     if kept := sorted({name for each in lasting for name in each.kept}):
         return [_GO_FORWARD, f"{rollback}, but puts the old version on the data of {listed(kept)}.", *restore]
     return [f"{rollback}.", *restore]
+
+
+def _was_removed(releases: Sequence[Deployment]) -> bool:
+    """Return whether a good release is listed from before the stack last began anew."""
+    began = next((each.number for each in releases if each.first), 0)
+    return any(each.number < began and each.status is DeploymentStatus.DEPLOYED for each in releases)
 
 
 def _is_failed_rollback(release: Deployment) -> bool:

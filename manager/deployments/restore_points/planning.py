@@ -12,7 +12,7 @@ from cluster.objects.deployment import RestorePoint
 from cluster.spec import Mount
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.task_data import DataKind, data_of_spec
-from manager.data.upgrades import has_data, has_new_image, is_built
+from manager.data.upgrades import changes_image_on_data, is_built
 from manager.deployments.releases import history
 from manager.deployments.restore_points.reporting import restore_advice
 from manager.deployments.restore_points.taking import backups_of
@@ -34,9 +34,25 @@ def plan_restore_point(
     view: View, deployment: Deployment, steps: Sequence[DeploymentStep], *, declined: bool
 ) -> PlannedPoint:
     """Plan the backup for the services with data that get another pulled image, unless it is `declined`."""
-    pulling = (step for step in steps if has_new_image(step) and not is_built(step))
-    services = [step.before for step in pulling if step.before and has_data(view, step)]
-    if not services or deployment.backup:
+    if deployment.backup:
+        return PlannedPoint(None, [])
+    changing = [step for step in steps if changes_image_on_data(view, step) and not is_built(step)]
+    present = [step.before for step in changing if step.before]
+    point, lines = _for_services(view, deployment, present, declined=declined)
+    # A backup has only the services that exist, so its restore would not bring the earlier image back.
+    removed = [
+        f"There is no restore point for the data of {step.name}, whose image changes: the service was "
+        f"removed. Its last image was {step.earlier_image.partition('@')[0]}."
+        for step in changing
+        if step.before is None
+    ]
+    return PlannedPoint(point, [*lines, *removed])
+
+
+def _for_services(
+    view: View, deployment: Deployment, services: Sequence[Service], *, declined: bool
+) -> PlannedPoint:
+    if not services:
         return PlannedPoint(None, [])
     names = listed([each.spec.name for each in services])
     if reason := _why_none(deployment, backups_of(view), declined=declined):

@@ -138,7 +138,8 @@ def roll_back(
     if not (number := number or listed.rollback_to):
         raise Conflict(
             f"stack {name} is at release {last.number} ({_row(last)['Result']}), and has no good release "
-            f"before that. `shoal releases --stack {name}` lists them, and --release N takes any that ran. "
+            "before that; those from before a removal of the stack do not count. "
+            f"`shoal releases --stack {name}` lists them, and --release N takes any that ran. "
             + _by_version(name)
         )
     wanted = WantedRelease(
@@ -189,9 +190,12 @@ def _print_runs_already(listed: Releases, number: int) -> None:
     since = f" (release {last.number}: {_row(last)['Result']})" if last.number != number else ""
     print_line(f"Stack {last.stack} runs release {number} already{since}. Nothing was changed.")
     target = next(each.restores or each.number for each in listed.releases if each.number == number)
-    if older := [
-        each.number for each in listed.releases if each.number < target and each.status == "deployed"
-    ]:
+    older = [each.number for each in listed.releases if each.number < target and each.status == "deployed"]
+    later = (each for each in listed.releases if each.number > number)
+    failed = {each.restores for each in later if each.status in ("failed", "rolled-back")}
+    if older and older[0] in failed:
+        print_line(f"The rollback to release {older[0]} has not worked.")
+    elif older:
         print_line(f"`shoal rollback --stack {last.stack} --release {older[0]}` goes further back.")
 
 

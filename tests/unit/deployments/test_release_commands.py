@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Deployment, DeploymentStep, Task
+from cluster.states import TaskState
 from shoal.cli.main import main
 from tests.unit.deployments.live import Live, migration, service
 
@@ -213,3 +214,14 @@ async def test_cancel_names_the_abort_of_a_waiting_canary(live: Live, shoal: Sho
     status, _, err = await shoal("cancel")
     assert status == 1
     assert "`shoal release abort shop_web`" in err
+
+
+async def test_a_rollback_that_has_failed_is_not_suggested(live: Live, shoal: Shoal) -> None:
+    await two_releases(live)
+    live.amend = lambda task, status: (
+        replace(status, state=TaskState.FAILED)
+        if task.spec.image == "v1" and status.state is TaskState.RUNNING
+        else status
+    )
+    assert (await live.roll_back())["Status"] == "rolled-back"
+    assert (await shoal("rollback --dry-run")).out.endswith("The rollback to release 1 has not worked.\n")

@@ -5,12 +5,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import Task, TaskStatus
+from cluster.objects import DeploymentStep, Task, TaskStatus
 from cluster.objects.backup import BackupRun, Backups
 from cluster.states import TaskState
 from manager.backup.schedule import BROKEN_OFF
+from manager.data.upgrades import may_upgrade_while_listening
 from tests.unit.deployments.following import problems
-from tests.unit.deployments.live import CI, PATH, Json, Live, migration, service
+from tests.unit.deployments.live import CI, PATH, Json, Live, migration, remove, service
 from tests.unit.deployments.shop import preview
 
 VOLUME = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
@@ -169,3 +170,40 @@ async def test_a_failed_rollback_says_what_it_took_back_and_is_not_advised_later
     live.amend = refuse_old_version
     assert "Gone back to release 1, and left there: shop_pg" in (await live.roll_back())["Message"]
     assert "shoal rollback" not in str((await live.deploy(*upgraded))["WayOut"])
+
+
+async def test_the_image_on_the_data_is_remembered_after_the_stacks_removal(shop: Live) -> None:
+    await remove(shop)
+    for harmless in (db("v1"), db("v2", VOLUME | {"Source": "shop_other"})):
+        assert "restore point" not in str(await preview(shop, harmless))
+    assert "no restore point for the data of shop_db" in (await preview(shop, db("v2")))["Lines"][-1]
+    assert (await shop.deploy(db("v2")))["Status"] == "deployed"
+    (step,) = (each for each in shop.view.all(DeploymentStep) if each.object_id == shop.service("db").id)
+    assert may_upgrade_while_listening(step)
+
+    await remove(shop)
+    assert "gets an older image" in str((await preview(shop, db("v1")))["Warnings"])
+    shop.amend = refuse_old_version
+    assert "since the stack was last removed" in (await shop.deploy(db("v1")))["WayOut"][0]
+
+
+@pytest.mark.parametrize(("image", "warns"), [("db:10.1", False), ("db:9.5-slim", True), ("other:1", False)])
+async def test_version_numbers_say_which_image_is_older(live: Live, image: str, warns: bool) -> None:
+    await live.deploy(db("db:10.1"))
+    await live.deploy(db("db:9.6"))
+    assert ("older image" in str(await preview(live, db(image)))) is warns
+
+
+async def test_an_upgrade_is_no_downgrade_when_only_its_rollback_is_remembered(live: Live) -> None:
+    await live.deploy(db("v1"))
+    await live.deploy(db("v2"))
+    forgotten = list(live.view.all(DeploymentStep))
+    await live.roll_back()
+    await live.store.update(lambda tx: [tx.delete(DeploymentStep, each.id) for each in forgotten])
+    assert "older image" not in str(await preview(live, db("v2")))
+
+
+async def test_a_rollback_to_a_restore_is_not_called_a_restore(live: Live) -> None:
+    await live.deploy(db("v1"), Backup="b1", Subject="restored from backup b1")
+    await live.deploy(db("v2"))
+    assert not (await live.roll_back()).get("Subject")
