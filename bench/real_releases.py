@@ -52,7 +52,7 @@ class Subject(NamedTuple):
     def image(self) -> str:
         return f"{self.application.name}:bench"
 
-    def override(self, release: int) -> Edit:
+    def override(self, release: int, *, is_shoal: bool) -> Edit:
         """Return the second Compose file. A release changes a variable, so that no build takes the CPU."""
         services = {
             name: {"build": "RESET", "image": self.image, "environment": {"RELEASE": str(release)}}
@@ -64,7 +64,12 @@ class Subject(NamedTuple):
             "command": "sleep infinity",
             "stop_signal": "SIGKILL",
         }
-        text = json.dumps({"services": services}).replace('"RESET"', "!reset null")
+        file = {"services": services}
+        if not is_shoal:
+            # nginx looks its server up once, and dockerd may give a recreated container another address.
+            file["networks"] = {"default": {"ipam": {"config": [{"subnet": "172.29.0.0/24"}]}}}
+            services[self.application.server]["networks"] = {"default": {"ipv4_address": "172.29.0.200"}}
+        text = json.dumps(file).replace('"RESET"', "!reset null")
         return Edit("compose.override.yml", "", text)
 
 
@@ -130,7 +135,7 @@ def measure(subject: Subject, daemon: Daemon, count: int) -> Rounds:
         project = Project(subject.application, cluster, place.layout.directory.with_name("project"))
 
         def release(number: int) -> None:
-            subject.override(number).apply(project.folder)
+            subject.override(number, is_shoal=is_shoal).apply(project.folder)
             project.run(command)
             address = f"{project.addresses[0]}:{PUBLISHED_PORT}"
             until("the site answers", lambda: project.ask(Request(), address).status == 200)
