@@ -39,6 +39,7 @@ class UpdateStatus(Record, frozen=True):
     cause: str = ""  # a completed automatic rollback began with this message
     automatic: bool = False  # this rollback began by itself
     at_once: bool = False  # for a new network or a restore, all tasks stop together, whatever the spec says
+    with_release: bool = False  # a deployment has ordered this rollback, and not the service's own update
 
 
 class JobProblem(Record, frozen=True):

@@ -10,7 +10,6 @@ from cluster.states import UpdateState
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.data.moving import moves_of
 from manager.deployments.judging.way_out import way_out
-from manager.deployments.kinds.services import BACK_WITH_RELEASE
 from manager.deployments.releases import newest
 from manager.explain.formatting import sentence
 from manager.explain.leaving import stays
@@ -282,7 +281,7 @@ def _of_update(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
     elif (
         status.state is UpdateState.ROLLBACK_COMPLETED
         and status.cause
-        and not status.cause.startswith(BACK_WITH_RELEASE)  # the release has its own problem
+        and not status.with_release  # the release has its own problem
         and snapshot.now - status.completed_at < SETBACK_SHOWN
     ):
         text = sentence(f"service {name}: its update has failed and was rolled back: {status.cause}")

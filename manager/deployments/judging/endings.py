@@ -116,8 +116,8 @@ def with_running_migrations(view: View, deployment: Deployment, ending: Ending) 
 
 
 def with_lost_ports(view: View, deployment: Deployment, ending: Ending) -> Ending:
-    """Add to the message which ports the new tasks no longer serve. A rollback's message may have some."""
-    notes = _listed(note for note in lost_ports(view, deployment) if note not in ending.message)
+    """Add to the message which ports the new tasks no longer serve. A rollback adds only what it kept."""
+    notes = _listed(lost_ports(view, deployment))
     return ending._replace(message="\n".join(filter(None, (ending.message, notes))))
 
 

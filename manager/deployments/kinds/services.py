@@ -29,9 +29,6 @@ from manager.rbac.scoped import unscoped
 from manager.store import Transaction, View
 from manager.task_versions import same_version
 
-BACK_WITH_RELEASE = "update rolled back with release"
-"""This begins the cause of a rollback that a deployment has ordered, rather than the service's own update."""
-
 
 def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
     """Create, update or remove the service."""
@@ -250,7 +247,8 @@ def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
             state=UpdateState.ROLLBACK_STARTED,
             started_version=tx.index,
             started_at=context.now,
-            message=f"{BACK_WITH_RELEASE} {context.deployment.number}",
+            message=f"update rolled back with release {context.deployment.number}",
+            with_release=True,
             automatic=True,
         )
         service = replace(
