@@ -131,8 +131,7 @@ class Expectation(Record, frozen=True):
     """The managers tell a new task's node what it can't see there, but needs to judge readiness."""
 
     served: Served | None = None  # by its predecessors
-    is_release: bool = False  # it replaces another version
-    has_new_image: bool = False  # that version had another image
+    is_release: bool = False  # it replaces another version, or one that is no longer known
     has_unchanged_proxy: bool = False  # its release leaves a working proxy pointed at the served ports
     is_called: bool = False  # other services depend on it; only told if no served port is known
     host: str = ""  # its readiness check asks for this host name

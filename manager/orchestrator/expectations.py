@@ -55,16 +55,16 @@ def last_served(view: View, service: Service) -> Served | None:
 
 def _from_predecessors(view: View, service: Service) -> Expectation:
     served = last_served(view, service)
-    if served is None or not served.ports:
-        return Expectation(served=served, is_called=bool(_callers(view, service)))
+    if served is None:
+        return Expectation(is_called=bool(_callers(view, service)))
     last = next((task for task in _replicas(view, service) if task.running_at), None)
-    is_release = service.updating or (last is not None and dirty(service, last, None))
-    image_differs = last is not None and last.spec.image != service.spec.task_template.image
+    # A stopped service has no task left to compare with, and may have got another image meanwhile.
+    is_release = service.updating or last is None or dirty(service, last, None)
     return Expectation(
         served=served,
         is_release=is_release,
-        has_new_image=is_release and image_differs,
-        has_unchanged_proxy=is_release and _has_unchanged_proxy(view, service),
+        has_unchanged_proxy=is_release and bool(served.ports) and _has_unchanged_proxy(view, service),
+        is_called=not served.ports and bool(_callers(view, service)),
     )
 
 
@@ -96,6 +96,9 @@ def _served_by(service: Service, task: Task) -> Served | None:
         return None
     if status.served is None:  # plain stacks, and the nodes of 0.3.0, report only the outer ports
         return Served(ports=status.listening, declared=status.listening) if status.listening else None
+    inherited = task.expectation.served if task.expectation and not task.expectation.is_release else None
+    if not status.served.ports and inherited and inherited.ports:
+        return inherited  # a restart that gave up waiting does not turn a server into a worker
     if not status.served.ports and dirty(service, task, None):
         # A server that has put itself in the background late looks like an exec. A release must keep its
         # published ports, but a crashed task must come back without them.

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import random
 import socket
 import subprocess
 import tempfile
@@ -17,7 +18,7 @@ from cluster.objects.service import Served
 from cluster.objects.task import Expectation
 from cluster.seams import SECOND
 from cluster.spec import EndpointSpec, PortConfig
-from cluster.values.stack_label import DEFAULTS
+from cluster.values.stack_label import DEFAULTS, EXPOSE
 from cluster.values.task_output import quoted
 from netplane.kernel.listening import tcp_listeners
 from netplane.kernel.netlink.tcp_diag import Connection, connections
@@ -163,14 +164,17 @@ def test_the_kernel_tells_an_open_request_from_an_answered_one() -> None:
         pytest.param((80,), (), (), (), None, id="never listens"),
         pytest.param((80,), (), (), (40000,), None, id="only a random port"),
         pytest.param((80, 40000), (), (), (80, 41000), 0, id="another random port"),
-        pytest.param((50051,), (), (), (), 20, id="a high port alone"),
-        pytest.param((80,), (80,), (80,), (81,), 20, id="moved by the command"),
+        pytest.param((50051,), (), (), (), None, id="a high port alone"),
+        pytest.param((80,), (80,), (80,), (81,), None, id="moved, but still declared"),
+        pytest.param((80,), (), (), (81,), 20, id="moved by the command"),
+        pytest.param((80,), (80, 80), (80,), (), None, id="no longer published, and dead"),
+        pytest.param((80,), (80, 80), (80, 81), (81,), 0, id="moved by one of two declarations"),
         pytest.param((80,), (80,), (81,), (81,), 0, id="moved by the image"),
         pytest.param((80,), (80,), (81,), (), None, id="moved, and dead"),
         pytest.param((80,), (80,), (), (), 20, id="the only port dropped"),
         pytest.param((80, 90), (80, 90), (80,), (80,), 0, id="dropped by the image"),
         pytest.param((80, 90), (), (), (80,), 20, id="dropped by the command"),
-        pytest.param((80, 90), (80,), (80,), (90,), 60, id="the main port is late"),
+        pytest.param((80, 90), (80,), (80,), (90,), None, id="the main port is late"),
         pytest.param((), (80,), (80,), (), 0, id="a worker with the server's image"),
         pytest.param((), (), (80,), (), 20, id="a first port"),
     ],
@@ -183,13 +187,56 @@ def test_how_long_a_release_waits_for_a_port(served, exposed_before, exposed, li
     assert (missing.limit if missing else 0) == (waits and waits * SECOND)
 
 
-@pytest.mark.parametrize(("has_new_image", "limit"), [(True, None), (False, 60 * SECOND)])
+@pytest.mark.parametrize(("is_release", "limit"), [(True, None), (False, 60 * SECOND)])
 @pytest.mark.parametrize("listening", [{4369}, {4369, 25672}])
-def test_side_ports_do_not_stand_in_for_the_main_port(listening, has_new_image, limit) -> None:
+def test_side_ports_do_not_stand_in_for_the_main_port(listening, is_release, limit) -> None:
     before = Served(ports=(5672, 25672), declared=(4369, 5672, 25672))
-    expected = Expectation(served=before, is_release=True, has_new_image=has_new_image)
+    expected = Expectation(served=before, is_release=is_release)
     task = Task(id="t", service_labels={DEFAULTS: "safe"}, expectation=expected)
     assert PortRules(task, frozenset(before.declared)).missing(Sockets(frozenset(listening))) == (5672, limit)
+
+
+def some_ports(chance: random.Random) -> frozenset[int]:
+    return frozenset(port for port in (80, 81, 4369, 40000) if chance.random() < 0.3)
+
+
+def some_rules(chance: random.Random) -> PortRules:
+    labels = {DEFAULTS: "safe", EXPOSE: ",".join(map(str, some_ports(chance)))}
+    published = EndpointSpec(ports=[PortConfig(target_port=port) for port in some_ports(chance)])
+    task = Task(id="t", service_labels=labels, endpoint=Endpoint(spec=published))
+    return PortRules(task, some_ports(chance), chance.random() < 0.5)
+
+
+def limit_of(rules: PortRules, expected: Expectation, sockets: Sockets, stated: str = "") -> int | None:
+    labels = rules.task.service_labels | ({"shoal.ready.ports": stated} if stated else {})
+    task = replace(rules.task, expectation=expected, service_labels=labels)
+    missing = PortRules(task, rules.of_image, rules.has_health_check).missing(sockets)
+    return missing.limit if missing else 0
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_port_rules_keep_their_promises(seed: int) -> None:
+    chance = random.Random(seed)
+    for _ in range(300):
+        same, changed = some_rules(chance), some_rules(chance)
+        served, opened = some_ports(chance), some_ports(chance)
+        sockets = Sockets(opened, some_ports(chance) - opened, chance.random() < 0.2)
+        before = Served(ports=tuple(sorted(served)), declared=same.declared)
+        restart = Expectation(served=before, is_called=chance.random() < 0.5)
+        release = replace(restart, is_release=True, has_unchanged_proxy=chance.random() < 0.3)
+        advice = ",".join(map(str, opened)) or "none"
+
+        assert limit_of(changed, restart, sockets) is not None, "a restart never waits for ever"
+        assert limit_of(changed, replace(restart, served=None), Sockets(opened)) <= 20 * SECOND
+        assert limit_of(changed if served else same, release, Sockets(served)) == 0, "a good release"
+        assert limit_of(changed, release, sockets, advice) == 0, "listing the open ports ends any wait"
+        dropped = set(same.declared).difference(changed.declared)
+        if served - dropped - {40000}:
+            assert limit_of(changed, release, Sockets()) is None, "a silent server is never ready"
+        if served.intersection(same.declared) - opened:
+            assert limit_of(same, release, sockets) is None, "nothing stands in for a declared port"
+        if release.has_unchanged_proxy and served - {40000} and served.isdisjoint(opened):
+            assert limit_of(changed, release, sockets) is None, "the proxy still finds a port"
 
 
 def test_a_checks_quote_begins_with_a_whole_line() -> None:

@@ -179,6 +179,17 @@ async def test_the_served_ports_outlast_the_last_task(live: Live) -> None:
     assert [task.expectation.served.ports for task in live.view.all(Task) if task.running] == [(80,)]
 
 
+async def test_a_stopped_service_must_listen_again_on_a_new_image(live: Live) -> None:
+    await live.deploy(service("app"))
+    await live.deploy(service("app", replicas=0))
+    await live.run(5)
+    await live.deploy(service("app", "deaf", replicas=0))
+    await live.post(service("app", "deaf", replicas=1))
+    await live.run(70)
+    assert live.starts["app", "deaf"]
+    assert not any(task.running for task in live.view.all(Task))
+
+
 async def test_an_expose_that_was_not_stored_makes_no_release(live: Live) -> None:
     await live.deploy(service("app"))
     assert (await live.post(service("app", Spec={"Labels": {EXPOSE: "80"}})))["Unchanged"]

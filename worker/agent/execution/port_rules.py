@@ -1,12 +1,13 @@
 """These rules say whether a new task listens where it should. Pure.
 
-A port that the predecessor served may be missing because the program is slow, because it is broken, or
-because the new version has dropped the port. Only time tells these apart, so most waits have a limit.
+A task's waits are decided once, from the declarations and from what its predecessor served. A *required* port
+is awaited without limit, an *expected* one for a limited time. The node compares sockets with that list.
 """
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 from typing import NamedTuple
 
 from cluster.extensions.readiness import (
@@ -24,12 +25,12 @@ from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
 from cluster.values.stack_label import DEFAULTS
 
-SHORT_TIMEOUT = 5 * SECOND
-"""A port is awaited so long if little suggests that the program will open it."""
 PORT_TIMEOUT = 20 * SECOND
-"""A port that may be absent on purpose is awaited so long after the task last opened one."""
+"""An expected port is awaited this long after the task last opened a port."""
 LONG_TIMEOUT = 60 * SECOND
-"""Likewise, if nothing suggests a purpose."""
+"""An unchanged version gets this long for what a release would require. Perhaps only a leader listens."""
+FIRST_TIMEOUT = 5 * SECOND
+"""A task that may be a worker gets this long to open its service's first port."""
 
 
 class Sockets(NamedTuple):
@@ -39,6 +40,15 @@ class Sockets(NamedTuple):
     open: frozenset[int] = frozenset()
     closed: frozenset[int] = frozenset()
     in_volume: bool = False
+
+
+class Wait(NamedTuple):
+    """A task must listen on one of the `ports`, of which messages name the first. `limit` is in `Missing`."""
+
+    ports: list[int]
+    limit: int | None = None
+    or_elsewhere: bool = False  # any other listener will do as well
+    rejects_loopback: bool = False  # the limit does not apply while a port listens only on loopback
 
 
 class Missing(NamedTuple):
@@ -85,78 +95,76 @@ class PortRules:
 
     def missing(self, sockets: Sockets) -> Missing | None:
         """Return the port that the task waits for longest; None if it listens where it should."""
-        required = set(ready_ports(self.task.service_labels)) if self.is_stated else self.routed
-        if absent := required - sockets.open:
-            return Missing(min(absent))
-        if self.is_stated:
-            return None
-        expectation = self.task.expectation or Expectation()
-        outer = outer_ports_of(self.task)
-        if outer & sockets.closed and not outer & sockets.open:
-            return Missing(min(outer & sockets.closed))
-        before = expectation.served or Served()
-        if served := self._fixed(before.ports, before):
-            waits = [Missing(port, self._limit(port, sockets)) for port in sorted(served - sockets.open)]
-            needed = (each for each in waits if each.limit != 0)
-            return max(needed, key=lambda each: (each.limit is None, each.limit or 0), default=None)
-        if before.ports:  # they look random, so any port will do
-            return None if sockets.open else Missing(before.ports[0], PORT_TIMEOUT)
-        return self._first_port(sockets, expectation)
+        unmet = []
+        for wait in self._waits:
+            if sockets.open.intersection(wait.ports) or (wait.or_elsewhere and self._listens(sockets)):
+                continue
+            if wait.rejects_loopback and (confined := sockets.closed.intersection(wait.ports)):
+                return Missing(min(confined))
+            if wait.limit is None:
+                return Missing(wait.ports[0])
+            if wait.limit:
+                unmet.append(Missing(wait.ports[0], wait.limit))
+        return max(unmet, key=lambda each: each.limit or 0, default=None)
 
     def to_try(self, sockets: Sockets) -> set[int]:
         """Return the open ports whose program must also accept a connection."""
         if self.is_stated:
             return self.routed.intersection(ready_ports(self.task.service_labels))
-        before = (self.task.expectation or Expectation()).served or Served()
-        return set(sockets.open.intersection(self.declared) or sockets.open.intersection(before.ports))
+        return set(sockets.open.intersection(self.declared) or sockets.open.intersection(self._before.ports))
 
-    def _fixed(self, ports: Collection[int], before: Served) -> set[int]:
-        """Return the ports without those that the kernel may have picked."""
-        return fixed_ports(ports, (*self.declared, *before.declared))
+    @property
+    def _before(self) -> Served:
+        return (self.task.expectation or Expectation()).served or Served()
 
-    def _limit(self, port: int, sockets: Sockets) -> int | None:
-        """Return how long to wait for a port that the predecessor served."""
+    def _listens(self, sockets: Sockets) -> bool:
+        """Return whether the task listens anywhere. A random port does not replace a fixed one."""
+        declared = (*self.declared, *self._before.declared)
+        had_fixed_port = bool(fixed_ports(self._before.ports, declared))
+        ports = fixed_ports(sockets.open, declared) if had_fixed_port else sockets.open
+        return bool(ports) or (sockets.in_volume and not self._before.in_volume)
+
+    @cached_property
+    def _waits(self) -> list[Wait]:
+        if self.is_stated:
+            return [Wait([port]) for port in ready_ports(self.task.service_labels)]
         expectation = self.task.expectation or Expectation()
-        before, declared = expectation.served or Served(), self.declared
-        listening = self._fixed(sockets.open, before)
-        has_new_socket = sockets.in_volume and not before.in_volume
-        is_silent = not listening and not has_new_socket
-        if expectation.is_release and port in outer_ports_of(self.task):
-            return None
-        if port in Counter(before.declared) - Counter(declared):  # the file or the image has dropped it
-            if newly_declared := set(declared).difference(before.declared):
-                return None if is_silent else 0 if newly_declared & listening else PORT_TIMEOUT
-            return PORT_TIMEOUT if is_silent or port in declared else 0
-        if expectation.has_unchanged_proxy and listening.isdisjoint(before.ports):
-            return None
-        # A port that was declared all along is not new. A daemon may hold it, as Erlang's epmd does.
-        if has_new_socket or listening.difference(before.ports, before.declared):
-            return PORT_TIMEOUT
-        is_broken = is_silent or port in sockets.closed
-        if port in declared:
-            # Settings can turn a port off, but can't take back the EXPOSE of an unchanged image.
-            return None if is_broken or expectation.has_new_image else LONG_TIMEOUT
-        if is_broken:  # the same version may be a follower of a leader that alone listens
-            return None if expectation.is_release else LONG_TIMEOUT
-        return PORT_TIMEOUT
+        waits = [Wait(sorted(outer_ports_of(self.task)), limit=0, rejects_loopback=True)]
+        waits += self._as_successor(expectation) if self._before.ports else self._as_first(expectation)
+        if expectation.served is not None and not expectation.is_release:
+            waits = [_for_restart(wait) for wait in waits]
+        return [*(Wait([port]) for port in sorted(self.routed)), *waits]
 
-    def _first_port(self, sockets: Sockets, expectation: Expectation) -> Missing | None:
-        """Return the declared port to wait for, when no predecessor has listened anywhere.
+    def _as_successor(self, expectation: Expectation) -> Iterator[Wait]:
+        """Yield the waits for the ports that the predecessor served."""
+        before, declared = self._before, self.declared
+        withdrawn = set(Counter(before.declared) - Counter(declared)) - outer_ports_of(self.task)
+        added = sorted(set(declared).difference(before.declared))
+        served = sorted(fixed_ports(before.ports, (*declared, *before.declared)))
+        dropped = set() if added else withdrawn.difference(declared)
+        for port in served:
+            if port not in withdrawn:
+                yield Wait([port], None if port in declared else PORT_TIMEOUT, rejects_loopback=True)
+            elif port not in dropped:
+                yield Wait([port, *added], PORT_TIMEOUT)
+        if served and expectation.has_unchanged_proxy:
+            yield Wait(served)
+        # A server stays a server, unless the release has dropped all its ports.
+        ports = served or list(before.ports)
+        yield Wait(ports, PORT_TIMEOUT if dropped.issuperset(ports) else None, or_elsewhere=True)
 
-        A worker often shares its image, and so its EXPOSE, with a server. So the image's ports are likely
-        only if something calls the service.
-        """
-        outer = outer_ports_of(self.task)
-        likely = set(exposed_ports(self.task.service_labels))
-        likely |= self.of_image if expectation.is_called else self.of_image & outer
+    def _as_first(self, expectation: Expectation) -> Iterator[Wait]:
+        """Yield the waits for a declared port, when no predecessor has listened anywhere."""
+        outer, unused = outer_ports_of(self.task), set(self._before.declared)
+        # A worker often shares a server's image, so EXPOSE counts only if something calls the service.
+        called = self.of_image if expectation.is_called else self.of_image & outer
+        if expected := called.union(exposed_ports(self.task.service_labels)) - unused:
+            yield Wait(sorted(expected), PORT_TIMEOUT, or_elsewhere=True, rejects_loopback=True)
         # An early health check can disturb a server's initialisation, as RabbitMQ's does.
-        possible = outer | (self.of_image if self.has_health_check else set())
-        unused = set(expectation.served.declared if expectation.served else ())
-        likely, possible = likely - unused, possible - unused
-        if sockets.open & (likely | possible) or not (likely or possible):
-            return None
-        if sockets.open or sockets.in_volume or not likely:
-            return Missing(min(likely or possible), SHORT_TIMEOUT)
-        if confined := likely & sockets.closed:
-            return Missing(min(confined))
-        return Missing(min(likely), PORT_TIMEOUT)
+        if possible := expected.union(outer, self.of_image if self.has_health_check else ()) - unused:
+            yield Wait(sorted(possible), FIRST_TIMEOUT)
+
+
+def _for_restart(wait: Wait) -> Wait:
+    """Return the wait with a limit that always applies: there is no other version to go back to."""
+    return wait._replace(limit=LONG_TIMEOUT if wait.limit is None else wait.limit, rejects_loopback=False)
