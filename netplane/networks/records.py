@@ -432,7 +432,7 @@ class ClusterRecords:
 
 def _needs_relay(port: PublishedPort, ipv4_only: Collection[str]) -> bool:
     """Return whether a port's IPv6 clients go through the IPv4 relay. The PROXY protocol has its own."""
-    return port_name(port.protocol, port.target) in ipv4_only and not (port.proxy or port.at)
+    return port_name(port.protocol, port.target) in ipv4_only and not port.proxy
 
 
 def with_spans(ports: Mapping[PortKey, Published], service_id: str) -> dict[PortKey, Published]:

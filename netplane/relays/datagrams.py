@@ -46,7 +46,8 @@ class _Flow:
 class UdpRelay:
     """The UDP relay serves from its creation, in a running event loop, until it is closed."""
 
-    def __init__(self) -> None:
+    def __init__(self, upstream: str = "127.0.0.1") -> None:
+        self._upstream = upstream
         self._loop = asyncio.get_running_loop()
         self._flows: OrderedDict[tuple[Any, ...], _Flow] = OrderedDict()
         """The most recently used flow comes last."""
@@ -85,7 +86,7 @@ class UdpRelay:
                 self._forget_oldest()
             sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
             try:
-                sock.connect(("127.0.0.1", int.from_bytes(at[-2:], "big")))
+                sock.connect((self._upstream, int.from_bytes(at[-2:], "big")))
             except OSError:
                 sock.close()
                 raise

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from netplane.errors import NetworkError
 from netplane.relays.datagrams import DATAGRAMS
-from netplane.relays.ipv4_relay import RELAY_VIA
+from netplane.relays.ipv4_relay import LIMITED, RELAY_VIA
 from netplane.relays.supervisor import ExitWatch, RelaySupervisor
 
 log = logging.getLogger("shoal.netplane")
@@ -77,7 +77,7 @@ class Ipv6Relay:
 
     def _ensure(self) -> Mapping[str, int]:
         ports = self._supervisor.ensure()
-        if {RELAY_VIA, DATAGRAMS} <= ports.keys():
+        if {RELAY_VIA, DATAGRAMS, LIMITED} <= ports.keys():
             return ports
         self._supervisor.release()  # an older version's, which ends with its last connection
         return self._supervisor.ensure()

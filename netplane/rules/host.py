@@ -51,6 +51,10 @@ _RELAY = f"""
   map datagrams_host_ports {{ type inet_service : ipv6_addr; }}
   map via {{ type inet_proto . inet_service : ipv6_addr; }}
   map via_at {{ type ipv6_addr . inet_proto . inet_service : ipv6_addr; }}
+  map limited {{ type inet_proto . inet_service : verdict; }}
+  map datagrams_limited {{ type inet_service : ipv6_addr; }}
+  chain relaying_limited {{
+  }}
   chain relaying_via {{
   }}
   chain relaying {{
@@ -64,6 +68,7 @@ _RELAY = f"""
     meta l4proto {Protocol.TCP.number} th dport @relayed_host_ports goto relaying
     meta l4proto {Protocol.UDP.number} jump relaying_datagrams_host_ports
     meta l4proto . th dport @taken return
+    ip6 daddr . meta l4proto . th dport != @taken_at meta l4proto . th dport vmap @limited
     meta l4proto {Protocol.TCP.number} th dport @relayed goto relaying
     meta l4proto {Protocol.UDP.number} goto relaying_datagrams
   }}

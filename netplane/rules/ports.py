@@ -4,8 +4,9 @@ A mesh port is a key of the map `ports`, in each family, that jumps to a chain: 
 whose rules keep the port number. The functions do no I/O.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from ipaddress import ip_network
 
 from cluster.extensions.publish import is_interface, version
@@ -14,8 +15,11 @@ from cluster.values.ports import Protocol
 from netplane.kernel.netlink import nft_balance
 from netplane.model import HostPort, PortKey, Published
 from netplane.relays.datagrams import DATAGRAMS, redirect_address
-from netplane.relays.ipv4_relay import RELAY, RELAY_VIA
+from netplane.relays.ipv4_relay import LIMITED, LIMITED_DATAGRAMS, LIMITED_UPSTREAM, RELAY, RELAY_VIA
 from netplane.rules.host import ASKED, FAMILIES, TABLE
+
+RulesOf = Callable[[Published], list[str]]
+_NOT_FROM_RELAY = f"ip saddr . ip daddr != {{ 127.0.0.1 . {LIMITED_UPSTREAM} }}"
 
 RELAYED_PROTOCOLS = (Protocol.TCP, Protocol.UDP)
 """These protocols can be relayed from IPv6 to IPv4 (netplane.relays.ipv4_relay)."""
@@ -40,16 +44,40 @@ HOST_PORTS = (
 
 def publish(before: Mapping[PortKey, Published], after: Mapping[PortKey, Published]) -> str:
     """Return the commands that turn the published ports `before` into `after`; "" if nothing changed."""
-    lines = [line for family in FAMILIES for line in _replace(family, before, after)]
-    was = {key for key, each in before.items() if is_relayed(each)}
-    now = {key for key, each in after.items() if is_relayed(each)}
+    lines = [
+        line
+        for family in FAMILIES
+        for line in _replace(family, "ports", partial(_rules, family), before, after)
+    ]
+    lines += _relay_limited(before, after)
+    was = {key for key, each in before.items() if is_relayed(each) and not each.at}
+    now = {key for key, each in after.items() if is_relayed(each) and not each.at}
     lines += _relay("delete", "", was - now) + _relay("add", "", now - was)
     return "".join(f"{line}\n" for line in lines)
 
 
 def is_relayed(published: Published) -> bool:
     """Return whether the IPv4 relay serves a port's IPv6 clients that can't be forwarded."""
-    return published.protocol in RELAYED_PROTOCOLS and not published.at
+    return published.protocol in RELAYED_PROTOCOLS and _elsewhere("ip6", published.at) is not None
+
+
+def is_relayed_at_places(published: Published) -> bool:
+    """Return whether a port is relayed, but only at the places to which it is limited."""
+    return bool(published.at) and is_relayed(published)
+
+
+def _relay_limited(before: Mapping[PortKey, Published], after: Mapping[PortKey, Published]) -> list[str]:
+    """The commands that lead IPv6 clients of limited ports to the relay, by chains that check the place."""
+
+    def rules(published: Published) -> list[str]:
+        return [*(_elsewhere("ip6", published.at) or ()), "goto relaying_limited"]
+
+    was = {key: each for key, each in before.items() if is_relayed_at_places(each)}
+    now = {key: each for key, each in after.items() if is_relayed_at_places(each)}
+    lines = _replace("ip6", "limited", rules, was, now, suffix="_relay")
+    for verb, keys in (("delete", was.keys() - now.keys()), ("add", now.keys() - was.keys())):
+        lines += _relay(verb, "_limited", [key for key in keys if key[0] is Protocol.UDP])
+    return lines
 
 
 def _relay(verb: str, whose: str, ports: Collection[PortKey]) -> list[str]:
@@ -84,7 +112,13 @@ def relay(ports: Mapping[str, int]) -> str:
             for protocol, listener in ((Protocol.TCP, RELAY_VIA), (Protocol.UDP, DATAGRAMS))
             for name, key in VIA_MAPS.items()
         ]
-    chains = ("relaying", "relaying_via", *(f"relaying_{each}" for each in maps))
+    if LIMITED in ports:
+        udp = f"dnat ip6 to th dport map @datagrams_limited:{ports[LIMITED_DATAGRAMS]}"
+        rules += [
+            ("relaying_limited", f"meta l4proto {Protocol.TCP.number} redirect to :{ports[LIMITED]}"),
+            ("relaying_limited", f"meta l4proto {Protocol.UDP.number} {udp}"),
+        ]
+    chains = ("relaying", "relaying_via", "relaying_limited", *(f"relaying_{each}" for each in maps))
     lines = [f"flush chain ip6 {TABLE} {chain}" for chain in chains]
     lines += [f"add rule ip6 {TABLE} {chain} {rule}" for chain, rule in rules]
     return "".join(f"{line}\n" for line in lines)
@@ -150,15 +184,20 @@ def _relay_host_ports(verb: str, address: str, ports: Sequence[HostPort]) -> str
 
 
 def _replace(
-    family: str, before: Mapping[PortKey, Published], after: Mapping[PortKey, Published]
+    family: str,
+    map_name: str,
+    rules_of: RulesOf,
+    before: Mapping[PortKey, Published],
+    after: Mapping[PortKey, Published],
+    suffix: str = "",
 ) -> list[str]:
-    """The commands that turn the chains of ports, and what leads there, into others."""
-    old, new = _chains(family, before), _chains(family, after)
-    led = {key: name for key, each in before.items() if (name := chain(each)) in old}
-    leads = {key: name for key, each in after.items() if (name := chain(each)) in new}
+    """The commands that turn the chains of ports, and the map that leads there, into others."""
+    old, new = _chains(rules_of, before, suffix), _chains(rules_of, after, suffix)
+    led = {key: name for key, each in before.items() if (name := chain(each) + suffix) in old}
+    leads = {key: name for key, each in after.items() if (name := chain(each) + suffix) in new}
     gone = [_element(key) for key in sorted(led) if leads.get(key) != led[key]]
     come = [f"{_element(key)} : goto {leads[key]}" for key in sorted(leads) if led.get(key) != leads[key]]
-    lines = [f"delete element {family} {TABLE} ports {{ {', '.join(gone)} }}"] if gone else []
+    lines = [f"delete element {family} {TABLE} {map_name} {{ {', '.join(gone)} }}"] if gone else []
     for name in sorted(old.keys() | new.keys()):
         if old.get(name) == new.get(name):
             continue
@@ -166,7 +205,7 @@ def _replace(
         lines += [f"add rule {family} {TABLE} {name} {rule}" for rule in new.get(name, ())]
         if name not in new:
             lines.append(f"delete chain {family} {TABLE} {name}")
-    return lines + ([f"add element {family} {TABLE} ports {{ {', '.join(come)} }}"] if come else [])
+    return lines + ([f"add element {family} {TABLE} {map_name} {{ {', '.join(come)} }}"] if come else [])
 
 
 def chain(published: Published) -> str:
@@ -174,10 +213,10 @@ def chain(published: Published) -> str:
     return f"port_{published.protocol}_{published.span or published.port}"
 
 
-def _chains(family: str, ports: Mapping[PortKey, Published]) -> dict[str, list[str]]:
+def _chains(rules_of: RulesOf, ports: Mapping[PortKey, Published], suffix: str) -> dict[str, list[str]]:
     """By name, with their rules; none for ports that are not open in the family."""
-    each = {chain(published): published for published in ports.values()}
-    return {name: rules for name, published in each.items() if (rules := _rules(family, published))}
+    each = {chain(published) + suffix: published for published in ports.values()}
+    return {name: rules for name, published in each.items() if (rules := rules_of(published))}
 
 
 def _element(key: PortKey) -> str:
@@ -189,6 +228,8 @@ def _rules(family: str, published: Published) -> list[str]:
     if family == "ip6" and not published.subnet6:
         return []
     elsewhere = _elsewhere(family, published.at)
+    if family == "ip" and is_relayed_at_places(published):
+        elsewhere = [f"{_NOT_FROM_RELAY} {rule}" for rule in elsewhere or ["return"]]
     if elsewhere is None:
         return []
     if published.awaited:

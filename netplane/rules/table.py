@@ -261,7 +261,10 @@ class HostTable:
         try:
             return any(
                 "elements" in self._rules.list(f"{kind} ip6 {TABLE} {name}")
-                for kind, name in (*port_rules.RELAYED, *(("map", each) for each in port_rules.VIA_MAPS))
+                for kind, name in (
+                    *port_rules.RELAYED,
+                    *(("map", each) for each in ("limited", *port_rules.VIA_MAPS)),
+                )
             )
         except NetworkError:  # somebody took the tables away
             return False

@@ -22,7 +22,8 @@ from netplane.kernel.netlink import conntrack
 from netplane.kernel.netlink.wire import NetlinkSocket
 from netplane.model import HostPort, PortKey, Published, Segment
 from netplane.relays.datagrams import REDIRECT_SUBNET, redirect_address
-from netplane.rules.ports import is_relayed
+from netplane.relays.ipv4_relay import LIMITED_UPSTREAM
+from netplane.rules.ports import is_relayed, is_relayed_at_places
 
 log = logging.getLogger("shoal.netplane")
 
@@ -80,10 +81,11 @@ def targets(
             addresses = list(published.backends)
             if published.subnet6:
                 addresses += [address6_for(published.subnet6, each) for each in published.backends]
+            places = (*published.at, LIMITED_UPSTREAM) if is_relayed_at_places(published) else published.at
             for each in addresses:
-                lead(published.port, each.partition("/")[0], published.target, published.at)
+                lead(published.port, each.partition("/")[0], published.target, places)
             if is_relayed(published):
-                lead(published.port, redirect_address(published.port), 0)
+                lead(published.port, redirect_address(published.port), 0, published.at)
     for own, ports in sandboxes:
         for port in ports:
             at = () if port.host_ip in ("", "0.0.0.0", "::") else (port.host_ip,)

@@ -3,10 +3,13 @@
 import ipaddress
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from cluster.extensions.publish import is_interface
 from cluster.protocol.dataplane import PublishedPort, ServiceRecord
 from netplane.model import HostPort, SandboxRecord
 from netplane.networks.devices import SYSCTLS
+from netplane.relays.ipv4_relay import LIMITED_UPSTREAM
 from netplane.rules.ports import RELAYED_PROTOCOLS
 from netplane.trace import changed, firewalls
 from netplane.trace.model import Target, listens
@@ -31,9 +34,11 @@ async def to_this_node(walk: Walk, sender: Source, address: str) -> Target | Non
         own = walk.target.address or host in (service.name, service.service_id)
         if own and published.protocol == walk.protocol and port in _numbers(walk, published):
             by_ipv4 = here == "::1" or not scene.records.networks[service_network].subnets6
-            if ":" in here and by_ipv4 and published.protocol in RELAYED_PROTOCOLS and not published.at:
-                here = _passed_on(walk)
-            await _mesh(walk, sender, service_network, service, published, here)
+            is_open, reached = not published.at or any(_at(each, here) for each in published.at), published
+            if ":" in here and by_ipv4 and published.protocol in RELAYED_PROTOCOLS and is_open:
+                here = _passed_on(walk, LIMITED_UPSTREAM) if published.at else _passed_on(walk)
+                reached = replace(published, at=())
+            await _mesh(walk, sender, service_network, service, reached, here)
             return Target(here, published.published)
     elsewhere: dict[str, str] = {}
     for record, mapped in _host_ports(walk):
@@ -95,10 +100,10 @@ async def to_this_node(walk: Walk, sender: Source, address: str) -> Target | Non
     return None
 
 
-def _passed_on(walk: Walk) -> str:
+def _passed_on(walk: Walk, upstream: str = "127.0.0.1") -> str:
     """Where a connection by IPv6 goes on that can't be forwarded."""
-    walk.good("balance", "a process of this node (netplane.relays.ipv4_relay) passes it on, to 127.0.0.1")
-    return "127.0.0.1"
+    walk.good("balance", f"a process of this node (netplane.relays.ipv4_relay) passes it on, to {upstream}")
+    return upstream
 
 
 def _target_address(record: SandboxRecord, here: str) -> str:

@@ -245,6 +245,22 @@ def test_ipv6_comes_back_with_the_mtu(lab: Lab) -> None:
     assert lab.peer(cluster.client, "ask", "2001:db8::1", PORT, 1, "tcp", 0)[0].startswith(f"t1 {OUTSIDE} ")
 
 
+def test_a_limited_port_is_relayed_only_at_its_places(lab: Lab) -> None:
+    cluster = Cluster(lab, 2)
+    six_underlay(cluster)
+    cluster.task("t1", 2, 10, listens_at="10.0.0.10")
+    reported = replace(cluster.endpoints[f"t1/{INGRESS}"], ipv4_only=("80:tcp", "80:udp"))
+    cluster.tell(DataplaneChanges(endpoints=(reported,)))
+    cluster.await_relay()
+    web = cluster.base.services[0]
+    limited = tuple(replace(port, at=("2001:db8::1",)) for port in web.ports)
+    cluster.tell(DataplaneChanges(services=(replace(web, ports=limited),)))
+    for kind in ("tcp", "udp"):
+        assert lab.peer(cluster.client, "ask", "2001:db8::1", PORT, 1, kind, 0)[0].startswith("t1 ")
+        assert not lab.peer(cluster.client, "ask", "2001:db8::2", PORT, 1, kind, 0)[0].startswith("t1 ")
+        assert not cluster.through(1, kind=kind)[0].startswith("t1 ")
+
+
 def test_a_program_at_its_host_names_address_answers_all_clients(lab: Lab) -> None:
     cluster = Cluster(lab, 2)
     six_underlay(cluster)

@@ -97,14 +97,16 @@ def test_a_port_may_be_open_at_some_places_only() -> None:
     assert f"{chain}ip daddr != {{ 192.0.2.1, 10.0.0.0/8 }} return\n{chain}meta" in rules(
         "192.0.2.1", "10.0.0.0/8"
     )
-    assert f'{chain}iifname != {{ "eth1" }} return\n{chain}meta' in rules("eth1")
-    assert f'{chain}ip daddr != {{ 192.0.2.1 }} iifname != {{ "eth1" }} return\n' in rules(
+    not_relayed = "ip saddr . ip daddr != { 127.0.0.1 . 127.83.6.4 } "
+    assert f'{chain}{not_relayed}iifname != {{ "eth1" }} return\n{chain}meta' in rules("eth1")
+    assert f'{chain}{not_relayed}ip daddr != {{ 192.0.2.1 }} iifname != {{ "eth1" }} return\n' in rules(
         "eth1", "192.0.2.1", "2001:db8::1"
     )
     assert " return\n" not in rules()
-    # At addresses of one family it is not open by the other.
+    # At addresses of one family it is not open by the other, except to the relay.
     assert rules("192.0.2.1", family="ip6") == ""
-    assert rules("2001:db8::/32") == ""
+    assert f"{chain}{not_relayed}return\n{chain}meta" in rules("2001:db8::/32")
+    assert "port_tcp_1_relay ip6 daddr != { ::1 } return\n" in rules("::1", family="ip6")
     assert "ip6 daddr != { 2001:db8::/32 } return\n" in rules("2001:db8::/32", family="ip6")
     assert 'iifname != { "eth1" } return\n' in rules("eth1", family="ip6")
     # Masks, which nft does not read, and zones, which may be any text, come from older versions only.
