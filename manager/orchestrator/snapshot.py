@@ -304,12 +304,19 @@ def stopped(snapshot: ServiceSnapshot, task: Task) -> bool:
         return True
     if task.status.state < TaskState.ASSIGNED and task.desired_state.stops:
         return True  # its node has never heard of it, and will not start it if it does
-    if task.status.finishing and makes_way(task, snapshot.service.spec.labels):
+    if task.status.finishing and _makes_way(snapshot, task):
         return True
     node = snapshot.nodes.get(task.node_id)
     if node is None or lost_to_shutdown(snapshot, task):
         return True
     return node.status.state == NodeState.DOWN and not snapshot.waiting.awaited(task)
+
+
+def _makes_way(snapshot: ServiceSnapshot, old: Task) -> bool:
+    """A waiting successor's own labels count too: after a rollback, it is not of the service's version."""
+    waiting = (t for t in snapshot.tasks if t.slot_key == old.slot_key and t.desired_state is TaskState.READY)
+    versions = (snapshot.service.spec.labels, *(task.service_labels for task in waiting))
+    return all(makes_way(old, labels) for labels in versions)
 
 
 def lost_to_shutdown(snapshot: ServiceSnapshot, task: Task) -> str:

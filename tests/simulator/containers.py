@@ -14,7 +14,7 @@ from manager.store import View
 from tests.simulator.devices import misses
 from tests.simulator.hooks import misreported
 from tests.simulator.lost_nodes import STOPS_WITHIN
-from tests.simulator.numbers import CALM, Numbers, running
+from tests.simulator.numbers import CALM, LONG_JOBS, Numbers, running
 from tests.simulator.readiness import still_served
 
 if TYPE_CHECKING:
@@ -26,6 +26,11 @@ if TYPE_CHECKING:
 
 WITHDRAWN_WITHIN = 2 * SECOND
 """manager.dispatcher.rounds.BOUND: after it a task is stopped, or counts as running, all the same."""
+
+
+def _finishes_beside(old: "Container", new: Task) -> bool:
+    """A worker with long jobs may run beside its successor, but only once it has got its stop signal."""
+    return old.stopping and all(task.spec.image.startswith(LONG_JOBS) for task in (old.task, new))
 
 
 def _seen(check: "Callable[..., None]") -> "Callable[..., None]":
@@ -68,7 +73,9 @@ class Containers:
         for _, other in running(self._world):
             if other is container or self._lost.may_linger(other.task) or self._lost.may_linger(task):
                 continue
-            if other.task.service_id == task.service_id:
+            if _finishes_beside(other, task):
+                self._world.story.note(name, f"{other.task.name} finishes beside its successor")
+            elif other.task.service_id == task.service_id:
                 self._check_place(task, other.task)
             shared = container.addresses.items() & other.addresses.items()
             if shared and not container.silent and not other.silent:

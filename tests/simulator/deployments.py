@@ -15,6 +15,8 @@ from cluster.seams import MILLISECOND
 from cluster.spec.payload import payload_bytes
 from cluster.states import NodeState, TaskReason, TaskState
 from manager.store import View
+from tests.simulator.machine import GRACE
+from tests.simulator.numbers import LONG_JOBS
 from tests.simulator.workload import Client, Unknown
 
 if TYPE_CHECKING:
@@ -32,7 +34,7 @@ ENDS_WITHIN = 700.0
 """Without faults, a deployment ends within its longest wait and the way back."""
 ENTRY = 3
 """An entry of a batch holds so many objects, so that this stack is stored as a large one is."""
-_GOOD = ("steady", "slow", "work")
+_GOOD = ("steady", "slow", "work", LONG_JOBS)
 
 
 class Version(NamedTuple):
@@ -72,7 +74,7 @@ class ReleaseClient(Client):
 
     def _wanted(self, *, may_fail: bool) -> dict[str, Any]:
         rng, op, tag = self.rng, self.op(), self.operations
-        web, worker = rng.choice(("steady", "steady", "slow")), "steady"
+        web, worker = rng.choice(("steady", "steady", "slow")), LONG_JOBS if tag % 4 else "steady"
         if rng.random() < 0.6 or self._migration.startswith("broken"):
             self._migration = f"work:{tag}"
         if rng.random() < 0.4:
@@ -122,6 +124,8 @@ def _stack(version: Version, migration: str) -> dict[str, Any]:
     def service(name: str, image: str, needs: str, restart: str = "any", **more: Any) -> dict[str, Any]:
         file = {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o400}
         container = {"Image": image, "Secrets": [{"SecretName": KEY, "File": file}] * (name != DB)}
+        if image.startswith(LONG_JOBS):
+            container["StopGracePeriod"] = 3 * GRACE
         template = {
             "ContainerSpec": container,
             "RestartPolicy": {"Condition": restart},

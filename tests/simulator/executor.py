@@ -191,7 +191,10 @@ class SimExecutor:
         elif container.running and not await self._moves.ends(task.id) and container.running:
             self.machine.world.checks.containers.stopping(self.machine.name, container)
             id, hooks = container_id(task.id), hooks_of(task).pre_stop
-            self.machine.signal(container, await before_stop(self._runtime, id, hooks, GRACE, self._clock))
+            grace = task.spec.container_spec.stop_grace_period or GRACE
+            left = await before_stop(self._runtime, id, hooks, grace, self._clock)
+            signalled()
+            self.machine.signal(container, left)
         return await self.wait(task)
 
     async def remove(self, task: Task) -> None:

@@ -17,6 +17,7 @@ from tests.simulator.door import ERRING, Door
 from tests.simulator.folders import Folders
 from tests.simulator.loop import Process, VirtualLoop
 from tests.simulator.network import NOBODY
+from tests.simulator.numbers import LONG_JOBS
 from tests.simulator.watchdog import SimWatchdog
 from worker.agent.records import DataplaneRecords
 
@@ -45,6 +46,7 @@ BEHAVIOURS = {
     ERRING: Behaviour(),
     "slow": Behaviour(stops_after=4 * SECOND, start_takes=2 * SECOND),
     "stubborn": Behaviour(stops_after=GRACE),
+    LONG_JOBS: Behaviour(stops_after=2 * GRACE),
     "crashing": Behaviour(lives=20 * SECOND),
     "broken": Behaviour(start_fails=True),
     "deaf": Behaviour(deaf=True),

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from tests.simulator.node import SimNode
     from tests.simulator.world import World
 
+LONG_JOBS = "long-jobs"
+"""This is the image of a stateless worker whose last job outlasts the default grace period."""
 CALM = 20 * SECOND
 """Without faults for so long, nothing but Shoal itself decides how many containers run."""
 DECIDED_WITHIN = 5 * SECOND
@@ -169,7 +171,7 @@ class Numbers:
         specs += [t.spec for t in wanted.values()]  # those of an older one may wait for restarts
         for spec in specs:
             container = spec.container_spec
-            if container is None or container.image.partition(":")[0] != "steady":
+            if container is None or container.image.partition(":")[0] not in ("steady", LONG_JOBS):
                 return 0, None, 0
         recent = any(times.get(service.id, 0) > self._world.loop.now - CALM for times in excuses)
         if recent or (service.id in self._unsettled and self._world.calm_for() < CALM):
