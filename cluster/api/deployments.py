@@ -192,11 +192,15 @@ class StepReport(_Message, frozen=True):
 
 
 class Serving(_Message, frozen=True):
-    """So many tasks of a service with a route or a published port take traffic now."""
+    """So many tasks of a service with a route or a published port take traffic now.
+
+    `Answered`: its route answered Shoal's own request at the release's end.
+    """
 
     service: str
     running: int
     wanted: int
+    answered: bool = False
 
 
 class Release(_Message, frozen=True):

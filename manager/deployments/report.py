@@ -78,7 +78,9 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
         finishing=list(finishing),
         way_out=way_out(view, deployment),
         steps=with_backup_step(view, deployment, reports, now),
-        serving=[serving(view, each, now) for each in public],
+        serving=[
+            replace(serving(view, each, now), answered=each.id in deployment.answered) for each in public
+        ],
         stopped=[each.spec.name for each in public if each.stopped],
         moving=[each.spec.name for each in public if is_moving(view, each)],
     )

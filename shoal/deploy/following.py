@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
-from cluster.api.deployments import Progress, Release, StepReport
+from cluster.api.deployments import Progress, Release, Serving, StepReport
 from cluster.errors import ShoalError
 from shoal.cli.output import eprint, eprint_lines
 from shoal.client.answers import ObjectJson
@@ -113,6 +113,10 @@ def follow(
         result.error, result.failures = "\n".join(_ending(now)), list(failures.values())
     elif not now.unchanged:
         result.warnings += now.message.splitlines()
+        result.warnings += [
+            f"service {name} is deployed, but does NOT work yet. `shoal service logs {name}` may say why"
+            for name in now.failing[:_MAX_FAILURES]
+        ]
     result.kept = now.kept
     canaries = [step.name for step in now.steps if step.progress is Progress.CANARY]
     result.next = [f"shoal release {verb} {name}" for name in canaries for verb in ("promote", "abort")]
@@ -202,6 +206,10 @@ def _ending(release: Release) -> Iterator[str]:
     yield from release.way_out
 
 
+def _task_counts(services: list[Serving]) -> str:
+    return ", ".join(f"{each.service} with {each.running} of {each.wanted} tasks" for each in services)
+
+
 def _state_of_site(release: Release) -> Iterator[str]:
     without_task = [each.service for each in release.serving if each.wanted and not each.running]
     down = [name for name in without_task if name not in release.moving]
@@ -214,7 +222,9 @@ def _state_of_site(release: Release) -> Iterator[str]:
     elif without_task:
         yield f"A drain is moving {', '.join(without_task)} to another node. New connections wait for that."
     elif serving := [each for each in release.serving if each.wanted][:_MAX_WAITS]:
-        counts = (f"{each.service} with {each.running} of {each.wanted} tasks" for each in serving)
-        yield f"The site is up: {', '.join(counts)}."
+        if answering := [each for each in serving if each.answered]:
+            yield f"The site is up: {_task_counts(answering)}."
+        if unchecked := [each for each in serving if not each.answered]:
+            yield f"Running (answers not checked): {_task_counts(unchecked)}."
     if release.stopped:
         yield f"Stopped: {', '.join(release.stopped)}. `shoal compose start` starts the stopped services."

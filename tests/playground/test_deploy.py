@@ -127,6 +127,6 @@ def test_a_bad_release_of_a_plain_file_is_rolled_back_while_the_good_one_serves(
     code, result = release("echo no database; exit 7")
     assert (code, result["Status"], result["Release"]) == (3, "rolled-back", started["Release"] + 1), result
     assert result["Failures"][0]["Log"] == ["no database"]
-    assert "The site is up: app_web with 1 of 1 tasks." in result["Error"]
+    assert "Running (answers not checked): app_web with 1 of 1 tasks." in result["Error"]
     assert [each["ID"] for each in cluster.running("app_web", 1)] == [task["ID"]]
     assert cluster.fetch("host1", 8081, "/run").strip() == good

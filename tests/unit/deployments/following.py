@@ -32,7 +32,8 @@ async def problems(live: Live) -> dict[str, Problem]:
     async def no_lines(*_: object) -> dict[str, str]:
         return {}
 
+    observed = Observed(answers=live.ask_routes((), {}).answers)
     overviews: Any = Overviews()
     overviews.monitor.explainer.last_lines.of = no_lines
-    await overviews.make(live.view, live.view, Observed(), "", live.clock.now(), None)
+    await overviews.make(live.view, live.view, observed, "", live.clock.now(), None)
     return {each.key: each for each in overviews.problems}

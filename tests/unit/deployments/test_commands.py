@@ -52,7 +52,7 @@ async def test_a_bad_release_takes_the_whole_stack_back(shoal: Shell, live: Live
     bad = await shoal.deploy(code=3, WEB="crash", WORKER="v2", MIGRATE="v2")
     assert (bad["Status"], bad["Release"]) == ("rolled-back", 2)
     assert "Not undone: the work of shop_migrate" in bad["Error"]
-    assert "The site is up" in bad["Error"]
+    assert "Running (answers not checked)" in bad["Error"]
     assert live.images() == {"web": {"v1:1"}, "worker": {"v1:1"}, "db": {"v1:1"}}
 
 

@@ -34,7 +34,7 @@ async def test_a_stack_is_deployed_in_order_and_again_changes_nothing(live: Live
     assert (release["Status"], release["Number"], release["Commit"]) == ("deployed", 1, "abc1234")
     assert [name for name, _ in live.starts][:2] == ["db", "migrate"]
     assert live.images() == V1
-    assert release["Serving"] == [{"Service": "shop_web", "Running": 1, "Wanted": 1}]
+    assert release["Serving"] == [{"Service": "shop_web", "Running": 1, "Wanted": 1, "Answered": False}]
     index = live.api.index
     again = await live.post(*shop())
     assert (again["Unchanged"], again["Number"], live.api.index) == (True, 1, index)

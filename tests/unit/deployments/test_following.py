@@ -21,7 +21,7 @@ async def test_a_release_is_followed_to_its_end(live: Live) -> None:
     assert (result.status, result.release) == (Status.ROLLED_BACK, 2)
     assert result.error.splitlines()[-2:] == [
         "Release 2 is rolled back: the services are as before.",
-        "The site is up: shop_web with 1 of 1 tasks.",
+        "Running (answers not checked): shop_web with 1 of 1 tasks.",
     ]
     assert [(each.service, each.error) for each in result.failures] == [
         ("shop_web", "task: non-zero exit (1)")

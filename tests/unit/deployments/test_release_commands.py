@@ -146,7 +146,7 @@ async def test_a_rollback_whose_image_is_gone_leaves_what_ran(live: Live, shoal:
     status, _, err = await shoal("rollback --yes", ticking=True)
     assert status in (1, 3)
     assert "no such image" in err
-    assert "The site is up" in err
+    assert "Running (answers not checked)" in err
     assert (live.images(), live.starts["web", "v2"]) == ({"web": {"v2"}}, 1)
 
 
