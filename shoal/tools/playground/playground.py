@@ -55,6 +55,7 @@ class Playground:
         self.layout = Layout(directory)
         self._report = report
         self._boxes = Boxes(self.layout, report)
+        self._last_pids: dict[str, int] = {}
 
     # -- what there is -----------------------------------------------------------------------------
 
@@ -306,7 +307,11 @@ class Playground:
         """
         if box != CLIENT:
             self.host(box)
-        pid = self._running(box)[box]
+        # A search of the machine's processes costs more than most commands, so try the last result first.
+        pids = processes.inits(self.layout.directory, among=self._last_pids.values())
+        if box not in pids or UNDERLAY not in pids:
+            pids = self._last_pids = self._running(box)
+        pid = pids[box]
         spaces = ["--net", "--mount", "--pid", "--uts", "--ipc", "--cgroup"]
         # Die with nsenter, which does not pass signals on to the process that it forked into the PID
         # namespace.

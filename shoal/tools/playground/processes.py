@@ -7,6 +7,7 @@ playground's folder and the host. When process 1 of a host dies, the kernel kill
 import os
 import signal
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -56,10 +57,10 @@ def alive(pid: int) -> bool:
         return False
 
 
-def find(directory: Path) -> list[Supervisor]:
-    """Return the living supervisors of the playground in `directory`."""
+def find(directory: Path, among: Iterable[int] | None = None) -> list[Supervisor]:
+    """Return the living supervisors of the playground in `directory`; with `among`, only of these pids."""
     supervisors = []
-    for pid in filter(str.isdigit, os.listdir("/proc")):
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))) if among is None else among:
         try:
             # Every command in a host begins with this search, and pathlib would double its cost.
             with open(f"/proc/{pid}/cmdline", "rb", buffering=0) as file:
@@ -70,13 +71,13 @@ def find(directory: Path) -> list[Supervisor]:
         except (FileNotFoundError, ProcessLookupError):
             continue  # it ended while we looked
         if _alive(status):
-            supervisors.append(Supervisor(int(pid), named[1], _is_init(status)))
+            supervisors.append(Supervisor(pid, named[1], _is_init(status)))
     return supervisors
 
 
-def inits(directory: Path) -> dict[str, int]:
+def inits(directory: Path, among: Iterable[int] | None = None) -> dict[str, int]:
     """Return the machine's pid of each running host's process 1, by the host's name."""
-    return {supervisor.box: supervisor.pid for supervisor in find(directory) if supervisor.is_init}
+    return {supervisor.box: supervisor.pid for supervisor in find(directory, among) if supervisor.is_init}
 
 
 def kill(directory: Path, cgroup: str, box: str | None = None) -> int:
