@@ -7,7 +7,6 @@ watched never does: a busy machine would miss it. The manual's tests and tests/a
 
 import gc
 import importlib
-import os
 import runpy
 import sys
 from pathlib import Path
@@ -49,8 +48,6 @@ def _run_manager() -> None:
 
 
 def _run_daemon() -> None:
-    # A playground reaches no public server, and aiohttp parses the bundle of public CAs when it is imported.
-    os.environ.setdefault("SSL_CERT_FILE", os.devnull)
     children.python = _command
     del sys.argv[0]
     runpy.run_path(sys.argv[0], run_name="__main__")
