@@ -132,6 +132,7 @@ class Expectation(Record, frozen=True):
 
     served: Served | None = None  # by its predecessors
     is_release: bool = False  # it replaces another version, or one that is no longer known
+    changes_only_settings: bool = False  # that version had the same image
     has_unchanged_proxy: bool = False  # its release leaves a working proxy pointed at the served ports
     is_called: bool = False  # other services depend on it; only told if no served port is known
     host: str = ""  # its readiness check asks for this host name

@@ -60,9 +60,11 @@ def _from_predecessors(view: View, service: Service) -> Expectation:
     last = next((task for task in _replicas(view, service) if task.running_at), None)
     # A stopped service has no task left to compare with, and may have got another image meanwhile.
     is_release = service.updating or last is None or dirty(service, last, None)
+    has_same_image = last is not None and last.spec.image == service.spec.task_template.image
     return Expectation(
         served=served,
         is_release=is_release,
+        changes_only_settings=is_release and has_same_image,
         has_unchanged_proxy=is_release and bool(served.ports) and _has_unchanged_proxy(view, service),
         is_called=not served.ports and bool(_callers(view, service)),
     )

@@ -196,6 +196,16 @@ def test_side_ports_do_not_stand_in_for_the_main_port(listening, is_release, lim
     assert PortRules(task, frozenset(before.declared)).missing(Sockets(frozenset(listening))) == (5672, limit)
 
 
+@pytest.mark.parametrize(
+    ("served", "listening", "seconds"), [((80,), {81}, 20), ((80, 90), {90}, 60), ((80,), set(), None)]
+)
+def test_settings_may_move_or_drop_a_port_that_the_image_exposes(served, listening, seconds) -> None:
+    before = Served(ports=served, declared=served)
+    expected = Expectation(served=before, is_release=True, changes_only_settings=True)
+    rules = PortRules(Task(id="t", service_labels={DEFAULTS: "safe"}), frozenset(served))
+    assert limit_of(rules, expected, Sockets(frozenset(listening))) == (seconds and seconds * SECOND)
+
+
 def some_ports(chance: random.Random) -> frozenset[int]:
     return frozenset(port for port in (80, 81, 4369, 40000) if chance.random() < 0.3)
 

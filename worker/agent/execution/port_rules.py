@@ -28,7 +28,7 @@ from cluster.values.stack_label import DEFAULTS
 PORT_TIMEOUT = 20 * SECOND
 """An expected port is awaited this long after the task last opened a port."""
 LONG_TIMEOUT = 60 * SECOND
-"""An unchanged version gets this long for what a release would require. Perhaps only a leader listens."""
+"""An unchanged image gets this long for what a new one would require. Perhaps only a leader listens."""
 FIRST_TIMEOUT = 5 * SECOND
 """A task that may be a worker gets this long to open its service's first port."""
 
@@ -79,8 +79,11 @@ class PortRules:
     @property
     def declared(self) -> tuple[int, ...]:
         """Return `Served.declared`."""
-        in_file = exposed_ports(self.task.service_labels)
-        return tuple(sorted((*outer_ports_of(self.task), *in_file, *self.of_image)))
+        return tuple(sorted((*self._in_file, *self.of_image)))
+
+    @property
+    def _in_file(self) -> tuple[int, ...]:
+        return (*outer_ports_of(self.task), *exposed_ports(self.task.service_labels))
 
     @property
     def routed(self) -> set[int]:
@@ -142,9 +145,13 @@ class PortRules:
         added = sorted(set(declared).difference(before.declared))
         served = sorted(fixed_ports(before.ports, (*declared, *before.declared)))
         dropped = set() if added else withdrawn.difference(declared)
+        # Settings can move or turn off a port, but can't take back the image's EXPOSE.
+        required = self._in_file if expectation.changes_only_settings else declared
         for port in served:
             if port not in withdrawn:
-                yield Wait([port], None if port in declared else PORT_TIMEOUT, rejects_loopback=True)
+                # A server may open its main port long after its side ports, as RabbitMQ does.
+                limit = LONG_TIMEOUT if port in declared and len(served) > 1 else PORT_TIMEOUT
+                yield Wait([port], None if port in required else limit, rejects_loopback=True)
             elif port not in dropped:
                 yield Wait([port, *added], PORT_TIMEOUT)
         if served and expectation.has_unchanged_proxy:
