@@ -8,7 +8,7 @@ from cluster.seams import Clock, Random
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
 from manager.controller.retries import Write
-from manager.deployments.afterwards import trim, watch
+from manager.deployments.afterwards import WATCHED, trim, watch
 from manager.deployments.context import Context
 from manager.deployments.decide import Term, abandon, decide
 from manager.deployments.judging.later_probes import keep_probing
@@ -110,7 +110,7 @@ class Deployer(Controller):
         else:
             plan = watch(view, releases[0], now, may_resume=not predates_recovery)
             plan.merge(trim(view, releases, now))
-            keep_probing(view, releases, traffic, now)
+            keep_probing(view, releases, traffic, is_new=now < releases[0].ended_at + WATCHED)
         if traffic.next_look:
             plan.wake(now + traffic.next_look, traffic.next_look)
             self._questions.append(traffic)

@@ -9,7 +9,6 @@ from cluster.extensions.autoscaling import scaling
 from cluster.objects import Deployment
 from cluster.objects.deployment import DeploymentStatus
 from cluster.seams import SECOND
-from manager.deployments.afterwards import WATCHED
 from manager.deployments.judging.routes import (
     MIN_ERRORS,
     Traffic,
@@ -28,7 +27,7 @@ _LONG_INTERVAL = 60 * SECOND
 _APPLIED = (DeploymentStatus.DEPLOYED, DeploymentStatus.CRASHING)
 
 
-def keep_probing(view: View, releases: Sequence[Deployment], traffic: Traffic, now: int) -> None:
+def keep_probing(view: View, releases: Sequence[Deployment], traffic: Traffic, *, is_new: bool) -> None:
     """Ask for the counts and probes of a stack that has no active deployment."""
     expected = expected_to_answer(view, releases)
     for service_id in expected:
@@ -36,8 +35,7 @@ def keep_probing(view: View, releases: Sequence[Deployment], traffic: Traffic, n
     latest = [
         probe for id in traffic.probes for probe in traffic.heard.answers.get(id, Answers()).probes[-1:]
     ]
-    is_new = bool(releases[0].routes) and now < releases[0].ended_at + WATCHED
-    if is_new or any(is_bad_status(status) for _, status in latest):
+    if (is_new and releases[0].routes) or any(is_bad_status(status) for _, status in latest):
         traffic.next_look = _SHORT_INTERVAL
     elif expected:
         traffic.next_look = _LONG_INTERVAL
