@@ -60,6 +60,8 @@ class RestorePoint(Record, frozen=True):
     """The backup must have these, as services write them with a new image."""
     uncovered: tuple[str, ...] = ()
     """Those services also write this data, which backups leave out."""
+    created: tuple[str, ...] = ()
+    """The release creates the services of these names on existing data, so the backup lacks them."""
     unsaved: tuple[str, ...] = ()
     """The backup lacks this, as a server had it only in memory."""
     backup: str = ""
@@ -246,6 +248,8 @@ class DeploymentStep(StoreObject, frozen=True):
     before: Service | None = None
     earlier_image: str = ""
     """The service is created on data that a removed one has written with this image."""
+    successor: str = ""
+    """The removed service returns with the container of the step of this id, which has run on its data."""
     network_names: dict[str, str] = {}
     sent_objects: tuple[str, ...] | None = None
     registry_auth: str = ""

@@ -1,14 +1,15 @@
 """A new version may rewrite a service's data. This says which services have data, and when they may. Pure."""
 
-from collections.abc import Iterable
+from msgspec.structs import replace
 
 from cluster.extensions.readiness import readiness, ready_ports
-from cluster.objects import Deployment, DeploymentStep, Service, Task
-from cluster.objects.deployment import DeploymentStatus, RouteDoubt, StepKind, StepState
+from cluster.objects import DeploymentStep, Service, Task
+from cluster.objects.deployment import RouteDoubt, StepKind, StepState
+from cluster.spec import ServiceMode, ServiceSpec
 from cluster.states import TaskReason, TaskState, UpdateState
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.stack_label import DEFAULTS, STACK
-from cluster.volumes.task_data import data_of, data_of_spec, is_declared
+from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, is_declared
 from manager.failover.awaited import on_down_node
 from manager.store import View
 
@@ -20,32 +21,42 @@ def is_back(service: Service) -> bool:
     return service.update_status is not None and service.update_status.state in _BACK
 
 
-def has_data(view: View, step: DeploymentStep) -> bool:
-    """Return whether a step's service writes data that outlives its tasks.
+def written_data(view: View, service_id: str, spec: ServiceSpec, *, with_shared: bool = False) -> set[str]:
+    """Return the volumes and folders that a service writes, and that outlive its tasks. A job has none.
 
-    Data that is declared as shared does not count: two versions may use it at the same time.
+    Data that is declared as shared counts only `with_shared`: two versions may use it at the same time.
     """
-    spec, service = step.service, view.get(Service, step.object_id)
-    if spec is None or service is None:
-        return False
-    if service.spec.mode.replicated_job is not None or service.spec.mode.global_job is not None:
-        return False
-    if any(mount.type == "cluster" and not mount.read_only for mount in spec.task_template.mounts):
-        return True
-    reported = (data for task in view.tasks_of_service(service.id) for data in data_of(task))
-    image_volumes = (data for data in reported if data.mount is None)
-    every = (*data_of_spec(service.id, spec), *image_volumes)
-    return any(data.written and not is_declared(spec.labels, data) for data in every)
+    if spec.mode.replicated_job is not None or spec.mode.global_job is not None:
+        return set()
+    # Placement ignores a global service's folders, cluster volumes and per-node names. Upgrades do not.
+    mounted = data_of_spec(service_id, replace(spec, mode=ServiceMode()))
+    mounted += [
+        Data(DataKind.VOLUME, mount.source, mount)
+        for mount in spec.task_template.mounts
+        if mount.type == "cluster" or ".Node." in mount.source
+    ]
+    reported = (data for task in view.tasks_of_service(service_id) for data in data_of(task))
+    of_image = [data for data in reported if data.mount is None]
+    of_image += [Data(DataKind.VOLUME, claim.source) for claim in view.claims_of(spec.name) if claim.of_image]
+    written = (data for data in (*mounted, *of_image) if data.written)
+    return {data.source for data in written if with_shared or not is_declared(spec.labels, data)}
+
+
+def data_of_step(view: View, step: DeploymentStep, *, with_shared: bool = False) -> set[str]:
+    """Return the `written_data` of the service that a step writes or removes."""
+    spec = step.service or (step.before.spec if step.before else None)
+    return written_data(view, step.object_id, spec, with_shared=with_shared) if spec else set()
+
+
+def has_data(view: View, step: DeploymentStep) -> bool:
+    """Return whether a step's service exists, and has `written_data`."""
+    exists = step.service is not None and view.get(Service, step.object_id) is not None
+    return exists and bool(data_of_step(view, step))
 
 
 def is_database(view: View, step: DeploymentStep) -> bool:
     """Return whether a node has recognised a database server's files in the service's data."""
     return any(task.status.databases for task in view.tasks_of_service(step.object_id))
-
-
-def has_embedded_database(view: View, step: DeploymentStep) -> bool:
-    """Return whether a node has recognised a database without a server, such as SQLite, in that data."""
-    return any(task.status.embedded_database for task in view.tasks_of_service(step.object_id))
 
 
 def image_id(image: str) -> str:
@@ -75,11 +86,6 @@ def has_new_image(step: DeploymentStep) -> bool:
     return step.service is not None and old_image(step) not in ("", new_image(step))
 
 
-def changes_image_on_data(view: View, step: DeploymentStep) -> bool:
-    """Return whether a planned step runs another image on data that is there already."""
-    return has_new_image(step) and (bool(step.earlier_image) or has_data(view, step))
-
-
 def is_built(step: DeploymentStep) -> bool:
     """Return whether the service's image is built from the project's files."""
     return step.service is not None and is_cluster_image(step.service.task_template.image)
@@ -87,7 +93,16 @@ def is_built(step: DeploymentStep) -> bool:
 
 def upgrading_task(view: View, step: DeploymentStep) -> Task | None:
     """Return a task of the step's version that may be upgrading its data. No default timer stops it."""
-    return _first_upgrading(view, step, view.tasks_of_service(step.object_id))
+    service = view.get(Service, step.object_id) if step.object_kind is StepKind.SERVICE else None
+    if service is None or step.state is not StepState.APPLIED or is_back(service):
+        return None
+    if not (step.changed or service.updating):
+        return None
+    while_listening = may_upgrade_while_listening(step)
+    for task in view.tasks_of_service(service.id):
+        if _may_be_upgrading(task, while_listening=while_listening) and not on_down_node(view, task):
+            return task if has_data(view, step) else None
+    return None
 
 
 def awaited_upgrade(view: View, task: Task) -> str:
@@ -113,62 +128,25 @@ def _running_migration(view: View, task: Task) -> str:
 
 
 def _own_upgrade(view: View, task: Task) -> str:
-    """Describe the wait for a new task that may be upgrading its own data."""
-    if task.desired_state is not TaskState.RUNNING:
+    """Describe the wait for a task that may be setting up or upgrading its data, whatever has started it."""
+    service = view.get(Service, task.service_id)
+    if service is None or task.one_off is not None:
         return ""
-    service, applied = view.get(Service, task.service_id), _last_applied(view, task)
-    if service is None or applied is None:
+    if task.spec.force_update < service.spec.task_template.force_update:  # somebody has ended the wait
         return ""
-    release, step = applied
-    is_doubted = release.status.active and release.doubted.get(service.id) is RouteDoubt.UPGRADING
-    answers_errors = is_doubted and task.running
-    if not (answers_errors or _first_upgrading(view, step, [task])):
+    is_busy = _may_be_upgrading(task, while_listening=True) or _is_unavailable_by_route(view, task)
+    if not is_busy or not written_data(view, service.id, service.spec):
         return ""
-    command = _ending_command(release, service)
-    name = f"{task.service_name}.{task.slot or task.node_id}"
-    return command and (
-        f"task {name}, which may be upgrading its data. `{command}` ends the wait, even in the middle of an "
-        "upgrade"
+    return (
+        f"task {task.service_name}.{task.slot or task.node_id}, which may be setting up or upgrading its "
+        f"data. `shoal service update --force --detach {service.spec.name}` ends the wait, even in the "
+        "middle of that work"
     )
 
 
-def _last_applied(view: View, task: Task) -> tuple[Deployment, DeploymentStep] | None:
-    """Return the latest deployment that has come to a task's service, with its step."""
-    releases = view.deployments_of(task.service_labels.get(STACK, ""))
-    for release in sorted(releases, key=lambda each: each.number, reverse=True):
-        for step in view.steps_of(release.id):
-            if (
-                step.object_id == task.service_id
-                and step.state is not StepState.PENDING
-                and not step.recorded
-            ):
-                return release, step
-    return None
-
-
-def _ending_command(release: Deployment, service: Service) -> str:
-    """Return the command that takes a safe stack's unfinished change back; "" if there is no such change."""
-    if release.status.active:
-        goes_forward = release.rolls_back and not release.restores
-        return f"shoal cancel --stack {release.stack}" if goes_forward else ""
-    if release.rolls_back and release.status is DeploymentStatus.FAILED:  # it has left the task running
-        return f"shoal rollback --stack {release.stack}"
-    return f"shoal service rollback {service.spec.name}" if release.safe and service.updating else ""
-
-
-def _first_upgrading(view: View, step: DeploymentStep, tasks: Iterable[Task]) -> Task | None:
-    service = view.get(Service, step.object_id) if step.object_kind is StepKind.SERVICE else None
-    if service is None or step.state is not StepState.APPLIED or is_back(service):
-        return None
-    if not (step.changed or service.updating):
-        return None
-    starting = (
-        task
-        for task in tasks
-        if _is_starting(task) and not on_down_node(view, task) and _may_be_upgrading(step, task)
-    )
-    task = next(starting, None)
-    return task if task is not None and has_data(view, step) else None
+def _is_unavailable_by_route(view: View, task: Task) -> bool:
+    doubts = (release.doubted.get(task.service_id) for release in view.active_deployments())
+    return task.running and RouteDoubt.UPGRADING in doubts
 
 
 def _is_starting(task: Task) -> bool:
@@ -179,10 +157,12 @@ def _is_starting(task: Task) -> bool:
     )
 
 
-def _may_be_upgrading(step: DeploymentStep, task: Task) -> bool:
+def _may_be_upgrading(task: Task, *, while_listening: bool) -> bool:
     """Most programs upgrade their data before they listen. One that answers an HTTP check is past that."""
+    if not _is_starting(task):
+        return False
     if task.status.confined:  # a database's entrypoint runs a temporary server on loopback
-        return may_upgrade_while_listening(step)
+        return while_listening
     reason, check = task.status.reason, readiness(task.service_labels)
     served = task.expectation.served if task.expectation else None
     has_ports = bool(ready_ports(task.service_labels) or (served and served.ports))
@@ -191,7 +171,7 @@ def _may_be_upgrading(step: DeploymentStep, task: Task) -> bool:
     if not listens:
         return True
     answers_http = reason == TaskReason.NOT_READY and not (check and check.command)
-    return not answers_http and may_upgrade_while_listening(step)
+    return not answers_http and while_listening
 
 
 def may_upgrade_while_listening(step: DeploymentStep) -> bool:

@@ -37,7 +37,7 @@ from manager.deployments.judging.routes import (
 from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey, backward, forward
 from manager.deployments.kinds import pulls
-from manager.deployments.writes import Fail, NoteRoutes, SetStatus, Write
+from manager.deployments.writes import Amend, Fail, NoteRoutes, SetStatus, Write
 from manager.store import View
 
 LOG_TIME = 2 * SECOND
@@ -147,6 +147,8 @@ class _Decision:
         undone = [step for step in undoing if step.state is StepState.UNDONE]
         self._deadlines.record_failures(survey)
         self._deadlines.enforce(survey, [*undone, *survey.upgrading])
+        for step in survey.amended:
+            self.plan.do(Amend(step))
         if self.plan.steps:
             return None
         for step in survey.due:

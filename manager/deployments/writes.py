@@ -96,6 +96,24 @@ class Fail(Change):
 
 
 @dataclass(frozen=True)
+class Amend(Change):
+    """This change stores a step whose way back has changed."""
+
+    step: DeploymentStep
+
+    def overtaken(self, tx: Transaction) -> bool:
+        """Return whether the step was written since."""
+        return _is_stale(tx, self.step)
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change."""
+        tx.update(self.step)
+
+    def __str__(self) -> str:
+        return f"amend the way back of {self.step.object_kind} {self.step.name}"
+
+
+@dataclass(frozen=True)
 class SetStatus(Change):
     """This change gives a deployment its next status."""
 

@@ -101,6 +101,8 @@ def _volumes(view: View, hosts: dict[str, Host]) -> Iterator[VolumeSource]:
 
     def local(name: str, at: Host) -> VolumeSource:
         stack, services = _owners(users[name].values())
+        if not services:  # a removed service's data is still its stack's
+            stack = min((claim.stack for claim in copies.claims.get((name, at.node_id), ())), default="")
         return VolumeSource(
             name=name,
             node_id=at.node_id,

@@ -1,15 +1,22 @@
 """A stack's releases know which images have run on a service's data, also after its removal. Pure."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
 from cluster.objects import Deployment, DeploymentStep
 from cluster.objects.deployment import StepAction, StepState
-from cluster.volumes.task_data import data_of_spec, is_declared
-from manager.data.upgrades import changes_image_on_data, new_image, old_image, old_image_name
-from manager.deployments.releases import history
+from cluster.spec import ServiceSpec
+from manager.data.upgrades import (
+    data_of_step,
+    has_new_image,
+    new_image,
+    old_image,
+    old_image_name,
+    written_data,
+)
+from manager.deployments.releases import history, services_of
 from manager.store import View
 
 _VERSIONED = re.compile(r"(?P<repository>[^@]+):v?(?P<version>[0-9]{1,4}(\.[0-9]{1,9})*)([-@][^/]*)?")
@@ -17,46 +24,53 @@ _VERSIONED = re.compile(r"(?P<repository>[^@]+):v?(?P<version>[0-9]{1,4}(\.[0-9]
 
 
 def with_earlier_images(view: View, stack: str, steps: Sequence[DeploymentStep]) -> list[DeploymentStep]:
-    """Set `earlier_image` where a service is created on the data that a removed one of its name has left."""
-    created = {
-        step.name: _written(step) for step in steps if step.action is StepAction.CREATE and step.service
-    }
-    unknown = {name: data for name, data in created.items() if data}
-    images: dict[str, str] = {}
-    for release in history(view, stack) if unknown else ():
+    """Set `earlier_image` where a service is created on the data of a removed one, of whatever name."""
+    created = [step for step in steps if step.action is StepAction.CREATE]
+    wanted = {step.id: data for step in created if (data := data_of_step(view, step, with_shared=True))}
+    if not wanted:
+        return list(steps)
+    staying = [step for step in steps if step.service and step.action is not StepAction.CREATE]
+    in_use = {source for step in staying for source in data_of_step(view, step, with_shared=True)}
+    names = {step.name for step in steps if step.service}
+    writers: dict[str, dict[str, str]] = {}  # for each source, the last image of each service
+    for service_id, spec in _earlier_services(view, stack):
+        for source in written_data(view, service_id, spec, with_shared=True):
+            writers.setdefault(source, {}).setdefault(spec.name, spec.task_template.image)
+
+    def earlier_image(step: DeploymentStep) -> str:
+        assert step.service is not None
+        repository = _repository(step.service.task_template.image)
+        for source in sorted(wanted[step.id]):
+            for name, image in writers.get(source, {}).items():
+                # On data that others go on writing, a different program is no successor.
+                is_renamed = name not in names and (source not in in_use or _repository(image) == repository)
+                if name == step.name or is_renamed:
+                    return image
+        return ""
+
+    return [replace(step, earlier_image=earlier_image(step)) if step.id in wanted else step for step in steps]
+
+
+def _earlier_services(view: View, stack: str) -> Iterator[tuple[str, ServiceSpec]]:
+    """Yield the ids and specs of a stack's present services, and then those that its releases have left."""
+    for service in services_of(view, stack):
+        yield service.id, (service.last_good or service).spec
+    for release in history(view, stack):
         for step in view.steps_of(release.id):
-            if (
-                step.service
-                and step.name in unknown
-                and _has_stayed(step)
-                and unknown[step.name] & _written(step)
-            ):
-                images.setdefault(step.name, step.service.task_template.image)
-    return [
-        replace(step, earlier_image=images[step.name]) if step.service and step.name in images else step
-        for step in steps
-    ]
+            has_stayed = step.state is StepState.APPLIED or (step.state is StepState.FAILED and step.since)
+            if step.service and has_stayed:
+                yield step.object_id, step.service
+            elif step.before and step.successor:
+                yield step.object_id, step.before.spec
 
 
-def _written(step: DeploymentStep) -> set[str]:
-    """Return the volumes and folders that a step's service writes and does not share. A job has none."""
-    spec = step.service
-    if spec is None or spec.mode.replicated_job is not None or spec.mode.global_job is not None:
-        return set()
-    mounted = data_of_spec(step.object_id, spec)
-    own = {data.source for data in mounted if data.written and not is_declared(spec.labels, data)}
-    return own | {
-        each.source for each in spec.task_template.mounts if each.type == "cluster" and not each.read_only
-    }
-
-
-def _has_stayed(step: DeploymentStep) -> bool:
-    return step.state is StepState.APPLIED or (step.state is StepState.FAILED and step.since > 0)
+def _repository(image: str) -> str:
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
 def downgrade_warnings(view: View, deployment: Deployment, steps: Sequence[DeploymentStep]) -> list[str]:
     """Warn of each planned step that puts an earlier image back on a service's data."""
-    changing = [step for step in steps if changes_image_on_data(view, step)]
+    changing = [step for step in steps if has_new_image(step) and data_of_step(view, step)]
     if not changing or deployment.backup:
         return []
     order = _order_of_use(view, deployment.stack)

@@ -81,7 +81,7 @@ def after_rollback(
 ) -> Ending:
     """Return the end of a deployment that has been taken back as far as it can be."""
     stuck = [step for step in survey.steps if step.state is StepState.STUCK]
-    kept = [step for step in survey.steps if step.id in survey.kept and step.service]
+    kept = [step for step in survey.steps if step.successor or (step.id in survey.kept and step.service)]
     broken = [each for each in routes if has_to_work(view, deployment, each.step)]
     errors = [*(step.error for step in stuck), *(route.text for route in broken)]
     faults = [f"The way back has failed, too: {error}" for error in errors]
@@ -153,6 +153,8 @@ def _not_undone(
             f"Kept on the new version: {_listed(_names(kept), ', ')}. "
             "The old version may not be able to read the data that the new one has written"
         )
+    if names := _names(s for s in survey.steps if s.id in survey.kept and s.action is StepAction.REMOVE):
+        yield f"Not brought back, as a kept service has its data: {_listed(names, ', ')}"
     if jobs := _names(s for s in survey.steps if s.one_way and s.service and s.since and s.changed):
         yield f"Not undone: the work of {_listed(jobs, ', ')}, as no job is run backwards"
 

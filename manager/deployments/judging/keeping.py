@@ -1,51 +1,111 @@
-"""An automatic rollback puts no old image on data that a new one has run with, unless that image has failed.
+"""An automatic rollback puts no old image on data that a new one runs well with. Pure.
 
-Services that got the same new image share one fate, as they are one version of one program. Pure.
+Services that got the same new image otherwise share one fate, as they are one version of one program.
 """
 
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import StepAction, StepKind, StepState
+from cluster.values.stack_label import IMAGE
 from manager.data.upgrades import (
+    data_of_step,
     has_data,
-    has_embedded_database,
     has_new_image,
     image_id,
-    is_database,
     new_image,
+    old_image,
     upgrading_task,
 )
+from manager.deployments.kinds.services import way_back
 from manager.deployments.releases import needs_of
 from manager.store import View
 
 
 class Keeping(NamedTuple):
-    """A rollback leaves these steps alone, by their ids."""
+    """A rollback leaves the steps with the ids `kept` alone."""
 
     kept: set[str]
     upgrading: dict[str, Task]
     """Whether these go back is decided once their task is ready, or has failed."""
+    amended: list[DeploymentStep]
+    """These removals have got a `successor`, and must be stored before anything is undone."""
 
 
 def keeping(view: View, deployment: Deployment, steps: Sequence[DeploymentStep]) -> Keeping:
     """Return what the rollback of these steps leaves alone at present."""
     upgrading = {step.id: task for step in steps if step.changed and (task := upgrading_task(view, step))}
-    upgraded = [s for s in steps if s.since and s.before and has_new_image(s) and not s.one_way]
+    successors = {step.successor for step in steps if step.successor}
+    upgraded = [step for step in steps if step.since and has_new_image(step) and not step.one_way]
     failed = {step.id for step in steps if step.error}
-    failed |= {step.id for step in upgraded if _has_gone_back(view, step)}
+    failed |= {step.id for step in upgraded if step.id not in successors and _has_gone_back(view, step)}
     if deployment.cancelled_by:  # that is how a person ends the wait for an upgrade
         failed, upgrading = failed | upgrading.keys(), {}
-    failed_images = {new_image(step) for step in steps if step.id in failed}
     sound = [step for step in upgraded if step.id not in failed]
-    with_data = [s for s in sound if s.id in upgrading or (has_data(view, s) and _has_run(view, s))]
-    kept_images = {new_image(step) for step in with_data} - failed_images
-    kept = [step for step in sound if new_image(step) in kept_images]
-    # Unlike uploads, a database has a schema. Its service stays even if another with its image fails.
-    kept += [step for step in with_data if is_database(view, step) or has_embedded_database(view, step)]
-    kept += [step for step in steps if step.id in upgrading]
-    return Keeping(_with_needs(kept, [step for step in steps if step.id not in failed]), upgrading)
+    on_data = successors | upgrading.keys() | {s.id for s in sound if has_data(view, s) and _has_run(view, s)}
+
+    kept_images = {new_image(step) for step in sound if step.id in on_data}
+    kept_images -= {new_image(step) for step in steps if step.id in failed}
+    staying = [step for step in sound if new_image(step) in kept_images]
+    staying += [step for step in sound if step.id in on_data and _owns_data(view, step, steps)]
+    staying += [step for step in steps if step.id in upgrading or step.id in successors]
+    return _with_renames(view, staying, [step for step in steps if step.id not in failed], upgrading)
+
+
+def _owns_data(view: View, step: DeploymentStep, steps: Sequence[DeploymentStep]) -> bool:
+    """Return whether a service has data whose format may be its version's own.
+
+    Only what several services of one image write is taken for plain files, unless it is a known database.
+    """
+    peers = (other for other in steps if other.name != step.name and new_image(other) == new_image(step))
+    own = data_of_step(view, step).difference(*(data_of_step(view, peer) for peer in peers))
+    statuses = (task.status for task in view.tasks_of_service(step.object_id))
+    return bool(own) or any(status.databases or status.embedded_database for status in statuses)
+
+
+def _with_renames(
+    view: View, staying: Sequence[DeploymentStep], steps: Sequence[DeploymentStep], upgrading: dict[str, Task]
+) -> Keeping:
+    """Let a renamed service keep its new container, but under the old name, which its old clients call.
+
+    The new name stays only if a service that stays depends on it.
+    """
+    kept, amended = _with_needs(staying, steps), []
+    removals = [step for step in steps if step.action is StepAction.REMOVE and step.since]
+    created = [step for step in steps if step.earlier_image and step.id in kept and step.id not in upgrading]
+    called = {wait.name for step in steps if step.id in kept for wait in step.waits}
+    for step in created:
+        removal = next((each for each in removals if _is_renamed_to(view, each, step)), None)
+        if removal is None:
+            continue
+        removals.remove(removal)
+        if step.name in called:
+            kept.add(removal.id)
+            continue
+        kept.remove(step.id)
+        if not removal.successor and (service := view.get(Service, step.object_id)):
+            amended.append(replace(removal, successor=step.id, before=_with_container(removal, service)))
+    return Keeping(kept, upgrading, amended)
+
+
+def _is_renamed_to(view: View, removal: DeploymentStep, created: DeploymentStep) -> bool:
+    if removal.successor:
+        return removal.successor == created.id
+    same_data = data_of_step(view, removal) & data_of_step(view, created)
+    return bool(same_data) and old_image(removal) == old_image(created) and not removal.one_way
+
+
+def _with_container(removal: DeploymentStep, successor: Service) -> Service:
+    """Return the removed service with its successor's image, and the command and mounts that go with it."""
+    assert removal.before is not None
+    old, new = way_back(removal.before), successor.spec.task_template
+    template = replace(old.spec.task_template, container_spec=new.container_spec)
+    labels = {**(old.spec.labels or {}), IMAGE: (successor.spec.labels or {}).get(IMAGE, new.image)}
+    spec = replace(old.spec, task_template=template, labels=labels)
+    return replace(old, spec=spec, registry_auth=successor.registry_auth)
 
 
 def _has_gone_back(view: View, step: DeploymentStep) -> bool:

@@ -36,6 +36,8 @@ class Survey:
     goes_back: bool = False
     kept: set[str] = field(default_factory=set)
     """The way back leaves these steps as they are."""
+    amended: Sequence[DeploymentStep] = ()
+    """The way back stores these steps before it goes on."""
 
     @property
     def upgrading(self) -> list[DeploymentStep]:
@@ -160,8 +162,9 @@ def backward(view: View, deployment: Deployment, now: int) -> Survey:
     last. An inherited release follows as soon as nothing is left to write for the one after it.
     """
     releases = (deployment, *inherited(history(view, deployment.stack), deployment))
-    kept, upgrading = keeping(view, deployment, [s for each in releases for s in view.steps_of(each.id)])
-    survey = Survey((), goes_back=True, kept=kept)
+    all_steps = [step for release in releases for step in view.steps_of(release.id)]
+    kept, upgrading, amended = keeping(view, deployment, all_steps)
+    survey = Survey((), goes_back=True, kept=kept, amended=amended)
     for release in releases:
         steps = view.steps_of(release.id)
         survey.steps = [*survey.steps, *steps]

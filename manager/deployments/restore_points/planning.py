@@ -9,10 +9,10 @@ from cluster.extensions.backup import DUMP
 from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.backup import Backups
 from cluster.objects.deployment import RestorePoint
-from cluster.spec import Mount
+from cluster.spec import Mount, ServiceMode
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.task_data import DataKind, data_of_spec
-from manager.data.upgrades import changes_image_on_data, is_built
+from manager.data.upgrades import data_of_step, has_new_image, is_built
 from manager.deployments.releases import history
 from manager.deployments.restore_points.reporting import restore_advice
 from manager.deployments.restore_points.taking import backups_of
@@ -36,25 +36,12 @@ def plan_restore_point(
     """Plan the backup for the services with data that get another pulled image, unless it is `declined`."""
     if deployment.backup:
         return PlannedPoint(None, [])
-    changing = [step for step in steps if changes_image_on_data(view, step) and not is_built(step)]
-    present = [step.before for step in changing if step.before]
-    point, lines = _for_services(view, deployment, present, declined=declined)
-    # A backup has only the services that exist, so its restore would not bring the earlier image back.
-    removed = [
-        f"There is no restore point for the data of {step.name}, whose image changes: the service was "
-        f"removed. Its last image was {step.earlier_image.partition('@')[0]}."
-        for step in changing
-        if step.before is None
-    ]
-    return PlannedPoint(point, [*lines, *removed])
-
-
-def _for_services(
-    view: View, deployment: Deployment, services: Sequence[Service], *, declined: bool
-) -> PlannedPoint:
-    if not services:
+    pulled = (step for step in steps if has_new_image(step) and not is_built(step))
+    changing = [step for step in pulled if data_of_step(view, step, with_shared=True)]
+    if not changing:
         return PlannedPoint(None, [])
-    names = listed([each.spec.name for each in services])
+    services = [s.before or Service(id=s.object_id, spec=s.service) for s in changing if s.service]
+    names = listed([step.name for step in changing])
     if reason := _why_none(deployment, backups_of(view), declined=declined):
         line = f"There is no restore point for the data of {names}, whose image changes: {reason}."
         return PlannedPoint(None, [line, *_earlier_point(view, deployment)])
@@ -71,11 +58,14 @@ def _for_services(
         lines.append(
             f"There is no restore point for {listed(uncovered)}, which the stack's backups leave out."
         )
-    if not covered and not any(DUMP.get(each.spec.labels) for each in services):
+    running = (step.before for step in changing if step.before and not step.before.stopped)
+    if not covered and not any(DUMP.get(each.spec.labels) for each in running):
         return PlannedPoint(None, lines or [f"There is no restore point for {names}: no volume is in use."])
-    needed = sorted({each.name for each in covered if each.expected})
+    needed = sorted({each.name for each in covered if each.expected or not each.services})
     first = f"A backup of the stack is taken first, as the image of {names} changes (--no-backup skips it)."
-    return PlannedPoint(RestorePoint(volumes=tuple(needed), uncovered=tuple(uncovered)), [first, *lines])
+    created = tuple(step.name for step in changing if step.before is None)
+    point = RestorePoint(volumes=tuple(needed), uncovered=tuple(uncovered), created=created)
+    return PlannedPoint(point, [first, *lines])
 
 
 def _why_none(deployment: Deployment, backups: Backups | None, *, declined: bool) -> str:
@@ -116,7 +106,8 @@ def _mounts_device(mount: Mount) -> bool:
 
 def _never_covered(service: Service) -> Iterator[str]:
     """Yield the bound folders and cluster volumes that a service writes."""
-    yield from (str(each) for each in data_of_spec(service.id, service.spec) if each.kind is DataKind.FOLDER)
+    mounted = data_of_spec(service.id, replace(service.spec, mode=ServiceMode()))  # a global one's, too
+    yield from (str(each) for each in mounted if each.kind is DataKind.FOLDER)
     for mount in service.spec.task_template.mounts:
         if mount.type == "cluster" and not mount.read_only:
             yield f"cluster volume {mount.source}"

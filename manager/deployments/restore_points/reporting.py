@@ -16,12 +16,21 @@ def restore_advice(deployment: Deployment) -> str:
     point = deployment.restore_point
     if point is None or not point.stored:
         return ""
-    command = f"shoal restore stack {deployment.stack} --backup {point.backup}"
+    if deployment.first:  # the stack had no services, so the backup has only its volumes
+        restores = ", ".join(
+            f"`shoal restore volume {name} --backup {point.backup}`" for name in point.volumes
+        )
+        how = f"runs {restores}, and deploys the earlier images"
+    else:
+        how = f"runs `shoal restore stack {deployment.stack} --backup {point.backup}`"
+    if point.created:  # a restore would leave them running, on the restored data
+        names = " ".join(point.created)
+        how = f"runs `shoal service rm {names}` unless that is gone already, then {how}"
     missing = [*point.uncovered, *point.unsaved]
     lacks = f" It does not bring back {listed(missing)}." if missing else ""
     return (
-        f"To return to the images and the data from before release {deployment.number}, an admin runs "
-        f"`{command}`. That sets aside what was written since.{lacks}"
+        f"To return to the images and the data from before release {deployment.number}, an admin {how}. "
+        f"That sets aside what was written since.{lacks}"
     )
 
 

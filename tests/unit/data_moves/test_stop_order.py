@@ -1,6 +1,7 @@
 """A move cuts no upgrade or job off, and stops its servers last."""
 
 import pytest
+from msgspec.structs import replace
 
 from cluster.objects import Task, TaskStatus
 from cluster.seams import SECOND
@@ -8,7 +9,7 @@ from cluster.states import Availability, TaskReason, TaskState
 from manager.data.stop_order import JOB_TIMEOUT
 from manager.dispatcher.gaps import holds_clients
 from tests.unit.data_moves.cluster import make, on_host1, running, stateful
-from tests.unit.deployments.live import PATH, Live, migration, service
+from tests.unit.deployments.live import PATH, Live, migration, remove, service
 
 
 async def explained(live: Live, name: str) -> str:
@@ -25,7 +26,7 @@ async def test_a_drain_waits_for_an_upgrade(source: str, after: list[str]) -> No
         await live.post(stateful("db", source, port=80, image="slow"))
         await live.run(5)
         (task,) = (each for each in live.view.all(Task) if each.status.state is TaskState.STARTING)
-        wait = "waits for task shop_db.1, which may be upgrading its data. `shoal cancel --stack shop` ends"
+        wait = "waits for task shop_db.1, which may be setting up or upgrading its data"
         assert wait in str(await live.api.ok("GET", "/shoal/nodes/host1/drain"))
         await make(live, "host1", Availability.DRAIN)
         await live.run(10)
@@ -36,7 +37,7 @@ async def test_a_drain_waits_for_an_upgrade(source: str, after: list[str]) -> No
 
 
 @pytest.mark.parametrize("command", ["cancel", "rollback"])
-async def test_the_advice_ends_the_wait_for_an_upgrade(command: str) -> None:
+async def test_going_back_ends_the_wait_for_an_upgrade(command: str) -> None:
     async with on_host1(stateful("db", "shop_data", port=80)) as live:
         await live.post(stateful("db", "shop_data", port=80, image="deaf"))
         await live.run(5)
@@ -45,9 +46,48 @@ async def test_the_advice_ends_the_wait_for_an_upgrade(command: str) -> None:
             await live.clock.advance(10 * SECOND)
             await live.run(0)
         await live.run(2)
-        assert f"`shoal {command} --stack shop` ends the wait" in await explained(live, "db")
+        assert "ends the wait" in await explained(live, "db")
         await (live.api.ok("POST", f"{PATH}/2/cancel") if command == "cancel" else live.roll_back())
         await live.run(15)
+        assert nodes(live, "db") == ["host2"]
+
+
+@pytest.mark.parametrize("cause", ["first", "release", "restore", "rollback"])
+async def test_a_drain_waits_whatever_started_the_task_until_the_advice_is_followed(cause: str) -> None:
+    def hold(task: Task, status: TaskStatus) -> TaskStatus:
+        starts = task.node_id == "host1" and status.state is TaskState.RUNNING and not task.running_at
+        return replace(status, state=TaskState.STARTING) if starts else status
+
+    async with on_host1(db := stateful("db", "shop_data", port=80)) as live:
+        stored = {"Spec": (await live.api.ok("GET", "/services/shop_db"))["Spec"]}
+        await (remove(live) if cause == "first" else live.deploy(stateful("db", "shop_data", image="v2")))
+        live.amend = hold
+        if cause == "rollback":
+            await live.api.ok("POST", "/shoal/stacks/shop/rollback", {})
+        else:
+            await (live.post(stored, Backup="b1") if cause == "restore" else live.post(db))
+        await live.run(5)
+        await make(live, "host1", Availability.DRAIN)
+        await live.run(15)
+        assert "`shoal service update --force --detach shop_db` ends the wait" in await explained(live, "db")
+        shown = await live.api.ok("GET", "/services/shop_db")
+        shown["Spec"]["TaskTemplate"]["ForceUpdate"] = 1
+        await live.api.ok(
+            "POST", f"/services/shop_db/update?version={shown['Version']['Index']}", shown["Spec"]
+        )
+        await live.run(20)
+        assert (nodes(live, "db"), live.images()) == (["host2"], {"db": {"v1"}})
+
+
+async def test_a_task_that_keeps_crashing_holds_no_drain_up() -> None:
+    async with on_host1(stateful("db", "shop_data", port=80)) as live:
+        failed = TaskStatus(state=TaskState.FAILED)
+        live.amend = lambda task, status: (
+            failed if task.node_id == "host1" and status.state is TaskState.RUNNING else status
+        )
+        await live.run(5)
+        await make(live, "host1", Availability.DRAIN)
+        await live.run(40)
         assert nodes(live, "db") == ["host2"]
 
 

@@ -364,17 +364,49 @@ async def test_a_cancel_or_an_abort_downgrades_no_database(live: Live, path: str
     assert live.images() == {"db": {"db8"}, "web": {"v1"}}
 
 
-@pytest.mark.parametrize("embedded", [False, True])
-async def test_an_embedded_database_stays_when_its_image_fails_elsewhere(live: Live, embedded: bool) -> None:
+@pytest.mark.parametrize(("image", "left"), [("db8", "db8"), ("slow8", "slow8"), ("crash8", "db7")])
+async def test_a_renamed_database_returns_to_its_name_with_the_image_that_works(
+    live: Live, image: str, left: str
+) -> None:
+    await live.deploy(db("db7"), service("web"))
+    renamed = service("pg", image, port=5432, Container=volume("db"))
+    release = await live.deploy(renamed, service("web", "crash", DependsOn="pg"), Prune=True)
+    assert (release["Status"], live.images()) == ("rolled-back", {"db": {left}, "web": {"v1"}})
+    assert ("Kept on the new version: shop_db" in release["Message"]) is (left == image)
+
+
+async def test_a_renamed_database_keeps_the_name_that_a_kept_service_calls(live: Live) -> None:
+    await live.deploy(db("db7"), service("app", "a1", Container=volume("app")), service("web"))
+    renamed = service("pg", "db8", port=5432, Container=volume("db"))
+    app = service("app", "a2", Container=volume("app"), DependsOn="pg")
+    release = await live.deploy(renamed, app, service("web", "crash", DependsOn="app"), Prune=True)
+    assert live.images() == {"pg": {"db8"}, "app": {"a2"}, "web": {"v1"}}
+    assert "a kept service has its data: shop_db" in release["Message"]
+
+
+@pytest.mark.parametrize(
+    ("source", "embedded", "left"),
+    [
+        ("db", False, "v2"),
+        ("db{{.Task.Slot}}", False, "v2"),
+        ("db{{.Node.ID}}", False, "v2"),
+        ("common", False, "v1"),
+        ("common", True, "v2"),
+    ],
+)
+async def test_the_owner_of_data_stays_when_its_image_fails_elsewhere(
+    live: Live, source: str, embedded: bool, left: str
+) -> None:
     def amend(task: Task, status: TaskStatus) -> TaskStatus:
         if (task.service_name, task.spec.image) == ("shop_side", "v2") and task.running:
             return TaskStatus(state=TaskState.FAILED)
         return replace(status, embedded_database=embedded and task.service_name == "shop_db")
 
     live.amend = amend
-    await live.deploy(db("v1"), service("side"))
-    await live.deploy(db("v2"), service("side", "v2", DependsOn="db"))
-    assert live.images() == {"db": {"v2" if embedded else "v1"}, "side": {"v1"}}
+    for image in ("v1", "v2"):
+        side = service("side", image, Container=volume("common"), DependsOn="db")
+        await live.deploy(service("db", image, port=5432, Container=volume(source)), side)
+    assert live.images() == {"db": {left}, "side": {"v1"}}
 
 
 async def test_server_errors_take_back_an_embedded_database_and_name_no_worker(live: Live) -> None:

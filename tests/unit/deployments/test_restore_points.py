@@ -5,11 +5,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import DeploymentStep, Task, TaskStatus
+from cluster.objects import DeploymentStep, Node, Task, TaskStatus
 from cluster.objects.backup import BackupRun, Backups
 from cluster.states import TaskState
 from manager.backup.schedule import BROKEN_OFF
 from manager.data.upgrades import may_upgrade_while_listening
+from manager.deployments.releases import newest
+from manager.deployments.restore_points.reporting import restore_advice
 from tests.unit.deployments.following import problems
 from tests.unit.deployments.live import CI, PATH, Json, Live, migration, remove, service
 from tests.unit.deployments.shop import preview
@@ -124,6 +126,7 @@ async def test_cancelling_the_release_ends_only_its_own_backup(shop: Live) -> No
     [
         (Backups(), {}, "is taken first"),
         (Backups(), {"mount": VOLUME | DEVICE}, "no restore point for volume"),
+        (Backups(), {"Spec": {"Labels": {"shoal.data.shared": "/data"}}}, "is taken first"),
         (None, {}, "backups are not set up"),
         (Backups(paused=True), {}, "backups are paused"),
         (
@@ -141,6 +144,22 @@ async def test_the_plan_says_whether_there_is_one(live: Live, record: Backups, m
     assert "backup" not in str(
         (await preview(live, db("v1", Recreate=True, **more), service("web", "v2")))["Lines"]
     )
+
+
+async def test_a_renamed_service_gets_its_restore_point_and_warning(live: Live) -> None:
+    await set_backups(live, Backups())
+    await live.deploy(db("db:8"))
+    plan = await preview(live, service("pg", "db:7", Container={"Mounts": [VOLUME]}), Prune=True)
+    assert "is taken first" in plan["Lines"][-1]
+    assert "shop_pg gets an older image" in str(plan["Warnings"])
+
+
+async def test_a_stopped_service_shows_its_new_image_and_gets_its_restore_point(shop: Live) -> None:
+    await shop.api.ok("POST", "/shoal/services/shop_db/stop")
+    await shop.run(5)
+    lines = (await preview(shop, db("v2")))["Lines"]
+    assert "    image: v1 → v2" in lines
+    assert "is taken first" in lines[-1]
 
 
 def refuse_old_version(task: Task, status: TaskStatus) -> TaskStatus:
@@ -173,18 +192,23 @@ async def test_a_failed_rollback_says_what_it_took_back_and_is_not_advised_later
 
 
 async def test_the_image_on_the_data_is_remembered_after_the_stacks_removal(shop: Live) -> None:
+    node = shop.view.get(Node, shop.view.claims_on("shop_data")[0].node_id)
+    holding = replace(node, description=replace(node.description, local_volumes=("shop_data",)))
+    await shop.store.update(lambda tx: tx.update(holding))
     await remove(shop)
     for harmless in (db("v1"), db("v2", VOLUME | {"Source": "shop_other"})):
         assert "restore point" not in str(await preview(shop, harmless))
-    assert "no restore point for the data of shop_db" in (await preview(shop, db("v2")))["Lines"][-1]
-    assert (await shop.deploy(db("v2")))["Status"] == "deployed"
+    release = await shop.post(db("v2"))
+    id = await end_run(shop, STORED)
+    assert (await shop.ended(release))["Status"] == "deployed"
+    assert f"`shoal restore volume shop_data --backup {id}`" in restore_advice(newest(shop.view, "shop"))
     (step,) = (each for each in shop.view.all(DeploymentStep) if each.object_id == shop.service("db").id)
     assert may_upgrade_while_listening(step)
 
     await remove(shop)
     assert "gets an older image" in str((await preview(shop, db("v1")))["Warnings"])
     shop.amend = refuse_old_version
-    assert "since the stack was last removed" in (await shop.deploy(db("v1")))["WayOut"][0]
+    assert "since the stack was last removed" in (await shop.deploy(db("v1"), NoBackup=True))["WayOut"][0]
 
 
 @pytest.mark.parametrize(("image", "warns"), [("db:10.1", False), ("db:9.5-slim", True), ("other:1", False)])
