@@ -20,12 +20,13 @@ def restore_advice(deployment: Deployment) -> str:
         restores = ", ".join(
             f"`shoal restore volume {name} --backup {point.backup}`" for name in point.volumes
         )
-        how = f"runs {restores}, and deploys the earlier images"
+        how = f"runs {restores}"
     else:
         how = f"runs `shoal restore stack {deployment.stack} --backup {point.backup}`"
     if point.created:  # a restore would leave them running, on the restored data
         names = " ".join(point.created)
         how = f"runs `shoal service rm {names}` unless that is gone already, then {how}"
+        how += ", and deploys the earlier files"
     missing = [*point.uncovered, *point.unsaved]
     lacks = f" It does not bring back {listed(missing)}." if missing else ""
     return (
