@@ -193,7 +193,10 @@ async def test_a_failed_rollback_says_what_it_took_back_and_is_not_advised_later
 
 async def test_the_image_on_the_data_is_remembered_after_the_stacks_removal(shop: Live) -> None:
     node = shop.view.get(Node, shop.view.claims_on("shop_data")[0].node_id)
-    holding = replace(node, description=replace(node.description, local_volumes={"shop_data": 1}))
+    holding = replace(
+        node,
+        description=replace(node.description, local_volumes={"shop_data": 1}, used_volumes={"shop_data": 1}),
+    )
     await shop.store.update(lambda tx: tx.update(holding))
     await remove(shop)
     for harmless in (db("v1"), db("v2", VOLUME | {"Source": "shop_other"})):
