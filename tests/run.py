@@ -85,8 +85,11 @@ STAGES = (
     Stage(
         "pure tests",
         (*groups(Kind.PURE, 1, 2), Group(1, Kind.SIMULATOR)),
-        # Else a later stage waits while pytest deletes thousands of temporary folders.
-        (*BOTH_PROCESSORS, "-o", "tmp_path_retention_policy=failed"),
+        (
+            *("-n", "3", "--dist", "worksteal"),  # the third process uses the time for which tests sleep
+            # Else a later stage waits while pytest deletes thousands of temporary folders.
+            *("-o", "tmp_path_retention_policy=failed"),
+        ),
     ),
     Stage("tests that run alone", groups(Kind.ALONE, 1, 2)),
     Stage(

@@ -313,14 +313,18 @@ def fenced(cluster: Cluster, host: str) -> bool:
     return bool(cluster.playground.run(host, ["sh", "-c", "ls /run/shoal/watchdog/kill-*"]).stdout)
 
 
-def move_between_old_and_new_nodes_and_go_back(operator: Operator) -> None:
-    cluster = operator.cluster
+def start_counter(cluster: Cluster) -> tuple[str, str]:
+    """Start a service with a replicated volume; return the task's host and the host of the copy."""
     here = ("--constraint", "node.hostname!=host1")
     (task,) = cluster.run("counter", *here, "--mount", MOUNT, "--", "sh", "-c", COUNT)
     first = cluster.host_of(task)
     second = "host2" if first == "host3" else "host3"
     await_copy(cluster, second)
     assert cluster.curl("host1", "GET", "/shoal/volumes")[0] == 404, "it is the older release"
+    return first, second
+
+
+def move_between_old_and_new_nodes_and_go_back(cluster: MixedCluster, first: str, second: str) -> None:
     cluster.upgrade(second)
     move(cluster)  # from old to new, under an old leader
     cluster.upgrade("host1")
@@ -409,8 +413,14 @@ def check_that_a_locked_manager_gets_the_key(operator: Operator) -> None:
     assert (status, operator.installed()) == (0, ["host2 new"]), said
 
 
+def test_the_command_upgrades_a_release_after_an_upgrade_was_taken_back(operator: Operator) -> None:
+    move_between_old_and_new_nodes_and_go_back(operator.cluster, *start_counter(operator.cluster))
+    upgrade_every_machine_in_turn_while_containers_run(operator)
+    finalize_and_move_into_an_image(operator)
+
+
 def test_the_command_upgrades_a_release_whose_replicated_volume_stays_whole(operator: Operator) -> None:
-    move_between_old_and_new_nodes_and_go_back(operator)
+    start_counter(operator.cluster)
     upgrade_every_machine_in_turn_while_containers_run(operator)
     finalize_and_move_into_an_image(operator)
     check_that_it_stops_at_a_machine_that_is_not_well(operator)
