@@ -22,12 +22,21 @@ def is_only_copy(name: str) -> bool:
     return (match := SET_ASIDE.fullmatch(name)) is not None and name[match.end(1) :].startswith("-before-")
 
 
+def is_on_file_server(mount: Mount) -> bool:
+    """Tell whether a volume's options mount a file server."""
+    return _file_system(mount).startswith(("nfs", "cifs", "smb", "ceph"))
+
+
+def _file_system(mount: Mount) -> str:
+    driver = mount.volume_options.driver_config if mount.volume_options else None
+    return ((driver.options if driver else None) or {}).get("type", "")
+
+
 def local_volumes(container: ContainerSpec | None) -> Iterator[Mount]:
     """Yield the mounts of named volumes whose data lies on the node; not those of a file server or tmpfs."""
     for mount in (container.mounts if container else None) or ():
         driver = mount.volume_options.driver_config if mount.volume_options else None
-        options = (driver.options if driver else None) or {}
-        remote = options.get("type", "").startswith(("nfs", "cifs", "smb", "ceph", "tmpfs"))
+        remote = is_on_file_server(mount) or _file_system(mount).startswith("tmpfs")
         replicated = driver is not None and driver.name == DRIVER
         if mount.type in ("volume", "") and mount.source and not remote and not replicated:
             yield mount

@@ -9,6 +9,7 @@ from cluster.spec import ServiceMode, ServiceSpec
 from cluster.states import TaskReason, TaskState, UpdateState
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.stack_label import DEFAULTS, STACK
+from cluster.volumes.local_data import is_on_file_server
 from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, is_declared
 from manager.failover.awaited import on_down_node
 from manager.store import View
@@ -28,12 +29,12 @@ def written_data(view: View, service_id: str, spec: ServiceSpec, *, with_shared:
     """
     if spec.mode.replicated_job is not None or spec.mode.global_job is not None:
         return set()
-    # Placement ignores a global service's folders, cluster volumes and per-node names. Upgrades do not.
+    # Unlike placement, upgrades count a global service's folders, per-node names and remote volumes.
     mounted = data_of_spec(service_id, replace(spec, mode=ServiceMode()))
     mounted += [
         Data(DataKind.VOLUME, mount.source, mount)
         for mount in spec.task_template.mounts
-        if mount.type == "cluster" or ".Node." in mount.source
+        if mount.type == "cluster" or ".Node." in mount.source or is_on_file_server(mount)
     ]
     reported = (data for task in view.tasks_of_service(service_id) for data in data_of(task))
     of_image = [data for data in reported if data.mount is None]
