@@ -3,6 +3,7 @@
 from typing import ClassVar
 
 from cluster.objects.base import StoreObject
+from cluster.objects.service import Served
 
 
 class DataClaim(StoreObject, frozen=True):
@@ -29,6 +30,9 @@ class DataClaim(StoreObject, frozen=True):
     """No mount names the volume: the node makes it for a VOLUME of the image."""
     used: bool = False
     """A task has run with the data, so the node must have it."""
+    served: Served | None = None
+    served_by: str = ""
+    """The last task listened there, with this image. A service that is created on the data succeeds it."""
 
     @property
     def is_folder(self) -> bool:

@@ -103,6 +103,7 @@ class Served(Record, frozen=True):
     """A port stands here once each if it is published or routed, if the file exposes it, and if the image
     does. So a successor can tell that one of these has dropped it."""
     in_volume: bool = False  # it listened on a Unix socket in a volume or bound folder
+    awaited_in_vain: int = 0  # a first task with data counts as ready without this port, or any other
 
 
 class Service(StoreObject, frozen=True, metaclass=Adaptable):

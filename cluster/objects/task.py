@@ -135,6 +135,7 @@ class Expectation(Record, frozen=True):
     changes_only_settings: bool = False  # that version had the same image
     has_unchanged_proxy: bool = False  # its release leaves a working proxy pointed at the served ports
     is_called: bool = False  # other services depend on it; only told if no served port is known
+    sets_up_data: bool = False  # it has data, and no predecessor
     host: str = ""  # its readiness check asks for this host name
     https: bool = False  # clients reach that name by HTTPS
     is_host_guessed: bool = False  # the name is of a wildcard, or of a route to another port or service

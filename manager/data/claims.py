@@ -205,10 +205,11 @@ def settle(view: View, service_name: str, now: int) -> Plan:
             plan.do(_Reassign(task.id))
     latest = {task.slot: task for task in tasks if task.running}
     for claim in view.claims_of(service_name):
+        observed = _with_served(claim, latest.get(claim.slot))
         if _is_no_data(view, claim, latest.get(claim.slot)):
             plan.do(_Write(claim, None))
         elif not claim.used and _has_run(view, claim, latest.get(claim.slot)):
-            plan.do(_Write(claim, replace(claim, unconfirmed=(), used=True)))
+            plan.do(_Write(claim, replace(observed, unconfirmed=(), used=True)))
         elif claim.unconfirmed and any(
             not (t := view.get(Task, id)) or t.running_at for id in claim.unconfirmed
         ):
@@ -218,7 +219,18 @@ def settle(view: View, service_name: str, now: int) -> Plan:
         elif not is_used(view, claim) and _is_removed(view, claim):
             due = claim.updated_at + REPORTED_WITHIN
             plan.do(_Write(claim, None)) if due <= now else plan.wake(due, REPORTED_WITHIN)
+        elif observed != claim:
+            plan.do(_Write(claim, observed))
     return plan
+
+
+def _with_served(claim: DataClaim, task: Task | None) -> DataClaim:
+    """Return the claim with what its slot's running task serves from the data."""
+    if task is None or task.status.served is None or all(e.source != claim.source for e in data_of(task)):
+        return claim
+    if not task.status.served.ports:
+        return replace(claim, served=None, served_by="")
+    return replace(claim, served=task.status.served, served_by=task.spec.image)
 
 
 def _missing(view: View, task: Task) -> Iterator[DataClaim]:

@@ -1,10 +1,12 @@
 """A new version may rewrite a service's data. This says which services have data, and when they may. Pure."""
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from cluster.extensions.readiness import readiness, ready_ports
-from cluster.objects import DeploymentStep, Service, Task
-from cluster.objects.deployment import RouteDoubt, StepKind, StepState
+from cluster.objects import Deployment, DeploymentStep, Service, Task
+from cluster.objects.deployment import RouteDoubt, StepAction, StepKind, StepState
 from cluster.spec import ServiceMode, ServiceSpec
 from cluster.states import TaskReason, TaskState, UpdateState
 from cluster.values.cluster_images import is_cluster_image
@@ -13,6 +15,7 @@ from cluster.volumes.local_data import is_on_file_server
 from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, is_declared
 from manager.failover.awaited import on_down_node
 from manager.store import View
+from manager.task_versions import same_version
 
 _BACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
 
@@ -99,11 +102,35 @@ def upgrading_task(view: View, step: DeploymentStep) -> Task | None:
         return None
     if not (step.changed or service.updating):
         return None
-    while_listening = may_upgrade_while_listening(step)
+    is_first_start = step.action is StepAction.CREATE and not is_built(step)
+    while_listening = is_first_start or may_upgrade_while_listening(step)
     for task in view.tasks_of_service(service.id):
         if _may_be_upgrading(task, while_listening=while_listening) and not on_down_node(view, task):
             return task if has_data(view, step) else None
     return None
+
+
+def steps_setting_up(view: View, release: Deployment) -> list[DeploymentStep]:
+    """Return the steps for whose data a safe stack's first deployment must not be superseded yet."""
+    if not (release.safe and release.first and release.status.active) or release.backup:
+        return []
+    return [step for step in view.steps_of(release.id) if _is_working_on_data(view, step)]
+
+
+def interruption_warnings(view: View, steps: Sequence[DeploymentStep]) -> list[str]:
+    """Warn of each planned step that replaces a task which may be working on its data."""
+    return [
+        f"service {step.name} is still starting, and may be setting up or upgrading its data. Replacing its "
+        f"task now can damage the data: `shoal service logs {step.name}` shows what it does"
+        for step in steps
+        if step.changed and step.before and step.service and DEFAULTS in (step.service.labels or ())
+        if _is_working_on_data(view, step) and not same_version(step.before.spec, step.service)
+    ]
+
+
+def _is_working_on_data(view: View, step: DeploymentStep) -> bool:
+    tasks = view.tasks_of_service(step.object_id)
+    return any(_own_upgrade(view, task) and not on_down_node(view, task) for task in tasks)
 
 
 def awaited_upgrade(view: View, task: Task) -> str:

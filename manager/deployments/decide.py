@@ -43,6 +43,8 @@ from manager.store import View
 LOG_TIME = 2 * SECOND
 """A new service that has failed is removed this much later, as its log goes with it and clients show that."""
 STORING_TIMEOUT = 120 * SECOND
+UNPROVEN_WATCH = 10 * SECOND
+"""A rollback watches a version that was not ready before for this long, as it may never get ready."""
 
 
 class Term(NamedTuple):
@@ -161,12 +163,17 @@ class _Decision:
         if survey.upgrading:  # the other steps may be waiting for that service
             waits = self._deadlines.awaits_upgrades(survey)
         else:
-            waits = bool(undoing) or verdict.pending
+            waits = bool(undoing) or verdict.pending or self._watches_unproven(survey)
         if self.plan.steps or waits:
             return None
         return endings.after_rollback(
             self._view, self._deployment, survey, verdict.failures, self._context.now
         )
+
+    def _watches_unproven(self, survey: Survey) -> bool:
+        states = (state for _, state in endings.unproven(self._view, survey, self._context.now))
+        is_open = any(not state.crashes and not state.failed for state in states)
+        return is_open and self._deadlines.has_time("unproven", UNPROVEN_WATCH)
 
     def _write_due_steps(self, survey: Survey, *, may_clean_up: bool) -> None:
         for step in survey.due:

@@ -10,6 +10,7 @@ from cluster.objects.deployment import DeploymentStatus, RouteDoubt, StepState
 from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
 from manager.data.overlap import finishing_notes
+from manager.data.upgrades import steps_setting_up
 from manager.deployments.context import Standing
 from manager.deployments.judging.drains import is_moving
 from manager.deployments.judging.survey import backward, final_standing, forward
@@ -58,6 +59,8 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
     elif is_newest:  # an optional migration's failure is not stored
         surveyed = forward(view, deployment, now).standings if any(step.optional for step in steps) else {}
         standings = {id: each for id, each in surveyed.items() if each.progress is Progress.SKIPPED}
+    for step in steps_setting_up(view, deployment):
+        standings[step.id] = standings.get(step.id, Standing(Progress.RUNNING))._replace(upgrading=True)
     for step in steps if status.active else ():
         if doubt := deployment.doubted.get(step.object_id):
             text = "waits for its route to answer without server errors"

@@ -21,7 +21,7 @@ from cluster.spec import Placement, ServiceSpec
 from cluster.system.turns import Pace
 from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
 from manager.admission.data_loss import Level
-from manager.data.upgrades import upgrading_task
+from manager.data.upgrades import interruption_warnings, steps_setting_up, upgrading_task
 from manager.deployments import expiry
 from manager.deployments.context import Context
 from manager.deployments.judging.earlier_images import downgrade_warnings, with_earlier_images
@@ -125,6 +125,7 @@ def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: P
     told += (*unmounted(planner.view, left_out), *planner.warnings)
     steps, refusals = with_earlier_images(view, stack, planner.steps), planner.refusals
     told += downgrade_warnings(view, deployment, steps)
+    told += [] if wanted.backup else interruption_warnings(view, steps)
     releases = history(view, stack) if present and not (restores or wanted.backup) else []
     warnings = (*_crash_warning(view, releases), *told[:_MAX_TOLD])
     if last is not None and is_unfinished(last) and deployment.rolls_back:
@@ -227,6 +228,11 @@ def check_free(view: View, stack: str, wanted: WantedStack) -> None:
         raise Conflict(
             f"stack {stack} is being deployed{by}, as release {last.number}. Wait for that, or end it with "
             f"`shoal cancel --stack {stack}`"
+        ).coded(ErrorCode.DEPLOYMENT_RUNNING)
+    if last is not None and not wanted.backup and (busy := steps_setting_up(view, last)):
+        raise Conflict(
+            f"service {busy[0].name} may be setting up or upgrading its data, in release {last.number}. Wait "
+            f"for that, or end the release with `shoal cancel --stack {stack}`"
         ).coded(ErrorCode.DEPLOYMENT_RUNNING)
     if wanted.revision not in ("", revision(view, stack)):
         raise Conflict(

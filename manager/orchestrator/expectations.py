@@ -6,12 +6,13 @@ from msgspec.structs import replace
 from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
 from cluster.extensions.http import HttpRoute, http_routes
 from cluster.extensions.readiness import readiness
-from cluster.objects import Service, Task
+from cluster.objects import DataClaim, Service, Task
 from cluster.objects.deployment import DeploymentStatus, RouteState
 from cluster.objects.service import Served
 from cluster.objects.task import Expectation
-from cluster.spec import ServiceSpec
+from cluster.spec import ContainerSpec, ServiceSpec
 from cluster.values.stack_label import DEFAULTS, STACK
+from manager.data.upgrades import image_id, written_data
 from manager.store import View
 from manager.task_versions import dirty
 
@@ -56,7 +57,7 @@ def last_served(view: View, service: Service) -> Served | None:
 def _from_predecessors(view: View, service: Service) -> Expectation:
     served = last_served(view, service)
     if served is None:
-        return Expectation(is_called=bool(_callers(view, service)))
+        return _from_data(view, service)
     last = next((task for task in _replicas(view, service) if task.running_at), None)
     # A stopped service has no task left to compare with, and may have got another image meanwhile.
     is_release = service.updating or last is None or dirty(service, last, None)
@@ -68,6 +69,41 @@ def _from_predecessors(view: View, service: Service) -> Expectation:
         has_unchanged_proxy=is_release and bool(served.ports) and _has_unchanged_proxy(view, service),
         is_called=not served.ports and bool(_callers(view, service)),
     )
+
+
+def _from_data(view: View, service: Service) -> Expectation:
+    """Return what is expected of a service that has never run. Its data may have been served before."""
+    spec, is_called = service.spec, bool(_callers(view, service))
+    if not (data := written_data(view, service.id, spec)):
+        return Expectation(is_called=is_called)
+    others = [other for other in _stack_specs(view, service) if other.name != spec.name]
+    shared = [(other, data & written_data(view, "", other)) for other in others]
+    claim = _last_claim(view, spec.name, data, data.difference(*(sources for _, sources in shared)))
+    if claim and claim.served and image_id(claim.served_by) != image_id(spec.task_template.image):
+        return Expectation(served=claim.served, is_release=True)
+    # Where only a variable tells a server from its worker, either may be the one that never listens.
+    has_twin = any(sources and _program(other) == _program(spec) for other, sources in shared)
+    return Expectation(is_called=is_called, sets_up_data=not has_twin)
+
+
+def _last_claim(view: View, name: str, data: set[str], unshared: set[str]) -> DataClaim | None:
+    """Return the claim of a service's predecessor: one of its name, or a removed one whose data it takes."""
+    claims = [claim for source in sorted(data) for claim in view.claims_on(source) if claim.used]
+    own = [claim for claim in claims if claim.service_name == name]
+    taken = [claim for claim in claims if claim.source in unshared]
+    is_renamed = all(_is_of_removed_server(view, claim) for claim in taken)
+    return max([*own, *taken] if is_renamed else own, key=lambda claim: claim.version, default=None)
+
+
+def _is_of_removed_server(view: View, claim: DataClaim) -> bool:
+    """Only declared ports count, as a different program on the same data drops those by itself."""
+    has_declared_ports = claim.served is not None and set(claim.served.ports) & set(claim.served.declared)
+    return bool(has_declared_ports) and view.by_name(Service, claim.service_name) is None
+
+
+def _program(spec: ServiceSpec) -> tuple[str, ...]:
+    container = spec.task_template.container_spec or ContainerSpec()
+    return (image_id(spec.task_template.image), *(container.command or ()), *(container.args or ()))
 
 
 def _has_unchanged_proxy(view: View, service: Service) -> bool:

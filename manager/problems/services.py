@@ -9,6 +9,7 @@ from cluster.seams import SECOND
 from cluster.states import UpdateState
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.data.moving import moves_of
+from manager.deployments.judging.ports import unopened_port
 from manager.deployments.judging.way_out import way_out
 from manager.deployments.releases import newest
 from manager.explain.formatting import sentence
@@ -160,6 +161,16 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
             yield problem
         yield from _of_update(snapshot, standing.service)
         yield from _of_stay(snapshot, standing)
+        yield from _of_unopened_port(snapshot, standing)
+
+
+def _of_unopened_port(snapshot: Snapshot, standing: Standing) -> Iterator[Problem]:
+    """A first task counts as ready once its node gives up waiting, although it may serve nothing."""
+    silent = (task for task in standing.running if task.status.served and task.status.served.awaited_in_vain)
+    if task := next((task for task in silent if snapshot.now - task.running_at < SETBACK_SHOWN), None):
+        name = standing.service.spec.name
+        text, advice = f"Service {name}: {unopened_port(task)}.", f"`shoal service logs {name}` may say why."
+        yield of_service(standing.service, NOT_READY, "port", text, advice)
 
 
 def _of_stay(snapshot: Snapshot, standing: Standing) -> Iterator[Problem]:

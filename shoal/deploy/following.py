@@ -65,7 +65,8 @@ class News:
                     self._waits[position] = step.message, now
                 if line := self.wait_line(step, now - self._waits[position][1]):
                     waiting.append((step.progress is Progress.PENDING, position, line))
-                if step.upgrading and now - self._waits[position][1] >= _UPGRADE_SECONDS:
+                is_long = now - self._waits[position][1] >= _UPGRADE_SECONDS
+                if step.upgrading and release.rolls_back and is_long:
                     yield position, _upgrade_line(release, step)
         if release.status == "rolling-back":
             cause = release.message.partition("\n")[0]

@@ -212,8 +212,10 @@ class Releasing(Preparation):
         """End a deployment that can't be superseded, and return whether there was one. As this command has
         the lease, no other `shoal deploy` follows it."""
         running = self._running()
-        if running is None or (running.status == "running" and not running.rolls_back):
+        if running is None:
             return False
+        if running.status == "running" and not running.rolls_back:
+            return self._await_setup(running)
         name = f"release {running.number}" + (f" by {running.user}" if running.user else "")
         if running.status == "running":
             eprint(f"{name} is still being deployed, with other files, and no `shoal deploy` follows it")
@@ -228,6 +230,17 @@ class Releasing(Preparation):
                 again(lambda: deployments.cancel(self._engine, running.stack, running.number))
         eprint(f"waiting for {name} to end")
         follow(self._engine, running, Result(), news=News(no_line))
+        return True
+
+    def _await_setup(self, running: Release) -> bool:
+        """Wait while a first deployment's tasks may be working on their data. Return whether any was."""
+        if not (names := _setting_up(running)):
+            return False
+        eprint(
+            f"waiting for {', '.join(names)}, which may be setting up or upgrading its data. "
+            f"`shoal cancel --stack {running.stack}` ends the wait, even in the middle of that work"
+        )
+        follow(self._engine, running, Result(), until=lambda now: not _setting_up(now), news=News(no_line))
         return True
 
     def _post(self, wanted: WantedStack) -> Release:
@@ -255,6 +268,10 @@ class Releasing(Preparation):
 
 def _action(step: StepReport) -> str:
     return "update" if step.action == "replace" else step.action
+
+
+def _setting_up(release: Release) -> list[str]:
+    return [step.name for step in release.steps if step.upgrading]
 
 
 def _migrates(release: Release) -> bool:

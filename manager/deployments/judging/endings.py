@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cluster.api.deployments import Progress
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, Stage, StepAction, StepKind, StepState
@@ -16,7 +18,7 @@ from manager.deployments.judging.routes import RouteFailure, Verdict, has_to_wor
 from manager.deployments.judging.survey import Survey
 from manager.deployments.kinds.services import interference, keeps_change
 from manager.deployments.releases import history, inherited
-from manager.orchestrator.readiness import readiness
+from manager.orchestrator.readiness import Readiness, readiness
 from manager.store import View
 
 _MAX_LISTED = 10
@@ -99,9 +101,22 @@ def after_rollback(
     lines += _not_undone(view, deployment, survey, kept, stuck)
     failing = [step for step in stuck if step.before is not None]
     failing += [step for step in survey.steps if step.was_ready and _is_down(view, step, now)]
+    failing += [step for step, state in unproven(view, survey, now) if state.crashes or not state.works]
     failing += [route.step for route in routes]
     status = DeploymentStatus.FAILED if faults else _status_after_rollback(deployment, survey.steps)
     return Ending(status, "\n".join(lines), _names(kept), _names(e for e in failing if not e.follows))
+
+
+def unproven(view: View, survey: Survey, now: int) -> Iterator[tuple[DeploymentStep, Readiness]]:
+    """Yield the services that were taken back to a version that was not ready then, and is not yet now."""
+    for step in survey.steps:
+        if step.state is not StepState.UNDONE or step.before is None or step.was_ready or step.had_ended:
+            continue
+        service = view.by_name(Service, step.name)
+        if service is not None and not service.stopped:
+            state = readiness(view, replace(service, update_status=None), now=now)
+            if not state.met:
+                yield step, state
 
 
 def with_running_migrations(view: View, deployment: Deployment, ending: Ending) -> Ending:

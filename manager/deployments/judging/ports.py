@@ -19,10 +19,21 @@ def lost_ports(view: View, deployment: Deployment) -> Iterator[str]:
             yield f"service {step.name}: {change}"
 
 
+def unopened_port(task: Task) -> str:
+    """Describe the wait for a first task's port that its node has given up; or return ""."""
+    if task.status.served is None or not (port := task.status.served.awaited_in_vain):
+        return ""
+    return (
+        f"nothing listens on port {port}, which is no longer waited for. If it is still setting up its data, "
+        "a drain or a release would interrupt that. If it is no server, give it "
+        "`x-shoal: {ready: {ports: none}}`"
+    )
+
+
 def _port_change(task: Task) -> str:
     before, now = task.expectation.served if task.expectation else None, task.status.served
     if before is None or now is None:
-        return ""
+        return unopened_port(task)
     listening = {*now.ports, *task.status.listening}
     if not (lost := fixed_ports(before.ports, before.declared) - listening):
         return ""

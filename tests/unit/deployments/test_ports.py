@@ -1,12 +1,15 @@
 """A published port that has answered goes on answering, and no address is dead in silence."""
 
 import pytest
+from msgspec.structs import replace
 
 from cluster.objects import Task
+from cluster.objects.service import Served
 from cluster.values.stack_label import EXPOSE
 from manager.dispatcher.dataplane import DataplaneIndex
 from manager.store import Event
-from tests.unit.deployments.live import PATH, Json, Live, service
+from tests.unit.deployments.following import problems
+from tests.unit.deployments.live import PATH, Json, Live, remove, service
 from tests.unit.deployments.shop import preview
 
 
@@ -201,3 +204,53 @@ async def test_a_check_behind_the_stacks_proxy_gets_its_host_name(live: Live) ->
     await live.deploy(app, service("proxy", Spec={"Labels": route}))
     (task,) = live.view.tasks_of_service(live.service("app").id)
     assert (task.expectation.host, task.expectation.is_called) == ("shop.test", True)
+
+
+def with_data(name: str, image: str, **labels: str) -> Json:
+    mounts = [{"Type": "volume", "Source": "shop_data", "Target": "/data"}]
+    return service(name, image, Container={"Mounts": mounts}, Spec={"Labels": labels})
+
+
+@pytest.mark.parametrize(("name", "is_removed"), [("db", True), ("kv", True), ("kv", False)])
+async def test_a_service_succeeds_the_one_that_served_its_data(
+    live: Live, name: str, is_removed: bool
+) -> None:
+    await live.deploy(with_data("db", "v1", **{EXPOSE: "80"}))
+    if is_removed:
+        await remove(live)
+    release = await live.post(with_data(name, "slow", **{EXPOSE: "80"}), Prune=True)
+    await live.run(24)
+    assert live.starts[name, "slow"]
+    assert not any(task.running for task in live.view.all(Task))
+    assert (await live.ended(release))["Status"] == "deployed"
+
+
+async def test_a_first_start_with_data_is_replaced_only_after_a_cancel(live: Live) -> None:
+    await live.post(with_data("db", "deaf", **{"shoal.ready.ports": "80"}))
+    await live.run(3)
+    assert (await live.api.ok("GET", f"{PATH}/1"))["Steps"][-1]["Upgrading"]
+    with pytest.raises(AssertionError, match="shoal cancel --stack shop"):
+        await live.post(with_data("db", "v2"), Supersede=True)
+    await live.api.ok("POST", f"{PATH}/1/cancel")
+    await live.run(1)
+    release = await live.deploy(with_data("db", "v2"))
+    assert release["Status"] == "deployed"
+    assert "can damage the data" in str(release["Warnings"])
+
+
+@pytest.mark.parametrize(("first", "failing"), [("crash1", ["shop_web"]), ("deaf", ["shop_web"]), ("v1", [])])
+async def test_the_way_back_to_an_unproven_version_is_watched(
+    live: Live, first: str, failing: list[str]
+) -> None:
+    live.amend = lambda task, _: task.status
+    await live.post(service("web", first, Spec={"Labels": {"shoal.ready.ports": "80"}}))
+    await live.run(1)
+    posted = await live.post(service("web", "crash2"), Supersede=True)
+    live.amend = lambda _, status: status
+    assert (await live.ended(posted)).get("Failing", []) == failing
+
+
+async def test_a_wait_that_was_given_up_is_told(live: Live) -> None:
+    live.amend = lambda _, status: replace(status, served=Served(awaited_in_vain=80))
+    assert "nothing listens on port 80" in (await live.deploy(with_data("db", "deaf")))["Message"]
+    assert any("nothing listens on port 80" in each.text for each in (await problems(live)).values())

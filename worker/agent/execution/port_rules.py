@@ -31,6 +31,8 @@ LONG_TIMEOUT = 60 * SECOND
 """An unchanged image gets this long for what a new one would require. Perhaps only a leader listens."""
 FIRST_TIMEOUT = 5 * SECOND
 """A task that may be a worker gets this long to open its service's first port."""
+SETUP_TIMEOUT = 300 * SECOND
+"""A server gets this long to set up its data and open its first port."""
 
 
 class Sockets(NamedTuple):
@@ -75,6 +77,8 @@ class PortRules:
     task: Task
     of_image: frozenset[int] = frozenset()
     has_health_check: bool = False
+    runs_own_program: bool = False
+    writes_own_volume: bool = False
 
     @property
     def declared(self) -> tuple[int, ...]:
@@ -167,6 +171,9 @@ class PortRules:
         called = self.of_image if expectation.is_called else self.of_image & outer
         if expected := called.union(exposed_ports(self.task.service_labels)) - unused:
             yield Wait(sorted(expected), PORT_TIMEOUT, or_elsewhere=True, rejects_loopback=True)
+        if expectation.sets_up_data and self.runs_own_program:
+            of_server = self.of_image if self.writes_own_volume else called
+            yield Wait(sorted(of_server), SETUP_TIMEOUT if of_server else 0, or_elsewhere=True)
         # An early health check can disturb a server's initialisation, as RabbitMQ's does.
         if possible := expected.union(outer, self.of_image if self.has_health_check else ()) - unused:
             yield Wait(sorted(possible), FIRST_TIMEOUT)

@@ -21,6 +21,7 @@ from netplane.kernel import netns
 from netplane.kernel.listening import Bound, tcp_listeners
 from netplane.plane import NetPlane
 from worker.agent.execution.port_rules import (
+    FIRST_TIMEOUT,
     LONG_TIMEOUT,
     PORT_TIMEOUT,
     Missing,
@@ -106,6 +107,13 @@ def _not_accepting(rules: PortRules, look: _Look, tried: Collection[int], quiet:
         if quiet < PORT_TIMEOUT:
             return Obstacle(TaskReason.WARMING_UP, text)
     return None
+
+
+def _awaited_in_vain(rules: PortRules, sockets: Sockets) -> int:
+    """Return the port that a first task with data was expected to open, and has not; or 0."""
+    expectation = rules.task.expectation
+    missing = rules.missing(sockets) if expectation and expectation.sets_up_data else None
+    return missing.port if missing and missing.limit != FIRST_TIMEOUT else 0
 
 
 def _pause(waited: int) -> int:
@@ -223,7 +231,12 @@ class TaskPorts:
         ports = tuple(sorted((*known.ports, *own)[:MAX_PORTS]))
         if ports != known.ports:
             self._last_opened[task.id] = self._clock.now()
-        return Served(ports=ports, declared=declared, in_volume=known.in_volume or look.sockets.in_volume)
+        return Served(
+            ports=ports,
+            declared=declared,
+            in_volume=known.in_volume or look.sockets.in_volume,
+            awaited_in_vain=0 if ports else _awaited_in_vain(program.rules, look.sockets),
+        )
 
     async def _look(self, program: Program) -> _Look:
         task = program.rules.task

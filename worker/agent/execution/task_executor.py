@@ -52,6 +52,7 @@ from worker.agent.execution.node_access import Access, granted, wants_devices
 from worker.agent.execution.port_rules import PortRules, Sockets, is_observed
 from worker.agent.execution.ports import Program, TaskPorts
 from worker.agent.execution.readiness import readiness_of
+from worker.agent.execution.roles import runs_own_program, writes_own_volume
 from worker.agent.execution.task_images import TaskImages, credential
 from worker.agent.execution.template import Template
 from worker.agent.executor import (
@@ -68,6 +69,7 @@ from worker.agent.executor import (
 )
 from worker.containers.one_offs import OneOffs
 from worker.images.model import Image
+from worker.images.oci.config import ImageConfig
 from worker.images.store import ImageStore
 from worker.interface_options import interface_options
 from worker.logs.rotation import bounded
@@ -283,10 +285,17 @@ class TaskExecutor:
             return Program(PortRules(task))
         if not is_observed(task):
             return Program(PortRules(task), state.started_at)
-        exposed: list[int] = []
+        image = ImageConfig()
         with suppress(NotFound):  # the image was removed by force
-            exposed = tcp_ports(self.images.get(config.image_id).config.exposed_ports)
-        rules = PortRules(task, frozenset(exposed), config.healthcheck is not None)
+            image = self.images.get(config.image_id).config
+        rules = PortRules(
+            task,
+            frozenset(tcp_ports(image.exposed_ports)),
+            has_health_check=config.healthcheck is not None,
+            # In the host's network, a server may well listen on loopback alone.
+            runs_own_program=config.netns is not None and runs_own_program(image, config.args),
+            writes_own_volume=writes_own_volume(image, task.spec.mounts),
+        )
         folders = tuple(mount.target for mount in task.spec.mounts if mount.source)
         return Program(rules, state.started_at, state.pid, folders)
 
