@@ -194,7 +194,7 @@ class StepReport(_Message, frozen=True):
 class Serving(_Message, frozen=True):
     """So many tasks of a service with a route or a published port take traffic now.
 
-    `Answered`: its route answered Shoal's own request at the release's end.
+    `Answered`: its route answered Shoal's own request, and the release has not seen it fail since.
     """
 
     service: str

@@ -112,8 +112,6 @@ class Deployment(StoreObject, frozen=True):
     doubted: dict[str, RouteDoubt] = {}
     probed: dict[str, int] = {}
     """The routes gave these HTTP statuses when it began. All three are by service id."""
-    answered: tuple[str, ...] = ()
-    """The services with these ids answered probes at its end: well, unless they are `failing`."""
     kept: tuple[str, ...] = ()
     """Its rollback has left the services of these names on the new version, for their data's sake."""
     failing: tuple[str, ...] = ()

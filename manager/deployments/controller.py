@@ -4,14 +4,13 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from cluster.objects import Cluster, Deployment, DeploymentStep, Node, Service, Task
 from cluster.protocol.usage import Probe
-from cluster.seams import Clock, Random
+from cluster.seams import SECOND, Clock, Random
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
 from manager.controller.retries import Write
 from manager.deployments.afterwards import WATCHED, trim, watch
 from manager.deployments.context import Context
 from manager.deployments.decide import Term, abandon, decide
-from manager.deployments.judging.later_probes import keep_probing
 from manager.deployments.judging.routes import Traffic
 from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.releases import history, newest
@@ -22,6 +21,8 @@ from manager.store import Event, Store, View
 from manager.store.tables import stack_of
 
 _IN_A_TURN = 16
+_COUNT_INTERVAL = 10 * SECOND
+"""After a release, requests are counted this often for a while, so that errors soon become a problem."""
 
 AskRoutes = Callable[[Collection[str], Mapping[str, Probe]], Heard]
 """As `Dispatcher.answers`."""
@@ -110,7 +111,8 @@ class Deployer(Controller):
         else:
             plan = watch(view, releases[0], now, may_resume=not predates_recovery)
             plan.merge(trim(view, releases, now))
-            keep_probing(view, releases, traffic, is_new=now < releases[0].ended_at + WATCHED)
+            if releases[0].routes and now < releases[0].ended_at + WATCHED:
+                traffic.next_look = _COUNT_INTERVAL
         if traffic.next_look:
             plan.wake(now + traffic.next_look, traffic.next_look)
             self._questions.append(traffic)

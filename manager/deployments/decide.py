@@ -69,9 +69,7 @@ def decide(view: View, context: Context, term: Term) -> Plan:
     if ending is not None:
         ending = endings.with_lost_ports(view, deployment, ending)
         status, message, kept, failing = endings.with_running_migrations(view, deployment, ending)
-        ended = replace(
-            deployment, kept=kept, failing=failing, doubted={}, answered=tuple(decision.routes.answered)
-        )
+        ended = replace(deployment, kept=kept, failing=failing, doubted={})
         decision.plan.do(SetStatus(ended, status, message, context.now))
     return decision.plan
 
@@ -94,7 +92,7 @@ class _Decision:
         self.plan = Plan()
         self._view, self._context, self._term, self._deployment = view, context, term, context.deployment
         self._deadlines = Deadlines(self.plan, view, context, term.stopwatch)
-        self.routes = RouteWatch(view, context.deployment, term.stopwatch, term.traffic)
+        self._routes = RouteWatch(view, context.deployment, term.stopwatch, term.traffic)
 
     def await_storing(self) -> Ending | None:
         begun_in_this_term = self._deployment.created_version > self._term.version
@@ -115,8 +113,8 @@ class _Decision:
 
     def roll_out(self) -> Ending | None:
         view, deployment = self._view, self._deployment
-        if self.routes.needs_baseline():
-            if noted := self.routes.baseline():
+        if self._routes.needs_baseline():
+            if noted := self._routes.baseline():
                 self.plan.do(NoteRoutes(noted))
             return None
 
@@ -132,7 +130,7 @@ class _Decision:
         if survey.upgrading and not self._deadlines.awaits_upgrades(survey):
             return endings.during_upgrade(survey, survey.upgrading)
 
-        verdict = self.routes.verdict(survey)
+        verdict = self._routes.verdict(survey)
         if upgrading := [failure.step for failure in verdict.failures if failure.upgrading]:
             return endings.during_upgrade(survey, upgrading)
         self._blame(survey, verdict.failures)
@@ -158,7 +156,7 @@ class _Decision:
                 self.plan.do(Write(self._context, step, back=True))
 
         has_written = any(step.since and step.object_kind is not StepKind.IMAGE for step in survey.steps)
-        verdict = self.routes.verdict(survey) if has_written else Verdict()
+        verdict = self._routes.verdict(survey) if has_written else Verdict()
         self._note_doubts(verdict)
         if survey.upgrading:  # the other steps may be waiting for that service
             waits = self._deadlines.awaits_upgrades(survey)

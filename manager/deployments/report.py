@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import ChangeReport, Progress, Release, Serving, StepReport
 from cluster.objects import Deployment, DeploymentStep, Service
-from cluster.objects.deployment import DeploymentStatus, RouteDoubt, StepState
+from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState, StepState
 from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
 from manager.data.overlap import finishing_notes
@@ -82,11 +82,16 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
         way_out=way_out(view, deployment),
         steps=with_backup_step(view, deployment, reports, now),
         serving=[
-            replace(serving(view, each, now), answered=each.id in deployment.answered) for each in public
+            replace(serving(view, each, now), answered=_has_answered(deployment, each)) for each in public
         ],
         stopped=[each.spec.name for each in public if each.stopped],
         moving=[each.spec.name for each in public if is_moving(view, each)],
     )
+
+
+def _has_answered(deployment: Deployment, service: Service) -> bool:
+    worked = deployment.routes.get(service.id) is RouteState.WORKING
+    return worked and service.spec.name not in deployment.failing
 
 
 def _with_answer(view: View, standing: Standing) -> Standing:

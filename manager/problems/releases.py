@@ -9,7 +9,6 @@ from cluster.objects.notifications import Told
 from cluster.seams import SECOND
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
-from manager.deployments.judging.later_probes import expected_to_answer, lasting_fault
 from manager.deployments.judging.way_out import way_out
 from manager.deployments.kinds.services import interference
 from manager.deployments.releases import history, in_force, last_good, newest
@@ -53,9 +52,9 @@ UNDONE = _kind(
 ANSWERS_ERRORS = service_kind(
     "route-errors",
     level=Level.CRITICAL,
-    meaning="A service's tasks run, and most requests to its routes get a server error (5xx) or hang.",
+    meaning="A service's tasks run, and most requests to its routes get a server error (5xx).",
     cure=f"`shoal service logs NAME` may say why. {_WAY_BACK}",
-    ended="The routes of service {subject} no longer answer mostly with server errors, or hang.",
+    ended="The routes of service {subject} no longer answer mostly with server errors.",
     hold=30 * SECOND,
     explained=False,
 )
@@ -85,13 +84,10 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     # Errors from before the present tasks or the last release say nothing about them.
     answers = snapshot.observed.answers[service.id].since(min(task.running_at for task in standing.running))
     requests = answers.latest(_LATEST_REQUESTS, heard_after=releases[0].ended_at if releases else 0)
-    name = service.spec.name
-    if requests.failed >= _MIN_ERRORS and mostly_fail(requests):
-        text = f"Service {name} answers most requests with a server error (5xx)."
-    elif (fault := lasting_fault(answers)) and service.id in expected_to_answer(snapshot.view, releases):
-        text = f"Service {name} {fault}."
-    else:
+    if requests.failed < _MIN_ERRORS or not mostly_fail(requests):
         return None
+    name = service.spec.name
+    text = f"Service {name} answers most requests with a server error (5xx)."
     advice = f"`shoal service logs {name}` may say why."
     if release := in_force(releases):
         text += f" Stack {stack} runs release {release.number}."

@@ -19,6 +19,8 @@ from worker.model.task_ids import container_id
 
 _TIMEOUT_SECONDS = 15.0
 """This is long, so that a page on an overloaded machine is not taken for one that hangs."""
+_ABANDON_SECONDS = 45.0
+"""An overdue request stays open this long. Then it may be lost, and a release has time for one more."""
 _BODY_SECONDS = 1.0
 _SAMPLE_DELAY_SECONDS = 0.5
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])")
@@ -30,6 +32,7 @@ class Prober:
     def __init__(self, clock: Clock, send: Callable[[Probe], Awaitable[int]]) -> None:
         self._clock, self._send = clock, send
         self._running: dict[str, asyncio.Task[ProbeResult]] = {}
+        self._open_requests: dict[Probe, asyncio.Task[int]] = {}
 
     async def results(self, probes: Mapping[str, Probe]) -> dict[str, ProbeResult]:
         """Begin these probes, and return the results that are new since the last call, by service id."""
@@ -43,11 +46,23 @@ class Prober:
     async def stop(self) -> None:
         """Cancel the probes that are under way."""
         running, self._running = self._running, {}
-        await cancel_and_wait(*running.values())
+        await cancel_and_wait(*running.values(), *self._open_requests.values())
 
     async def _run(self, probe: Probe) -> ProbeResult:
-        sent_at = self._clock.monotonic()
-        return ProbeResult(await self._send(probe), sent_at)
+        """A server works on even if its client leaves, so further requests would pile up on a slow page.
+        While an overdue request is open, a probe therefore only waits for that one."""
+        sent_at, is_overdue = self._clock.monotonic(), probe in self._open_requests
+        if not is_overdue:
+            self._open_requests[probe] = asyncio.create_task(self._request(probe), name="route request")
+        request = self._open_requests[probe]
+        await asyncio.wait([request], timeout=_TIMEOUT_SECONDS)
+        return ProbeResult(request.result() if request.done() and not is_overdue else NO_ANSWER, sent_at)
+
+    async def _request(self, probe: Probe) -> int:
+        try:
+            return await self._send(probe)
+        finally:
+            del self._open_requests[probe]
 
     def _take_results(self) -> dict[str, ProbeResult]:
         ended = [id for id, task in self._running.items() if task.done()]
@@ -75,7 +90,7 @@ async def status_of(connection: socket.socket, probe: Probe) -> int:
     loop, start = asyncio.get_running_loop(), b""
     connection.setblocking(False)
     try:
-        async with asyncio.timeout(_TIMEOUT_SECONDS) as timeout:
+        async with asyncio.timeout(_ABANDON_SECONDS) as timeout:
             await loop.sock_connect(connection, ("127.0.0.1", probe.port))
             await loop.sock_sendall(connection, request.encode())
             # Read to the end, as servers log an error if their client leaves early.

@@ -18,7 +18,6 @@ from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState, Stage, StepKind, StepState
 from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, RequestUsage
 from cluster.seams import MILLISECOND, SECOND
-from cluster.spec import ServiceSpec
 from cluster.volumes.task_data import data_of_spec
 from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_while_listening
 from manager.deployments.judging.deadlines import START_TIMEOUT, TIMEOUT, stopping_tasks
@@ -75,7 +74,7 @@ class Verdict(NamedTuple):
     warnings: Sequence[str] = ()
 
 
-class RouteFault(NamedTuple):
+class _Fault(NamedTuple):
     """This keeps a route from passing. It `is_proven` once enough requests have shown it."""
 
     text: str
@@ -88,8 +87,6 @@ class RouteWatch:
 
     def __init__(self, view: View, deployment: Deployment, stopwatch: Stopwatch, traffic: Traffic) -> None:
         self._view, self._deployment, self._stopwatch, self._traffic = view, deployment, stopwatch, traffic
-        self.answered: list[str] = []
-        """`verdict` fills this in, for the deployment's field of the same name."""
 
     def needs_baseline(self) -> bool:
         """Return whether the deployment has routes to watch, and has yet to note which of them work."""
@@ -113,7 +110,7 @@ class RouteWatch:
             if probes := answers.since(self._traffic.now - elapsed).probes:
                 probed[id] = probes[-1][1]
             elif elapsed < _FIRST_PROBE_TIMEOUT:
-                request_probe(self._view, id, self._traffic)
+                self._probe(step)
             requests = answers.latest(ENOUGH_REQUESTS, heard_after=last_release)
             states[id] = _state_before(requests, probed.get(id, NO_ANSWER))
             # The errors that visitors get from a stopped site say nothing about its version.
@@ -164,16 +161,12 @@ class RouteWatch:
         id, now, wait = step.object_id, self._traffic.now, f"errors {step.id}"
         answers = self._traffic.heard.answers.get(id, Answers()).since(now - watched_for)
         statuses = [status for _, status in answers.probes[-MIN_ERRORS:]]
-        request_probe(self._view, id, self._traffic)
+        self._probe(step)
         fault = _fault_of_requests(answers)
         if id in self._traffic.probes and self._deployment.routes[id] is not RouteState.UNPROBED:
             # Only the watch's second half shows that visitors are served: old tasks finish requests, too.
-            of_probes = fault_of_probes(statuses, answers.since(now - watched_for // 2))
+            of_probes = _fault_of_probes(statuses, answers.since(now - watched_for // 2))
             fault = fault if fault and fault.is_proven else of_probes or fault
-        # A server error beside which the route passes is only that page's, and says nothing later on.
-        is_failing = fault is not None and fault.is_proven
-        if statuses and statuses[-1] > NO_ANSWER and (is_failing or not is_bad_status(statuses[-1])):
-            self.answered.append(id)
         if fault is None:
             self._stopwatch.stop(wait)
             if not self._has_counted(watched_for, MIN_COUNTED):
@@ -211,21 +204,20 @@ class RouteWatch:
             return TIMEOUT, True
         return START_TIMEOUT, False
 
-
-def request_probe(view: View, service_id: str, traffic: Traffic) -> None:
-    """Ask for a probe of the service's first route that takes plain HTTP requests, if a task serves."""
-    service, task = view.get(Service, service_id), _newest_serving(view, service_id)
-    routes = http_routes(service.spec) if service else ()
-    route = next((e for e in routes if e.hosts and e.protocol == HTTP1 and not e.redirect), None)
-    if route is not None and task is not None:
-        traffic.probes[service_id] = Probe(
-            node_id=task.node_id,
-            task_id=task.id,
-            port=route.port,
-            host=route.hosts[0].replace("*", "www"),
-            path="/" if route.strip_prefix else route.path,
-            scheme="https" if route.tls else "http",
-        )
+    def _probe(self, step: DeploymentStep) -> None:
+        """Ask for a probe of the service's first route that takes plain HTTP requests, if a task serves."""
+        service, task = self._view.get(Service, step.object_id), serving_task(self._view, step)
+        routes = http_routes(service.spec) if service else ()
+        route = next((e for e in routes if e.hosts and e.protocol == HTTP1 and not e.redirect), None)
+        if route is not None and task is not None:
+            self._traffic.probes[step.object_id] = Probe(
+                node_id=task.node_id,
+                task_id=task.id,
+                port=route.port,
+                host=route.hosts[0].replace("*", "www"),
+                path="/" if route.strip_prefix else route.path,
+                scheme="https" if route.tls else "http",
+            )
 
 
 def has_to_work(view: View, deployment: Deployment, step: DeploymentStep) -> bool:
@@ -237,28 +229,15 @@ def has_to_work(view: View, deployment: Deployment, step: DeploymentStep) -> boo
 
 def serving_task(view: View, step: DeploymentStep) -> Task | None:
     """Return the newest task of a step's service that takes traffic."""
-    return _newest_serving(view, step.object_id)
-
-
-def _newest_serving(view: View, service_id: str) -> Task | None:
-    tasks = view.tasks_of_service(service_id)
+    tasks = view.tasks_of_service(step.object_id)
     serving = (task for task in tasks if task.running and task.status.fit and not on_down_node(view, task))
     return max(serving, key=lambda task: task.created_version, default=None)
 
 
 def _is_watched(step: DeploymentStep) -> bool:
-    return step.service is not None and not step.follows and is_judged(step.service)
-
-
-def is_judged(spec: ServiceSpec) -> bool:
-    """Return whether a service has routes, and is judged by their answers."""
-    goes_on_anyway = spec.update_config is not None and spec.update_config.failure_action == "continue"
-    return bool(http_routes(spec)) and not goes_on_anyway
-
-
-def is_bad_status(status: int) -> bool:
-    """Return whether a probe has got a server error, or no answer."""
-    return status == NO_ANSWER or status >= 500
+    if step.service is None or step.follows or not http_routes(step.service):
+        return False
+    return step.service.update_config is None or step.service.update_config.failure_action != "continue"
 
 
 def _state_before(requests: RequestUsage, probed: int) -> RouteState:
@@ -269,17 +248,17 @@ def _state_before(requests: RequestUsage, probed: int) -> RouteState:
     return RouteState.UNPROBED if probed in (NO_ANSWER, NOT_SENT) else RouteState.WORKING
 
 
-def _fault_of_requests(answers: Answers) -> RouteFault | None:
+def _fault_of_requests(answers: Answers) -> _Fault | None:
     requests = answers.latest(ENOUGH_REQUESTS)
     if not mostly_fail(requests) or _has_recovered(answers):
         return None
     evidence = f"{requests.failed} of its last {requests.requests} requests have failed"
-    return RouteFault(f"answers with server errors (5xx): {evidence}", requests.failed >= MIN_ERRORS)
+    return _Fault(f"answers with server errors (5xx): {evidence}", requests.failed >= MIN_ERRORS)
 
 
-def fault_of_probes(statuses: Sequence[int], lately: Answers) -> RouteFault | None:
+def _fault_of_probes(statuses: Sequence[int], lately: Answers) -> _Fault | None:
     """A probe has to end well. One that ends badly is outweighed by enough visitors who are served."""
-    are_bad = [is_bad_status(status) for status in statuses]
+    are_bad = [status == NO_ANSWER or status >= 500 for status in statuses]
     visits = lately.latest(ENOUGH_REQUESTS)
     serves_visitors = visits.requests >= ENOUGH_REQUESTS and not mostly_fail(visits)
     if statuses and (serves_visitors or not are_bad[-1]):
@@ -287,7 +266,7 @@ def fault_of_probes(statuses: Sequence[int], lately: Answers) -> RouteFault | No
     text = "does not answer Shoal's own GET requests"
     if statuses and statuses[-1] != NO_ANSWER:
         text = f"answers with server errors (5xx): Shoal's own GET requests get status {statuses[-1]}"
-    return RouteFault(text, sum(are_bad) >= MIN_ERRORS, of_probes=True)
+    return _Fault(text, sum(are_bad) >= MIN_ERRORS, of_probes=True)
 
 
 def _await_reports(step: DeploymentStep, waited: int) -> Verdict:

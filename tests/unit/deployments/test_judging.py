@@ -162,33 +162,19 @@ async def test_a_new_rejection_is_a_warning(live: Live, old: int, new: int, warn
     assert (result.status.exit_code, len(result.warnings)) == (0, warnings)
 
 
-@pytest.mark.parametrize("is_long_poll", [False, True])
-async def test_a_later_hang_is_a_problem_unless_the_route_never_answered(
-    live: Live, is_long_poll: bool
-) -> None:
-    ingress = Ingress(live, 0)
-    ingress.status = lambda: NO_ANSWER if is_long_poll else 200
-    await ingress.open(*site("v1"))
-    await live.deploy(*site("v2"))
-    await skip(live, 700)
-    await live.elect()
-    ingress.status = lambda: NO_ANSWER
-    await skip(live, 200)
-    told = await route_errors(live)
-    for text in ("does not answer", "runs release 2", "`shoal rollback --stack shop`"):
-        assert (text in told) is not is_long_poll
-    ingress.status = lambda: 200
-    await skip(live, 20)
-    assert not await route_errors(live)
+async def test_no_probe_follows_a_deployment(live: Live) -> None:
+    await Ingress(live, 0).open(*site("v1"))
+    await live.run(3)
+    before = live.ask_routes((), {}).answers
+    await skip(live, 100)
+    assert live.ask_routes((), {}).answers == before
 
 
 async def test_a_site_is_called_up_only_when_it_has_answered(live: Live) -> None:
     await Ingress(live, 0).open(*site("bad"))
-    assert "get status 500" in await route_errors(live)
     result, _ = await deploy(live, *site("bad2"))
     assert any("does NOT work yet" in warning for warning in result.warnings)
     await live.deploy(*site("v1"))
-    assert not await route_errors(live)
     result, _ = await deploy(live, *site("bad"))
     assert (
         "The site is up: shop_proxy with 1 of 1 tasks.\nRunning (answers not checked): shop_" in result.error

@@ -47,6 +47,25 @@ async def test_a_slow_answer_comes_with_a_later_sample() -> None:
     assert await prober.results({}) == {}
 
 
+async def test_requests_do_not_pile_up_on_a_slow_page(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("worker.agent.route_probes._TIMEOUT_SECONDS", 0.001)
+    answer, probes = asyncio.Future[int](), {"web": Probe("node", "task", 80, "shop.test")}
+    send = Mock(return_value=answer)
+    prober = Prober(ManualClock(), send)
+
+    async def status() -> int:
+        results = await prober.results(probes)
+        while not results:
+            await settle()
+            results = await prober.results({})
+        return results["web"].status
+
+    assert ([await status() for _ in range(3)], send.call_count) == ([NO_ANSWER] * 3, 1)
+    answer.set_result(200)
+    await settle()
+    assert (await status(), send.call_count) == (200, 2)
+
+
 def test_nothing_waits_for_the_probe_of_an_older_node() -> None:
     usages = Usages(clock := ManualClock())
     usages.probe("web", Probe("node", "task", 80, "shop.test"))
