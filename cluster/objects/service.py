@@ -104,6 +104,7 @@ class Served(Record, frozen=True):
     does. So a successor can tell that one of these has dropped it."""
     in_volume: bool = False  # it listened on a Unix socket in a volume or bound folder
     awaited_in_vain: int = 0  # a first task with data counts as ready without this port, or any other
+    has_health_check: bool = False  # only the node knows the check of an image
 
 
 class Service(StoreObject, frozen=True, metaclass=Adaptable):

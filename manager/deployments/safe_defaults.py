@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from cluster.api.deployments import SAFE
 from cluster.extensions import discovery
 from cluster.extensions.http import http_routes
-from cluster.extensions.readiness import OBSERVES_PORTS, PORTS, ready_ports, routed_ports
+from cluster.extensions.readiness import OBSERVES_PORTS, PORTS, published_targets, ready_ports, routed_ports
 from cluster.extensions.registry import OPTIONS
 from cluster.extensions.storage.data import GUARD
 from cluster.extensions.task_ends import HEALTH_ACTION, RESTART_LOST
@@ -59,6 +59,7 @@ def with_safe_defaults(
         return _labelled(spec, _supported(view, labels))
     spec = _with_updates(_labelled(spec, _supported(view, {**labels, RESTART_LOST: "always"})), called)
     needed = routed_ports(spec) | {port for claim, port in _targets(spec).items() if claim in answered}
+    needed |= _replacing_targets(view, old, spec) if old else set()
     proven = _listening(view, old) | routed_ports(old.spec) if old else routed_ports(spec)
     if old is not None and is_safe([old]) and needed <= proven:
         same = _labelled_as(spec, old.spec)
@@ -115,6 +116,16 @@ def answering(view: View, services: Iterable[Service]) -> frozenset[str]:
 def _targets(spec: ServiceSpec) -> dict[str, int]:
     tcp = (port for port in spec.ports if port.protocol in ("", "tcp"))
     return {port_claim(port): port.target_port for port in tcp if port.published_port}
+
+
+def _replacing_targets(view: View, old: Service, spec: ServiceSpec) -> set[int]:
+    """Return the newly published container ports that take the place of ports that answer.
+
+    If more are added than removed, any of them may be one that seldom listens, such as a debugger's.
+    """
+    before, now = published_targets(old.spec), published_targets(spec)
+    removed, added = (before - now) & _listening(view, old), now - before
+    return added if len(added) <= len(removed) else set()
 
 
 def _listening(view: View, service: Service) -> set[int]:

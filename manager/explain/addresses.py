@@ -11,7 +11,7 @@ from cluster.extensions.affinity import affinity
 from cluster.extensions.autoscaling import scaling
 from cluster.extensions.http import http_routes
 from cluster.extensions.publish import is_interface, places
-from cluster.extensions.readiness import PORTS, outer_ports
+from cluster.extensions.readiness import PORTS, outer_ports, published_targets, readiness
 from cluster.extensions.registry import OPTIONS
 from cluster.objects import Node, Service
 from cluster.spec import PortConfig
@@ -45,6 +45,8 @@ class Addresses(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"
     warnings: list[str]
     domain: str = ""
     """This is the base domain, while the ingress is enabled, and serves or has the stack's routes."""
+    unchecked: list[str] = []
+    """In a safe stack without routes, these published services have no health or readiness check."""
 
 
 def addresses(view: View, stack: str, board: Board | None = None) -> Addresses:
@@ -58,7 +60,15 @@ def addresses(view: View, stack: str, board: Board | None = None) -> Addresses:
     ingress = ingress_of(view.cluster())
     routed = any(http_routes(each.spec) for each in services)
     domain = ingress.domain if ingress.enabled and (routed or serves_http(view)) else ""
-    return Addresses(list(unique), [*stack_warnings(view, services, board), *dead], domain)
+    unchecked = [] if routed else [each.spec.name for each in services if _is_unchecked(view, each)]
+    return Addresses(list(unique), [*stack_warnings(view, services, board), *dead], domain, unchecked)
+
+
+def _is_unchecked(view: View, service: Service) -> bool:
+    if not published_targets(service.spec) or readiness(service.spec.labels):
+        return False
+    observed = (task.status.served for task in view.tasks_of_service(service.id) if task.running)
+    return any(served is not None and not served.has_health_check for served in observed)
 
 
 def _unanswered(view: View, service: Service) -> str:

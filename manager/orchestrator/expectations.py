@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
 from cluster.extensions.http import HttpRoute, http_routes
-from cluster.extensions.readiness import readiness
+from cluster.extensions.readiness import published_targets, readiness
 from cluster.objects import DataClaim, Service, Task
 from cluster.objects.deployment import DeploymentStatus, RouteState
 from cluster.objects.service import Served
@@ -107,8 +107,9 @@ def _program(spec: ServiceSpec) -> tuple[str, ...]:
 
 
 def _has_unchanged_proxy(view: View, service: Service) -> bool:
-    """Return whether the running deployment leaves the service's routed dependents alone, and one works.
+    """Return whether the running deployment leaves the service's proxies alone, and one works.
 
+    Its proxies are its dependents with a route, or else those with a published port.
     Only a service that starts first counts: there the old task serves on while the new one is held back.
     """
     config, stack = service.spec.update_config, (service.spec.labels or {}).get(STACK, "")
@@ -116,9 +117,14 @@ def _has_unchanged_proxy(view: View, service: Service) -> bool:
     deployment = next(running, None)
     if deployment is None or deployment.restores or config is None or config.order != "start-first":
         return False
-    names = {spec.name for spec in _callers(view, service) if _routes(spec)}
+    callers = _callers(view, service)
+    routed = {spec.name for spec in callers if _routes(spec)}
+    names = routed or {spec.name for spec in callers if published_targets(spec)}
     proxies = [step for step in view.steps_of(deployment.id) if step.service and step.name in names]
-    works = any(deployment.routes.get(step.object_id) is RouteState.WORKING for step in proxies)
+    works = any(
+        deployment.routes.get(step.object_id) is RouteState.WORKING if routed else step.was_ready
+        for step in proxies
+    )
     return works and not any(step.changed for step in proxies)
 
 

@@ -3,12 +3,14 @@
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from cluster.extensions.depends_on import depends_on, whole_name
 from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.objects.notifications import Told
 from cluster.seams import SECOND
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
+from manager.deployments.judging.routes import suspects
 from manager.deployments.judging.way_out import way_out
 from manager.deployments.kinds.services import interference
 from manager.deployments.releases import history, in_force, last_good, newest
@@ -81,16 +83,25 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     releases = history(snapshot.view, stack)
     if not standing.running or standing.http_faults or (releases and releases[0].status.active):
         return None  # another problem names the cause, or the deployment judges the route
-    # Errors from before the present tasks or the last release say nothing about them.
-    answers = snapshot.observed.answers[service.id].since(min(task.running_at for task in standing.running))
+    # Errors from before the last release, or the present tasks of what a request needs, are out of date.
+    needed = _with_dependencies(snapshot.view, service)
+    started_at = max(_running_since(snapshot.view, each) for each in needed)
+    answers = snapshot.observed.answers[service.id].since(started_at)
     requests = answers.latest(_LATEST_REQUESTS, heard_after=releases[0].ended_at if releases else 0)
     if requests.failed < _MIN_ERRORS or not mostly_fail(requests):
         return None
     name = service.spec.name
     text = f"Service {name} answers most requests with a server error (5xx)."
     advice = f"`shoal service logs {name}` may say why."
-    if release := in_force(releases):
+    if stopped := [each for each in needed[1:] if each.stopped]:
+        text += f" It depends on the stopped {_named(stopped)}."
+        names = " ".join(each.spec.name.removeprefix(f"{stack}_") for each in stopped)
+        advice = f"`shoal compose start {names}` starts {'them' if stopped[1:] else 'it'}."
+    elif release := in_force(releases):
         text += f" Stack {stack} runs release {release.number}."
+        if changed := _changed_behind(snapshot.view, release, service):
+            text += f" That release changed {changed}."
+            advice = f"`shoal service logs {changed}` or {advice}"
         is_unrepaired = release.status is not DeploymentStatus.DEPLOYED or releases[0].restores
         if is_unrepaired and (repairs := way_out(snapshot.view, releases[0])):
             advice = " ".join([advice, *repairs])
@@ -99,6 +110,29 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
             option = "" if release is releases[0] else f" --release {good.number}"
             advice += f" `shoal rollback --stack {stack}{option}` returns to release {good.number}."
     return of_service(service, ANSWERS_ERRORS, "answers", text, advice)
+
+
+def _with_dependencies(view: View, service: Service) -> list[Service]:
+    """Return a service, and then the servers of its stack that it depends on, directly or through others."""
+    found = [service]
+    for dependent in found:  # the list grows
+        for each in depends_on(dependent.spec.labels):
+            other = view.by_name(Service, whole_name(dependent.spec, each.name))
+            if other and other not in found and not is_job(other) and stack_of(other) == stack_of(service):
+                found.append(other)
+    return found
+
+
+def _running_since(view: View, service: Service) -> int:
+    return min((task.running_at for task in view.tasks_of_service(service.id) if task.running), default=0)
+
+
+def _changed_behind(view: View, release: Deployment, routed: Service) -> str:
+    """Return the service that the release would blame for a route's errors; "" if that is the route's own."""
+    steps = [step for step in view.steps_of(release.id) if not step.follows]
+    own = next((step for step in steps if step.object_id == routed.id), None)
+    names = [step.name for step in suspects(view, own, steps)] if own else []
+    return names[0] if names and routed.spec.name not in names else ""
 
 
 def _of_release(snapshot: Snapshot, release: Deployment) -> Problem | None:

@@ -128,7 +128,13 @@ ImageConfigJson = TypedDict(
 LocalImageJson = TypedDict("LocalImageJson", {"Config": ImageConfigJson}, total=False)
 AddressJson = TypedDict("AddressJson", {"Service": str, "URL": str, "EveryNode": bool})
 AddressesJson = TypedDict(
-    "AddressesJson", {"Addresses": list[AddressJson], "Warnings": list[str], "Domain": NotRequired[str]}
+    "AddressesJson",
+    {
+        "Addresses": list[AddressJson],
+        "Warnings": list[str],
+        "Domain": NotRequired[str],
+        "Unchecked": NotRequired[list[str]],
+    },
 )
 _Why = TypedDict("_Why", {"Why": list[str]})
 

@@ -276,6 +276,7 @@ class Preparation:
             path = f"/shoal/stacks/{self._project.name}/addresses"
             answer: AddressesJson = again(lambda: self._engine.get(path))
             result.addresses = answer["Addresses"]
+            result.unchecked = answer.get("Unchecked", [])
             result.warnings += [
                 *dns_warnings(result.addresses, answer.get("Domain", "")),
                 *answer["Warnings"],

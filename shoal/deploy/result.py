@@ -64,3 +64,5 @@ class Result(msgspec.Struct, rename="pascal"):
     """The deployment has this number among the stack's releases; 0: it has none."""
     kept: list[str] = []
     """The rollback has left these services on the new version."""
+    unchecked: list[str] = []
+    """Nothing has checked what these services answer at their published ports."""

@@ -132,7 +132,10 @@ def with_running_migrations(view: View, deployment: Deployment, ending: Ending) 
 
 def with_lost_ports(view: View, deployment: Deployment, ending: Ending) -> Ending:
     """Add to the message which ports the new tasks no longer serve. A rollback adds only what it kept."""
-    notes = _listed(lost_ports(view, deployment))
+    has_succeeded = (
+        ending.status in (DeploymentStatus.DEPLOYED, DeploymentStatus.CANARY) and not ending.failing
+    )
+    notes = _listed(lost_ports(view, deployment, has_succeeded=has_succeeded))
     return ending._replace(message="\n".join(filter(None, (ending.message, notes))))
 
 

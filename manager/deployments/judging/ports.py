@@ -1,22 +1,40 @@
 """A deployment names the ports that its new tasks no longer serve, as that may not be on purpose. Pure."""
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from cluster.extensions.readiness import fixed_ports
-from cluster.objects import Deployment, Task
+from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import StepState
+from cluster.objects.service import Served
 from manager.store import View
+from manager.task_versions import dirty
 
 
-def lost_ports(view: View, deployment: Deployment) -> Iterator[str]:
-    """Yield a line for each service with a task that counted as ready without a port of its predecessor."""
+class PortChange(NamedTuple):
+    """A new task lacks the `lost` ports. The release has taken back a declaration of the `withdrawn` ones."""
+
+    lost: set[int]
+    withdrawn: set[int]
+    listening: set[int]
+
+
+def lost_ports(view: View, deployment: Deployment, *, has_succeeded: bool) -> Iterator[str]:
+    """Yield a line for each service with a task that counted as ready without a port of its predecessor.
+
+    A declared change is on purpose, so it is named only as the possible cause of a failure.
+    """
     for step in view.steps_of(deployment.id):
-        if step.service is None or not step.since or step.state is StepState.UNDONE:
-            continue
-        tasks = view.tasks_of_service(step.object_id)
-        passed = (task for task in tasks if task.running_at and task.created_version > step.since_version)
-        if change := max(map(_port_change, passed), default=""):
-            yield f"service {step.name}: {change}"
+        change = port_change(view, deployment, step)
+        if change and (lost := change.lost - change.withdrawn if has_succeeded else change.lost):
+            instead = f"; it listens on {_listed(change.listening)}" if change.listening else ""
+            yield (
+                f"service {step.name}: the new version does not listen on port {_listed(lost)}, "
+                f"which the previous one served{instead}"
+            )
+        elif unopened := max(map(unopened_port, _new_tasks(view, step)), default=""):
+            yield f"service {step.name}: {unopened}"
 
 
 def unopened_port(task: Task) -> str:
@@ -30,15 +48,42 @@ def unopened_port(task: Task) -> str:
     )
 
 
-def _port_change(task: Task) -> str:
-    before, now = task.expectation.served if task.expectation else None, task.status.served
-    if before is None or now is None:
-        return unopened_port(task)
-    listening = {*now.ports, *task.status.listening}
-    if not (lost := fixed_ports(before.ports, before.declared) - listening):
-        return ""
-    instead = f"; it listens on {_listed(listening)}" if listening else ""
-    return f"the new version does not listen on port {_listed(lost)}, which the previous one served{instead}"
+def _new_tasks(view: View, step: DeploymentStep) -> list[Task]:
+    """Return the tasks of a step's version that have counted as ready, unless the step was undone."""
+    if step.service is None or not step.since or step.state is StepState.UNDONE:
+        return []
+    tasks = view.tasks_of_service(step.object_id)
+    return [task for task in tasks if task.running_at and task.created_version > step.since_version]
+
+
+def port_change(view: View, deployment: Deployment, step: DeploymentStep) -> PortChange | None:
+    """Return the change of the step's new task that has lost most ports; None if none has lost any."""
+    tasks = [task for task in view.tasks_of_service(step.object_id) if task.running_at]
+    # A version that has run before is only expected to serve what it did then, so ask the replaced one, too.
+    replaced = _served_by_all(step.before, tasks) if step.before and not deployment.restores else None
+    changes = [
+        _compare(before, task.status.served, task.status.listening)
+        for task in _new_tasks(view, step)
+        if task.status.served and task.expectation
+        for before in (task.expectation.served, replaced)
+        if before is not None
+    ]
+    return max((each for each in changes if each.lost), key=lambda each: len(each.lost), default=None)
+
+
+def _served_by_all(version: Service, tasks: Sequence[Task]) -> Served | None:
+    """Return the ports that the tasks of a version have in common. Any other may be a leader's."""
+    served = [task.status.served for task in tasks if task.status.served and not dirty(version, task, None)]
+    if not served:
+        return None
+    common = set(served[0].ports).intersection(*(each.ports for each in served))
+    return Served(ports=tuple(common), declared=served[0].declared)
+
+
+def _compare(before: Served, now: Served, outer: Sequence[int]) -> PortChange:
+    listening = {*now.ports, *outer}
+    withdrawn = set(Counter(before.declared) - Counter(now.declared))
+    return PortChange(fixed_ports(before.ports, before.declared) - listening, withdrawn, listening)
 
 
 def _listed(ports: set[int]) -> str:

@@ -21,6 +21,7 @@ from cluster.seams import MILLISECOND, SECOND
 from cluster.volumes.task_data import data_of_spec
 from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_while_listening
 from manager.deployments.judging.deadlines import START_TIMEOUT, TIMEOUT, stopping_tasks
+from manager.deployments.judging.ports import port_change
 from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey
 from manager.deployments.releases import history, services_of
@@ -175,7 +176,7 @@ class RouteWatch:
 
         is_silent = id in self._traffic.probes and not statuses
         unavailable = is_silent or any(status in _UNAVAILABLE for status in statuses)
-        limit, upgrading = self._error_limit(step, unavailable=unavailable)
+        limit, upgrading = self._error_limit(step, statuses, unavailable=unavailable)
         doubted_for = min(watched_for, self._stopwatch.elapsed(wait))
         doubt = RouteDoubt.UPGRADING if upgrading else RouteDoubt.ERRORS
         if doubted_for < limit:
@@ -192,7 +193,9 @@ class RouteWatch:
     def _has_counted(self, watched_for: int, duration: int) -> bool:
         return self._traffic.heard.has_counted(proxies(self._view), self._traffic.now - watched_for, duration)
 
-    def _error_limit(self, step: DeploymentStep, *, unavailable: bool) -> tuple[int, bool]:
+    def _error_limit(
+        self, step: DeploymentStep, statuses: Sequence[int], *, unavailable: bool
+    ) -> tuple[int, bool]:
         """Return how long a route may answer with errors, and whether its service may be upgrading data."""
         deployment = self._deployment
         if not unavailable or not has_to_work(self._view, deployment, step):
@@ -202,7 +205,18 @@ class RouteWatch:
         goes_forward = deployment.status is DeploymentStatus.RUNNING
         if goes_forward and may_upgrade_while_listening(step) and has_data(self._view, step):
             return TIMEOUT, True
+        if set(statuses) == {502} and self._has_lost_its_backend(step):
+            return ERROR_TIMEOUT, False
         return START_TIMEOUT, False
+
+    def _has_lost_its_backend(self, proxy: DeploymentStep) -> bool:
+        """Return whether a port has gone behind an unchanged proxy. Then its 502s are no slow start."""
+        view, deployment = self._view, self._deployment
+        return not proxy.changed and any(
+            port_change(view, deployment, step)
+            for step in suspects(view, proxy, view.steps_of(deployment.id))
+            if not (may_upgrade_while_listening(step) and has_data(view, step))
+        )
 
     def _probe(self, step: DeploymentStep) -> None:
         """Ask for a probe of the service's first route that takes plain HTTP requests, if a task serves."""

@@ -184,6 +184,9 @@ def _report(result: Result, show: Callable[[str], None], warned: set[str]) -> No
         show(f"Stack {result.stack} is being deployed. The same command without --detach follows that.")
     for line in address_lines(result.addresses):
         show(line)
+    if result.unchecked and result.status is Status.DEPLOYED:
+        names = ", ".join(result.unchecked)
+        show(f"  Answers not checked: {names}. A route, a health check or a readiness check would do that.")
     if result.release and result.status in (Status.DEPLOYED, Status.UNCHANGED, Status.STARTED):
         show(f"Release {result.release}.")
     for warning in result.warnings:

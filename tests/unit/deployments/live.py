@@ -217,7 +217,7 @@ class Live:
     def _status(self, task: Task) -> TaskStatus:
         image = task.spec.image
         if task.desired_state.stops:
-            return TaskStatus(state=TaskState.SHUTDOWN)
+            return TaskStatus(state=TaskState.SHUTDOWN, served=task.status.served)
         if task.pulls_for and (status := self.pull(task)):
             return status
         if "missing" in image:

@@ -170,6 +170,34 @@ async def test_no_probe_follows_a_deployment(live: Live) -> None:
     assert live.ask_routes((), {}).answers == before
 
 
+async def test_502_after_a_lost_port_fails_soon_even_on_an_earlier_version(live: Live) -> None:
+    proxy = service("proxy", Spec=ROUTE)
+    ingress = await Ingress(live, 0).open(proxy, service("web"))
+    await live.deploy(proxy, service("web", "on81"))
+    ingress.status = lambda: 502 if live.images().get("web") == {"v1"} else 200
+    release = await live.ended(await live.post(proxy, service("web")), 30)
+    assert release["Status"] == "rolled-back"
+    assert "does not listen on port 81" in release["Message"]
+
+
+async def test_later_errors_point_to_the_changed_or_stopped_service_behind_the_route(live: Live) -> None:
+    def chain(image: str) -> list[Json]:
+        proxy = service("proxy", Spec={"Labels": ROUTE["Labels"] | {"shoal.depends-on": "web"}})
+        return [proxy, service("web", image, Spec={"Labels": {"shoal.depends-on": "db"}}), db("db7")]
+
+    ingress = await Ingress(live, 20).open(*chain("v1"))
+    await live.deploy(*chain("v2"))
+    ingress.status = lambda: 500
+    await skip(live, 40)
+    assert "`shoal service logs shop_web`" in await route_errors(live)
+    await live.api.ok("POST", "/shoal/services/shop_db/stop")
+    assert (await route_errors(live)).endswith("stopped service shop_db. `shoal compose start db` starts it.")
+    await live.run(3)
+    await live.api.ok("POST", "/shoal/services/shop_db/start")
+    await live.run(3)
+    assert not await route_errors(live)
+
+
 async def test_a_site_is_called_up_only_when_it_has_answered(live: Live) -> None:
     await Ingress(live, 0).open(*site("bad"))
     result, _ = await deploy(live, *site("bad2"))

@@ -165,6 +165,38 @@ async def test_a_proxy_follows_a_moved_port_and_the_move_is_told(live: Live, pro
     assert release["Message"].count("shop_app: the new version does not listen on port 80") == 1
 
 
+async def test_an_unchanged_published_dependent_protects_a_port(live: Live) -> None:
+    def proxy(image: str) -> Json:
+        return service("proxy", image, port=8080, Spec={"Labels": {"shoal.depends-on": "app"}})
+
+    await live.deploy(service("app"), proxy("v1"))
+    assert (await live.deploy(service("app", "on81"), proxy("v1")))["Status"] == "rolled-back"
+    assert live.starts["app", "v1"] == 1
+    assert (await live.deploy(service("app", "on81"), proxy("v2")))["Status"] == "deployed"
+
+
+async def test_a_mapping_that_replaces_another_must_answer_and_needs_no_warning(live: Live) -> None:
+    moved = {"EndpointSpec": {"Ports": [{"TargetPort": 81, "PublishedPort": 9090}]}}
+    await live.deploy(web())
+    assert (await live.deploy(service("web", Spec=moved)))["Status"] == "rolled-back"
+    release = await live.deploy(service("web", "on81", Spec=moved))
+    assert (release["Status"], release.get("Message", "")) == ("deployed", "")
+    assert (await live.post(service("web", "on81", Spec=moved)))["Unchanged"]
+
+
+@pytest.mark.parametrize(
+    ("labels", "unchecked"),
+    [
+        ({}, ["shop_web"]),
+        ({"shoal.ready.http": "80"}, None),
+        ({"shoal.http.host": "shop.test", "shoal.http.port": "80"}, None),
+    ],
+)
+async def test_unchecked_answers_are_named(live: Live, labels: Json, unchecked: list[str] | None) -> None:
+    await live.deploy(service("web", port=8080, Spec={"Labels": labels}), service("worker"))
+    assert (await live.api.ok("GET", "/shoal/stacks/shop/addresses")).get("Unchecked") == unchecked
+
+
 async def test_a_task_that_is_not_ready_is_explained_by_its_obstacle_alone(live: Live) -> None:
     await live.post(web("local"))
     await live.run(5)

@@ -236,6 +236,7 @@ class TaskPorts:
             declared=declared,
             in_volume=known.in_volume or look.sockets.in_volume,
             awaited_in_vain=0 if ports else _awaited_in_vain(program.rules, look.sockets),
+            has_health_check=program.rules.has_health_check,
         )
 
     async def _look(self, program: Program) -> _Look:
