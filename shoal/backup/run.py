@@ -5,7 +5,7 @@ Nothing that exists is changed before the new manifest is stored, so a run may b
 
 import asyncio
 import contextlib
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, tzinfo
@@ -213,20 +213,28 @@ class Run:
             inventory = inventory.of_stack(self.stack)
         volumes, images, dumps, failed = [], [], [], list(inventory.failed)
         dumping: Counter[str] = Counter()
-        for number, source in enumerate(inventory.sources, 1):
-            begun = self._begin(source.what, number, len(inventory.sources))
-            inventory.left_out.extend(await self._save(source, dumping))
+        waiting, total = deque(enumerate(inventory.sources, 1)), len(inventory.sources)
+        listed = {each.part.key for each in inventory.sources}
+        while waiting:
+            number, source = waiting.popleft()
+            begun = self._begin(source.what, number, total)
+            unsaved = await self._save(source, dumping)
             try:
                 stored = await self._store_part(source, dumping)
             except ResticError:
                 raise
             except (ShoalError, OSError) as error:
+                if moved := await _after_move(contents, source, listed):
+                    listed.add(moved.part.key)
+                    waiting.appendleft((number, moved))
+                    continue
                 reason = str(error) or type(error).__name__
                 slots = source.part.slots if isinstance(source.part, VolumePart) else ()
                 failed.append(
                     Missing(source.part.key, source.what, reason, quote_of(error), source.part.stack, slots)
                 )
                 continue
+            inventory.left_out.extend(unsaved)
             if isinstance(source.part, VolumePart):
                 volumes.append(replace(source.part, stored=stored, time=begun))
             elif isinstance(source.part, DumpPart):
@@ -306,6 +314,20 @@ class Run:
         await self.confirm()  # after the listing, which so has no snapshot of a later run
         await repository.forget([each.id for each in expired(snapshots, self.cluster_id, keep)])
         await repository.prune()
+
+
+async def _after_move(contents: Contents, source: Source, listed: set[str]) -> Source | None:
+    """Return a volume's new source, if it has moved to another node since these keys were `listed`."""
+    old = source.part
+    if not isinstance(old, VolumePart) or not old.slots:
+        return None
+    with contextlib.suppress(ShoalError, OSError):  # the part's own error says more
+        for candidate in (await contents.inventory()).sources:
+            new = candidate.part
+            is_same = isinstance(new, VolumePart) and new.name == old.name and set(new.slots) & set(old.slots)
+            if is_same and new.key not in listed:
+                return candidate
+    return None
 
 
 @contextlib.asynccontextmanager

@@ -68,3 +68,20 @@ async def test_redis_saves_before_its_volume_is_read_or_the_lack_is_named(saves)
     result = await Run("b", "c", BackupSettings(), opened, int, confirm, stack="shop").back_up(contents)
     assert (events, len(result.volumes), result.warnings) == (["save", "read"], 1, ())
     assert result.unsaved == (() if saves else ("what Redis had not yet saved to db (why)",))
+
+
+@pytest.mark.parametrize(
+    ("node", "slot", "stored"), [("new", "db.1", ["new"]), ("new", "db.2", []), ("old", "db.1", [])]
+)
+async def test_a_backup_follows_a_volume_that_has_moved(node, slot, stored):
+    places = iter([(Contents("db", node="old"), "db.1"), (Contents(node=node), slot)])
+
+    async def inventory():
+        place, user = next(places)
+        (source,) = (await place.inventory()).sources
+        return Inventory([source._replace(part=replace(source.part, stack="shop", slots=(user,)))], [], [])
+
+    contents = SimpleNamespace(state=Contents().state, inventory=inventory)
+    opened = SimpleNamespace(repository=Sink())
+    result = await Run("b", "c", BackupSettings(), opened, int, confirm, stack="shop").back_up(contents)
+    assert ([each.node for each in result.volumes], result.complete) == (stored, bool(stored))
