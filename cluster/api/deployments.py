@@ -265,7 +265,7 @@ class Preview(_Message, frozen=True):
     It would be refused for any of `Refusals`, and for `EmptyVolumes` unless they are allowed. `Outcome` is as
     from POST /shoal/plan. `Irreversible` says what a rollback can't undo. `Running` is the number of
     a release under way that wants the same, or 0. `Expiry` says when the stack would be removed, or that it
-    no longer would.
+    no longer would. `Corrects`: it changes the checks for which a release waits, and would end that release.
     """
 
     revision: str
@@ -280,3 +280,4 @@ class Preview(_Message, frozen=True):
     outcome: dict[str, Any] | None = None
     running: int = 0
     expiry: str = ""
+    corrects: bool = False

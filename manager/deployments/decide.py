@@ -24,7 +24,7 @@ from cluster.states import UpdateState
 from manager.controller.plan import Plan
 from manager.deployments.context import Context, Standing
 from manager.deployments.judging import endings
-from manager.deployments.judging.deadlines import TIMEOUT, Deadlines
+from manager.deployments.judging.deadlines import START_TIMEOUT, TIMEOUT, Deadlines
 from manager.deployments.judging.endings import Ending
 from manager.deployments.judging.routes import (
     RouteFailure,
@@ -162,6 +162,7 @@ class _Decision:
             waits = self._deadlines.awaits_upgrades(survey)
         else:
             waits = bool(undoing) or verdict.pending or self._watches_unproven(survey)
+            waits = waits or self._awaits_kept_updates(survey)
         if self.plan.steps or waits:
             return None
         return endings.after_rollback(
@@ -205,6 +206,12 @@ class _Decision:
         if self._deployment.rolls_back or UpdateState.ROLLBACK_STARTED not in states:
             return False
         return self._deadlines.has_time("return", self._deployment.timeout or TIMEOUT)
+
+    def _awaits_kept_updates(self, survey: Survey) -> bool:
+        """A failed service stays only for the sake of one that works. If that fails too, both go back."""
+        states = {endings.update_state(self._view, step) for step in survey.steps if step.id in survey.kept}
+        is_undecided = {UpdateState.PAUSED, UpdateState.UPDATING} <= states
+        return is_undecided and self._deadlines.has_time("kept", START_TIMEOUT)
 
     def _awaits_log_readers(self, step: DeploymentStep) -> bool:
         loses_log = step.task_id and step.object_kind is StepKind.SERVICE and step.action is StepAction.CREATE

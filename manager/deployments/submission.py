@@ -24,6 +24,7 @@ from manager.admission.data_loss import Level
 from manager.data.upgrades import interruption_warnings, steps_setting_up, upgrading_task
 from manager.deployments import expiry
 from manager.deployments.context import Context
+from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.earlier_images import downgrade_warnings, with_earlier_images
 from manager.deployments.judging.way_out import way_out
 from manager.deployments.planner import Planner
@@ -223,7 +224,8 @@ def check_free(view: View, stack: str, wanted: WantedStack) -> None:
     if removal is not None and removal.phase is not RemovalPhase.ENDED:
         raise Conflict(f"stack {stack} is being removed. Nothing was changed: try again in a moment")
     last = newest(view, stack)
-    if last is not None and not wanted.backup and is_in_the_way(last, supersede=wanted.supersede):
+    goes_first = bool(wanted.backup) or corrects_checks(view, last, wanted)
+    if last is not None and not goes_first and is_in_the_way(last, supersede=wanted.supersede):
         by = f" by {last.user}" if last.user else ""
         raise Conflict(
             f"stack {stack} is being deployed{by}, as release {last.number}. Wait for that, or end it with "
@@ -292,6 +294,11 @@ def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transactio
     if known(tx, deployment.stack, wanted) is not None:
         raise Conflict("the same request has started this deployment meanwhile")
     check_free(tx, deployment.stack, wanted)
+    last = newest(tx, deployment.stack)
+    if last is not None and not wanted.backup and corrects_checks(tx, last, wanted):
+        # A superseded release would go back with its successor, to the old image.
+        message = f"its checks did not pass, and release {last.number + 1} corrects them"
+        tx.update(replace(last, status=DeploymentStatus.FAILED, message=message, ended_at=now, digest=""))
     _append(tx, deployment, now)
     expiry.renew(tx, deployment, wanted.expires, now)
 

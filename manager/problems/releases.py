@@ -11,7 +11,7 @@ from cluster.seams import SECOND
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
 from manager.deployments.judging.routes import suspects
-from manager.deployments.judging.way_out import way_out
+from manager.deployments.judging.way_out import rollback_risk, way_out
 from manager.deployments.kinds.services import interference
 from manager.deployments.releases import history, in_force, last_good, newest
 from manager.deployments.report import serving
@@ -108,7 +108,8 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
         elif good := last_good(releases[releases.index(release) :]):
             # After a release that was taken back, a plain rollback would only return to the present one.
             option = "" if release is releases[0] else f" --release {good.number}"
-            advice += f" `shoal rollback --stack {stack}{option}` returns to release {good.number}."
+            advice += f" `shoal rollback --stack {stack}{option}` returns to release {good.number}"
+            advice += f"{rollback_risk(snapshot.view, good)}."
     return of_service(service, ANSWERS_ERRORS, "answers", text, advice)
 
 

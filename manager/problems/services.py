@@ -270,9 +270,12 @@ def _is_planned(snapshot: Snapshot, service: Service, fault: Fault) -> bool:
 
 
 def _after_failed_way_back(view: View, service: Service) -> str:
-    """Return the stack's way out, if its last release has ended with this service's rollback paused."""
+    """Return the stack's way out, if its last release has ended with this service's rollback paused or
+    left out."""
     release, status = newest(view, stack_of(service)), service.update_status
-    if release is None or status is None or status.state is not UpdateState.ROLLBACK_PAUSED:
+    if release is None or status is None:
+        return ""
+    if status.state is not UpdateState.ROLLBACK_PAUSED and service.spec.name not in release.kept:
         return ""
     return " ".join(way_out(view, release)) if status.started_version < release.version else ""
 

@@ -90,7 +90,7 @@ def _volumes(view: View, hosts: dict[str, Host]) -> Iterator[VolumeSource]:
             if mount not in on_nodes:
                 remote.add(name)
         for task in view.tasks_of_service(service.id):
-            for name in local_names(task, view.get(Node, task.node_id)):
+            for name in (*local_names(task, view.get(Node, task.node_id)), *_unclaimed_image_volumes(task)):
                 users[name][service.id] = service
                 placed[task.node_id].add(name)
 
@@ -148,6 +148,12 @@ def _volumes(view: View, hosts: dict[str, Host]) -> Iterator[VolumeSource]:
     for name in sorted(remote):
         stack, services = _owners(users[name].values())
         yield VolumeSource(name=name, stack=stack, services=services, left_out="it is on no node's disk")
+
+
+def _unclaimed_image_volumes(task: Task) -> Collection[str]:
+    """A global service has no claims, so only its tasks name the volumes of its image."""
+    container = task.status.container
+    return container.image_volumes if container and not task.slot and not task.one_off else ()
 
 
 def _owners(services: Collection[Service]) -> tuple[str, tuple[str, ...]]:

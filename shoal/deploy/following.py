@@ -78,7 +78,9 @@ def _upgrade_line(release: Release, step: StepReport) -> str:
     return (
         f"service {step.name} may be upgrading its data, so only --timeout would stop it. "
         f"`shoal service logs {step.name}` shows what it does. "
-        f"`shoal cancel --stack {release.stack}` goes back, even in the middle of an upgrade"
+        "If only its health or readiness check is wrong, press Ctrl-C, correct the check and deploy again: "
+        f"that keeps the new image. `shoal cancel --stack {release.stack}` goes back, even in the middle of "
+        "an upgrade, and the old image may refuse or damage the data"
     )
 
 

@@ -243,7 +243,9 @@ class Record:
         return _LEFT in self._stored
 
     @contextmanager
-    def kept(self, services: Sequence[ServiceJson], has_data: Callable[[], bool]) -> Iterator[None]:
+    def kept(
+        self, services: Sequence[ServiceJson], has_data: Callable[[], bool], tell: Callable[[str], None]
+    ) -> Iterator[None]:
         """Write the record again after the stack's removal, if that leaves data."""
         labels = self._stored
         yield
@@ -253,6 +255,7 @@ class Record:
                 for e in services[:_MAX_LEFT]
             )
             self._create({**labels, _LEFT: " ".join(images) or labels.get(_LEFT, "")})
+            tell(f"config {self._name}: created again, to record which project the remaining data belongs to")
 
     def _create(self, labels: dict[str, str]) -> None:
         data = base64.b64encode(b"The labels tell `shoal deploy` which project this stack is.\n").decode()

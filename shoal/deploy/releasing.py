@@ -82,7 +82,9 @@ class Releasing(Preparation):
                 self._note_services(preview)
                 self._follow(stack, self._inspect(preview.running), changes=True)
                 return
-            if not choices.dry_run and self._make_way():
+            if preview.corrects:
+                eprint("these files correct the checks for which a release waits, and take its place")
+            elif not choices.dry_run and self._make_way():
                 stack, wanted, preview = self._preview(built)
             changes = self._plan(stack, wanted, preview)
             if choices.dry_run:

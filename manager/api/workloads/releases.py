@@ -24,9 +24,10 @@ from manager.api.workloads.deployments import stack_in
 from manager.api.workloads.plan import check_tasks, simulated_outcome, simulation_of
 from manager.api.workloads.services import checked_credential
 from manager.deployments import expiry, submission
+from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.survey import final_standing
 from manager.deployments.plan_text import plan_lines
-from manager.deployments.releases import history, is_unfinished, last_good, revision, services_of
+from manager.deployments.releases import history, is_unfinished, last_good, newest, revision, services_of
 from manager.deployments.report import report, row, step_report, within
 from manager.deployments.rollback import Rollback, rollback
 from manager.deployments.safe_defaults import is_safe
@@ -84,6 +85,7 @@ async def _deploy(
     if dry_run:
         preview = await _preview(request, planned, back.irreversible if back else [])
         line = expiry.plan_line(view, stack, wanted.expires)
+        preview = replace(preview, corrects=corrects_checks(view, newest(view, stack), wanted))
         return answer(replace(preview, running=started.number if started else 0, expiry=line))
     submission.check(planned)
     now = access.clock.now()

@@ -88,6 +88,15 @@ def after_rollback(
     errors = [*(step.error for step in stuck), *(route.text for route in broken)]
     faults = [f"The way back has failed, too: {error}" for error in errors]
     faults += map(_left_running, survey.upgrading)
+    left_broken = [
+        step
+        for step in kept
+        if step.state is StepState.FAILED or update_state(view, step) is UpdateState.PAUSED
+    ]
+    faults += [
+        f"Not taken back: service {step.name} has failed, but a kept service may have upgraded its data"
+        for step in left_broken
+    ]
     faults += [
         f"Not taken back: service {step.name} stays on the new version, with what somebody else has changed"
         for step in survey.steps
@@ -99,7 +108,7 @@ def after_rollback(
     ]
     lines = [deployment.message, *also[:_MAX_LISTED], *faults[:_MAX_LISTED]]
     lines += _not_undone(view, deployment, survey, kept, stuck)
-    failing = [step for step in stuck if step.before is not None]
+    failing = [step for step in stuck if step.before is not None] + left_broken
     failing += [step for step in survey.steps if step.was_ready and _is_down(view, step, now)]
     failing += [step for step, state in unproven(view, survey, now) if state.crashes or not state.works]
     failing += [route.step for route in routes]

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import StepAction, StepKind, StepState
 from cluster.values.stack_label import IMAGE
+from manager.data.shared_upgrades import may_share_database, release_decides_rollback
 from manager.data.upgrades import (
     data_of_step,
     has_data,
@@ -22,6 +23,7 @@ from manager.data.upgrades import (
 )
 from manager.deployments.kinds.services import way_back
 from manager.deployments.releases import needs_of
+from manager.orchestrator.snapshot import update_paused
 from manager.store import View
 
 
@@ -40,8 +42,9 @@ def keeping(view: View, deployment: Deployment, steps: Sequence[DeploymentStep])
     upgrading = {step.id: task for step in steps if step.changed and (task := upgrading_task(view, step))}
     successors = {step.successor for step in steps if step.successor}
     upgraded = [step for step in steps if step.since and has_new_image(step) and not step.one_way]
-    failed = {step.id for step in steps if step.error}
+    failed = {step.id for step in steps if step.error and not step.successor}
     failed |= {step.id for step in upgraded if step.id not in successors and _has_gone_back(view, step)}
+    failed |= {step.id for step in upgraded if _has_paused_for_release(view, step)}
     if deployment.cancelled_by:  # that is how a person ends the wait for an upgrade
         failed, upgrading = failed | upgrading.keys(), {}
     sound = [step for step in upgraded if step.id not in failed]
@@ -52,7 +55,28 @@ def keeping(view: View, deployment: Deployment, steps: Sequence[DeploymentStep])
     staying = [step for step in sound if new_image(step) in kept_images]
     staying += [step for step in sound if step.id in on_data and _owns_data(view, step, steps)]
     staying += [step for step in steps if step.id in upgrading or step.id in successors]
+    if not deployment.restores:  # the way back from a rollback leads to the newer image
+        # What a task is upgrading is known only once it runs.
+        owners = [step for step in staying if step.id in upgrading or _has_embedded_database(view, step)]
+        staying += [step for step in upgraded if _is_bound_to(view, step, owners)]
     return _with_renames(view, staying, [step for step in steps if step.id not in failed], upgrading)
+
+
+def _has_paused_for_release(view: View, step: DeploymentStep) -> bool:
+    service = view.get(Service, step.object_id)
+    return service is not None and update_paused(service) and release_decides_rollback(view, service)
+
+
+def _has_embedded_database(view: View, step: DeploymentStep) -> bool:
+    return any(task.status.embedded_database for task in view.tasks_of_service(step.object_id))
+
+
+def _is_bound_to(view: View, step: DeploymentStep, owners: Sequence[DeploymentStep]) -> bool:
+    """Return whether a service's rollback would start its old image on a database that these upgrade."""
+    service = view.get(Service, step.object_id)
+    if service is None or service.last_good or _has_gone_back(view, step):
+        return False
+    return any(has_new_image(owner) and may_share_database(view, step, owner) for owner in owners)
 
 
 def _owns_data(view: View, step: DeploymentStep, steps: Sequence[DeploymentStep]) -> bool:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from cluster.objects import Deployment, Service
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.states import UpdateState
-from manager.data.upgrades import image_id, is_back, new_image
+from manager.data.upgrades import has_data, has_new_image, image_id, is_back, new_image
 from manager.deployments.releases import history, last_good
 from manager.deployments.restore_points.reporting import restore_advice
 from manager.planning.comparison import listed
@@ -26,12 +26,12 @@ def way_out(view: View, release: Deployment) -> list[str]:
         return []
     releases = history(view, release.stack)
     if not releases or releases[0].id != release.id:
-        return _first_restore_point([release])
+        return _first_restore_point(view, [release])
     good = last_good(releases)
     if good is None:
         since = " since the stack was last removed" if _was_removed(releases) else ""
         advice = [f"There is no earlier good release{since}: deploy a corrected one."]
-        return (advice if _has_left_changes(view, release) else []) + _first_restore_point([release])
+        return (advice if _has_left_changes(view, release) else []) + _first_restore_point(view, [release])
 
     oldest_first = releases[::-1]
     failures = [each for each in oldest_first if each.number > good.number and each.status in _GONE_WRONG]
@@ -41,21 +41,37 @@ def way_out(view: View, release: Deployment) -> list[str]:
         why = (
             f"A rollback would not help: {listed(names)} failed on the version of release {good.number}, too."
         )
-        return [why, _GO_FORWARD, *(_first_restore_point([*stuck, release]) or _other_backups(view, release))]
+        return [
+            why,
+            _GO_FORWARD,
+            *(_first_restore_point(view, [*stuck, release]) or _other_backups(view, release)),
+        ]
     attempts = [release, *(each for each in failures if each.restores == good.number)]
     if tried := next(filter(_is_failed_rollback, attempts), None):
         later = [release, *(each for each in oldest_first if each.number > tried.restores)]
         why = f"The rollback to release {tried.restores} has not worked."
-        return [why, _GO_FORWARD, *(_first_restore_point(later) or _other_backups(view, release))]
+        return [why, _GO_FORWARD, *(_first_restore_point(view, later) or _other_backups(view, release))]
 
     lasting = [each for each in reversed(failures) if _has_left_changes(view, each)]
-    restore = _first_restore_point([release, *lasting])
+    restore = _first_restore_point(view, [release, *lasting])
     if not lasting:
         return restore
     rollback = f"`shoal rollback --stack {release.stack}` returns to release {good.number}"
-    if kept := sorted({name for each in lasting for name in each.kept}):
-        return [_GO_FORWARD, f"{rollback}, but puts the old version on the data of {listed(kept)}.", *restore]
+    if risk := rollback_risk(view, good):
+        return [_GO_FORWARD, f"{rollback}{risk}.", *restore]
     return [f"{rollback}.", *restore]
+
+
+def rollback_risk(view: View, good: Deployment) -> str:
+    """Return the clause that names the data on which a rollback to `good` puts an old image; or ""."""
+    later = [each for each in view.deployments_of(good.stack) if each.number > good.number]
+    names = {name for each in later for name in each.kept if view.by_name(Service, name)}
+    for step in (step for each in later for step in view.steps_of(each.id)):
+        service = view.get(Service, step.object_id)
+        is_in_force = service is not None and image_id(service.spec.task_template.image) == new_image(step)
+        if is_in_force and has_new_image(step) and has_data(view, step):
+            names.add(step.name)
+    return f", but puts the old version on the data of {listed(sorted(names))}" if names else ""
 
 
 def _was_removed(releases: Sequence[Deployment]) -> bool:
@@ -92,8 +108,8 @@ def _has_left_changes(view: View, release: Deployment) -> bool:
     )
 
 
-def _first_restore_point(releases: Sequence[Deployment]) -> list[str]:
-    return list(filter(None, map(restore_advice, releases)))[:1]
+def _first_restore_point(view: View, releases: Sequence[Deployment]) -> list[str]:
+    return [advice for each in releases if (advice := restore_advice(view, each))][:1]
 
 
 def _other_backups(view: View, release: Deployment) -> list[str]:

@@ -85,16 +85,23 @@ def _earlier_point(view: View, deployment: Deployment) -> list[str]:
     later = (
         each for each in reversed(history(view, deployment.stack)) if 0 < deployment.restores < each.number
     )
-    return list(filter(None, map(restore_advice, later)))[:1]
+    return [advice for each in later if (advice := restore_advice(view, each))][:1]
 
 
 def _written_volumes(view: View, services: Sequence[Service]) -> list[VolumeSource]:
+    """Return the volumes that backups list for these services, and those that a new one will write."""
+    volumes = survey(view).volumes
     written = {source for each in services for source in written_sources(view, each.spec, each.id)}
+    for service in services:
+        only_read = {
+            name for name, mount in volume_names(service.id, service.spec).items() if mount.read_only
+        }
+        written |= {each.name for each in volumes if service.spec.name in each.services} - only_read
     mounts = (pair for each in services for pair in volume_names(each.id, each.spec).items())
     devices = {name for name, mount in mounts if _mounts_device(mount)}
     return [
         replace(each, left_out="its node leaves it out") if each.name in devices else each
-        for each in survey(view).volumes
+        for each in volumes
         if each.name in written and not each.left_behind
     ]
 

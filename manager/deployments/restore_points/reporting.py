@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.api.deployments import Progress, StepReport
-from cluster.objects import Deployment
+from cluster.objects import Deployment, Service
 from cluster.objects.backup import BACKUP
 from cluster.objects.deployment import RestorePoint, StepAction, StepKind
 from manager.deployments.restore_points.taking import awaits_backup, backups_of
@@ -11,7 +11,7 @@ from manager.planning.comparison import listed
 from manager.store import View
 
 
-def restore_advice(deployment: Deployment) -> str:
+def restore_advice(view: View, deployment: Deployment) -> str:
     """Say how to return to a release's restore point; "" if it has none."""
     point = deployment.restore_point
     if point is None or not point.stored:
@@ -23,9 +23,10 @@ def restore_advice(deployment: Deployment) -> str:
         how = f"runs {restores}"
     else:
         how = f"runs `shoal restore stack {deployment.stack} --backup {point.backup}`"
-    if point.created:  # a restore would leave them running, on the restored data
-        names = " ".join(point.created)
-        how = f"runs `shoal service rm {names}` unless that is gone already, then {how}"
+    # A restore would leave these services running, on the restored data.
+    if names := " ".join(name for name in point.created if view.by_name(Service, name)):
+        how = f"runs `shoal service rm {names}`, then {how}"
+    if point.created:
         how += ", and deploys the earlier files"
     missing = [*point.uncovered, *point.unsaved]
     lacks = f" It does not bring back {listed(missing)}." if missing else ""

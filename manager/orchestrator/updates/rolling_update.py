@@ -24,6 +24,7 @@ from cluster.states import UNDER_WAY, TaskReason, TaskState, UpdateState
 from cluster.values.cluster_images import short
 from manager.constraint.enforcer import unfit
 from manager.controller.plan import Change, Plan
+from manager.data.shared_upgrades import release_decides_rollback
 from manager.data.writers import stops_first
 from manager.images.holders import is_up, takes_images, up
 from manager.orchestrator.missing_paths import error_of, tries_elsewhere
@@ -264,6 +265,8 @@ def _give_up(plan: Plan, snapshot: ServiceSnapshot, cause: str) -> bool:
     action = config_of(snapshot).failure_action
     if action == "continue" or status.aborts:
         return False
+    if (view := snapshot.factory.view) is not None and release_decides_rollback(view, service):
+        action = "pause"
     if action == "rollback" and not rolling_back and service.previous_spec is not None:
         message = f"update rolled back {cause}"
         back = UpdateStatus(

@@ -168,7 +168,7 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
         _check_declared(session, stack)
     try:
         with record.kept(
-            list(deployed.services.values()), lambda: not is_preview and _has_data(session, stack)
+            list(deployed.services.values()), lambda: not is_preview and _has_data(session, stack), eprint
         ):
             remove_stacks(
                 session, [stack], volumes=volumes, yes=yes, wait=True, variables=volumes and is_preview

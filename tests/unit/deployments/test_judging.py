@@ -420,7 +420,8 @@ async def test_the_owner_of_data_stays_when_its_image_fails_elsewhere(
     for image in ("v1", "v2"):
         side = service("side", image, Container=volume("common"), DependsOn="db")
         await live.deploy(service("db", image, port=5432, Container=volume(source)), side)
-    assert live.images() == {"db": {left}, "side": {"v1"}}
+    assert live.images()["db"] == {left}
+    assert live.starts["side", "v1"] == (1 if embedded else 2)
 
 
 async def test_server_errors_take_back_an_embedded_database_and_name_no_worker(live: Live) -> None:

@@ -1,6 +1,13 @@
 """After a failure, no old image gets upgraded data, and the advice is safe to follow."""
 
-from tests.unit.deployments.live import Json, Live, service
+from msgspec.structs import replace
+
+from cluster.objects import Task, TaskStatus
+from cluster.seams import SECOND
+from cluster.states import TaskReason, TaskState
+from tests.unit.deployments.following import deploy, problems
+from tests.unit.deployments.live import PATH, Json, Live, service
+from tests.unit.deployments.shop import preview
 
 VOLUME = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
 NFS = {"VolumeOptions": {"DriverConfig": {"Name": "local", "Options": {"type": "nfs", "device": ":/db"}}}}
@@ -17,3 +24,58 @@ async def test_a_database_on_a_file_server_is_neither_downgraded_nor_stopped(liv
     await live.post(db("deaf9", VOLUME | NFS), service("web"))
     await live.run(75)
     assert live.starts["db", "db8"] == 1
+
+
+async def test_a_failed_worker_gets_no_old_image_on_the_database_of_a_kept_server(live: Live) -> None:
+    def amend(task: Task, status: TaskStatus) -> TaskStatus:
+        if (task.service_name, task.spec.image) == ("shop_worker", "v2") and task.running:
+            return TaskStatus(state=TaskState.FAILED)
+        return replace(status, embedded_database=True)
+
+    def both(image: str) -> list[Json]:
+        return [db(image), service("worker", image, Container={"Mounts": [VOLUME]})]
+
+    live.amend = amend
+    await live.deploy(*both("v1"))
+    result, _ = await deploy(live, *both("v2"))
+    assert (result.status.exit_code, live.starts["worker", "v1"]) == (1, 1)
+    assert "Not working: shop_worker" in result.error
+    assert "shoal service rollback" not in str([each.advice for each in (await problems(live)).values()])
+    assert (await live.deploy(*both("v3")))["Status"] == "deployed"
+
+
+async def test_only_a_corrected_check_takes_the_place_of_an_awaited_upgrade(live: Live) -> None:
+    def amend(task: Task, status: TaskStatus) -> TaskStatus:
+        fails = task.spec.container_spec.healthcheck and status.state is TaskState.RUNNING
+        return replace(status, state=TaskState.STARTING, reason=TaskReason.UNHEALTHY) if fails else status
+
+    live.amend, check = amend, {"Test": ["CMD", "missing"]}
+    await live.deploy(db("db7"))
+    await live.post(db("db8", Healthcheck=check))
+    await live.run(10)
+    for other in (db("db7"), db("db8", Healthcheck=check, Labels={"a": "b"})):
+        assert not (await preview(live, other, Supersede=True)).get("Corrects")
+    assert (await live.deploy(db("db8"), Supersede=True))["Status"] == "deployed"
+    assert (await live.api.ok("GET", f"{PATH}/2"))["Status"] == "failed"
+    assert live.starts["db", "db7"] == 1
+
+
+async def test_the_advice_for_a_crashing_database_names_the_risk_of_a_rollback(live: Live) -> None:
+    await live.deploy(db("db7"))
+    await live.deploy(db("db8"))
+    live.amend = lambda task, status: TaskStatus(state=TaskState.FAILED) if task.running else status
+    await live.run(60)
+    assert "puts the old version on the data of shop_db" in str(await problems(live))
+
+
+async def test_both_go_back_if_the_server_fails_soon_after_its_worker(live: Live) -> None:
+    def amend(task: Task, status: TaskStatus) -> TaskStatus:
+        lifetime = 3 * SECOND if task.service_name == "shop_db" else 0
+        if task.spec.image == "v2" and task.running and live.clock.now() - task.running_at >= lifetime:
+            return TaskStatus(state=TaskState.FAILED)
+        return replace(status, embedded_database=True)
+
+    live.amend = amend
+    for image in ("v1", "v2"):
+        release = await live.deploy(db(image), service("worker", image, Container={"Mounts": [VOLUME]}))
+    assert (release["Status"], live.images()) == ("rolled-back", {"db": {"v1"}, "worker": {"v1"}})

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import DeploymentStep, Node, Task, TaskStatus
+from cluster.objects import ContainerStatus, DeploymentStep, Node, Task, TaskStatus
 from cluster.objects.backup import BackupRun, Backups
 from cluster.states import TaskState
 from manager.backup.schedule import BROKEN_OFF
@@ -204,7 +204,9 @@ async def test_the_image_on_the_data_is_remembered_after_the_stacks_removal(shop
     release = await shop.post(db("v2"))
     id = await end_run(shop, STORED)
     assert (await shop.ended(release))["Status"] == "deployed"
-    assert f"`shoal restore volume shop_data --backup {id}`" in restore_advice(newest(shop.view, "shop"))
+    assert f"`shoal restore volume shop_data --backup {id}`" in restore_advice(
+        shop.view, newest(shop.view, "shop")
+    )
     (step,) = (each for each in shop.view.all(DeploymentStep) if each.object_id == shop.service("db").id)
     assert may_upgrade_while_listening(step)
 
@@ -234,3 +236,33 @@ async def test_a_rollback_to_a_restore_is_not_called_a_restore(live: Live) -> No
     await live.deploy(db("v1"), Backup="b1", Subject="restored from backup b1")
     await live.deploy(db("v2"))
     assert not (await live.roll_back()).get("Subject")
+
+
+async def test_the_volume_of_a_global_services_image_gets_a_restore_point(live: Live) -> None:
+    def name_volume(task: Task, status: TaskStatus) -> TaskStatus:
+        names = (f"shop_db.data.{task.node_id}",)
+        return replace(status, container=replace(status.container or ContainerStatus(), image_volumes=names))
+
+    live.amend, everywhere = name_volume, {"Mode": {"Global": {}}}
+    await set_backups(live, Backups())
+    await live.deploy(service("db", Spec=everywhere))
+    node = live.view.get(Node, "host1")
+    holding = replace(node, description=replace(node.description, local_volumes={"shop_db.data.host1": 1}))
+    await live.store.update(lambda tx: tx.update(holding))
+    assert "is taken first" in str(await preview(live, service("db", "v2", Spec=everywhere)))
+
+
+async def test_the_result_of_a_failed_rename_names_no_removed_service(live: Live) -> None:
+    def fail_under_old_name(task: Task, status: TaskStatus) -> TaskStatus:
+        fails = (task.service_name, task.spec.image) == ("shop_db", "v2") and task.running
+        return TaskStatus(state=TaskState.FAILED) if fails else status
+
+    live.amend = fail_under_old_name
+    await set_backups(live, Backups())
+    await live.deploy(db("v1"), service("web"))
+    renamed = service("pg", "v2", Container={"Mounts": [VOLUME]})
+    posted = await live.post(renamed, service("web", "crash", DependsOn="pg"), Prune=True)
+    await end_run(live, STORED)
+    release = await live.ended(posted, 200)
+    assert (release["Status"], release["Kept"]) == ("failed", ["shop_db"])
+    assert "shop_pg" not in str(release["WayOut"])

@@ -1,0 +1,38 @@
+"""Services that open one embedded database depend on each other's upgrades of it. Pure."""
+
+from cluster.objects import DeploymentStep, Service
+from cluster.values.stack_label import STACK
+from manager.data.upgrades import data_of_step, has_new_image, image_id, new_image
+from manager.store import View
+
+
+def may_share_database(view: View, step: DeploymentStep, owner: DeploymentStep) -> bool:
+    """Return whether a step's service would open an embedded database of the `owner`, if that has one.
+
+    Nodes do not say which volume has the database. So another program counts only if it writes all of the
+    owner's data, which a proxy with the uploads does not.
+    """
+    owned = data_of_step(view, owner)
+    shared = owned & data_of_step(view, step)
+    is_same_program = new_image(step) == new_image(owner)
+    return step.name != owner.name and bool(shared) and (is_same_program or shared == owned)
+
+
+def release_decides_rollback(view: View, service: Service) -> bool:
+    """Return whether a failed update must pause instead of going back by itself.
+
+    Another service may have upgraded its data, and only their release knows whether that one stays.
+    """
+    releases = view.deployments_of((service.spec.labels or {}).get(STACK, ""))
+    release = max(releases, key=lambda each: each.number, default=None)
+    if release is None or not release.rolls_back or release.restores:
+        return False
+    if not release.status.active and service.spec.name not in release.kept:
+        return False
+    image, previous = image_id(service.spec.task_template.image), service.previous_spec
+    # Beside a canary, the old image runs on the data anyway.
+    if service.last_good or previous is None or image_id(previous.task_template.image) == image:
+        return False
+    upgraded = [step for step in view.steps_of(release.id) if step.since and has_new_image(step)]
+    own = (step for step in upgraded if step.object_id == service.id and new_image(step) == image)
+    return any(may_share_database(view, step, other) for step in own for other in upgraded)

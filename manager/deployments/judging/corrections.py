@@ -1,0 +1,34 @@
+"""A wrong check looks like an endless upgrade. Files that correct it end the wait without a rollback. Pure.
+
+Any other change waits, as it is no sign that the upgrade is over.
+"""
+
+from cluster.api.deployments import WantedStack
+from cluster.extensions.readiness import PORTS, readiness
+from cluster.objects import Deployment
+from cluster.spec import ContainerSpec, ServiceSpec
+from manager.data.upgrades import image_id, upgrading_task
+from manager.store import View
+
+
+def corrects_checks(view: View, release: Deployment | None, wanted: WantedStack) -> bool:
+    """Return whether a release waits for upgrades, and each of these services is wanted with other checks."""
+    if release is None or not (release.status.active and release.rolls_back and wanted.supersede):
+        return False
+    steps = view.steps_of(release.id)
+    runs = (task for step in steps if step.migration for task in view.tasks_of_service(step.object_id))
+    if any(task.running_at and not task.status.state.terminal for task in runs):
+        return False
+    specs = {each.spec.name: each.spec for each in wanted.services}
+    awaited = [step.service for step in steps if step.service and upgrading_task(view, step)]
+    return bool(awaited) and all(_is_corrected(spec, specs.get(spec.name, spec)) for spec in awaited)
+
+
+def _is_corrected(old: ServiceSpec, new: ServiceSpec) -> bool:
+    before, after = (spec.task_template.container_spec or ContainerSpec() for spec in (old, new))
+    if image_id(before.image) != image_id(after.image):
+        return False
+    # The stored ports may be a default, which no file has.
+    states_other_ports = (new.labels or {}).get(PORTS) not in (None, (old.labels or {}).get(PORTS))
+    has_other_readiness = states_other_ports or readiness(old.labels) != readiness(new.labels)
+    return has_other_readiness or before.healthcheck != after.healthcheck
