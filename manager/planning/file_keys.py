@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from cluster.extensions.options import NAMESPACE
 from cluster.extensions.registry import option_of
 from cluster.spec import (
     ConfigReference,
@@ -154,6 +155,8 @@ def label_key(label: str) -> tuple[str, str]:
     option = option_of(label)
     if option is None:
         return "deploy.labels", label
+    if not f"{label}.".startswith(f"{option.label}."):  # a name is in its middle: shoal.http.NAME.host
+        return f"x-shoal.{label.removeprefix(NAMESPACE)}", ""
     return f"x-shoal.{option.compose_key}{label.removeprefix(option.label)}", ""
 
 

@@ -3,9 +3,12 @@
 import json
 from typing import Any
 
+import pytest
+
 from cluster.objects import DeploymentStep
 from cluster.objects.deployment import FieldChange, StepAction
 from manager.deployments.plan_text import MAX_STEPS, plan_lines
+from manager.planning.file_keys import label_key
 from tests.unit.deployments.live import Json, Live, migration, service
 from tests.unit.deployments.shop import preview, secret, shop, with_secret
 
@@ -102,3 +105,8 @@ def test_a_large_plan_is_bounded_and_shows_what_is_removed() -> None:
     assert len(lines) < 13 * MAX_STEPS
     assert all(len(line) < 300 and line.isprintable() for line in lines)
     assert lines[-2:] == ["- service db (is removed)", "… and 960 services to update"]
+
+
+@pytest.mark.parametrize("key", ["http.host", "http.adm.host", "http.hosting.host", "http.adm.port"])
+def test_a_named_route_has_the_key_of_the_file(key: str) -> None:
+    assert label_key(f"shoal.{key}") == (f"x-shoal.{key}", "")
