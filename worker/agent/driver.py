@@ -518,14 +518,16 @@ class TaskDriver:
         if self.status.state < TaskState.PREPARING:
             self._set(TaskState.SHUTDOWN, "shutdown before it was started")
             return
-        container: ContainerStatus | None = (await self._executor.stop(self.task, self._signalled)).container
+        ended = await self._executor.stop(self.task, self._signalled)
+        container: ContainerStatus | None = ended.container
         if self.status.state < TaskState.STARTING:
             # Nothing ran, so there are no logs to keep.
             await self._executor.remove(self.task)
             if is_guarded(self.task.service_labels):  # the managers tell by this that it has written no data
                 container = None
-        # After a rollback, this is the only record of why the task did not serve.
-        self._set_blocked(TaskState.SHUTDOWN, "shutdown", self._obstacle, container)
+        # After a rollback, the obstacle is the only record of why the task did not serve.
+        remark = self._obstacle or Obstacle(TaskReason.NONE, ended.loss)
+        self._set_blocked(TaskState.SHUTDOWN, "shutdown", remark, container)
 
     def _signalled(self) -> None:
         """Report a stop that may take long, as the task's successor may not have to wait for it."""

@@ -61,6 +61,8 @@ class Ended:
     container: ContainerStatus
     error: str = ""
     reason: TaskReason = TaskReason.NONE
+    loss: str = ""
+    """This tells users of the requests that a stop has cut."""
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,14 @@ from cluster.values.stack_label import DEFAULTS
 from netplane.kernel.netlink.tcp_diag import Connection
 from netplane.model import Sandbox
 from netplane.plane import NetPlane
-from worker.agent.execution.draining import Drainer, is_further_request, is_in_flight, may_be_in_flight
+from worker.agent.execution.draining import (
+    Drainer,
+    cut_requests_text,
+    is_further_request,
+    is_in_flight,
+    is_unanswered,
+    may_be_in_flight,
+)
 from worker.model.task_ids import container_id
 
 
@@ -112,3 +119,38 @@ async def test_a_stop_waits_a_bounded_time_for_an_answer(
             client.sendall(b"never read")
         await Drainer(cast(NetPlane, plane), lambda: networks, clock).drain(task, 60 * SECOND)
     assert clock.elapsed == seconds * SECOND
+
+
+def test_only_a_waiting_client_counts_as_an_open_request() -> None:
+    waiting = Connection(80, 0, 5 * SECOND, 6 * SECOND, True, 900, 99)
+    assert is_unanswered(waiting)
+    assert not is_unanswered(waiting._replace(since_sent=SECOND))
+    assert not is_unanswered(waiting._replace(since_received=MILLISECOND))
+    assert not is_unanswered(waiting._replace(has_sent=False, bytes_received=0))
+    assert cut_requests_text(0, SECOND) == ""
+    assert cut_requests_text(2, 10 * SECOND) == (
+        "stopped with 2 requests open: if requests need more time, raise stop_grace_period (it was 10s)"
+    )
+
+
+@pytest.mark.parametrize(
+    ("safe", "exits_after", "cut"), [(True, 0, 1), (True, 3, 0), (True, 10, 1), (False, 10, 0)]
+)
+async def test_a_stop_counts_the_requests_that_it_cuts(safe: bool, exits_after: int, cut: int) -> None:
+    address = f"127.10.{int(safe)}.{1 + exits_after}"
+    sandboxes = {container_id("t"): Sandbox(id="t", netns=None, addresses={"in": f"{address}/8"})}
+    clock: Any = SkippingClock()
+    drainer = Drainer(cast(NetPlane, SimpleNamespace(sandboxes=lambda: sandboxes)), dict, clock)
+    task = Task(id="t", service_labels={DEFAULTS: SAFE} if safe else {})
+    with (
+        socket.create_server((address, 0)) as server,
+        socket.create_connection(server.getsockname()) as client,
+        server.accept()[0],
+    ):
+        client.sendall(bytes(5000))
+
+        async def stop() -> None:
+            server.close()
+            clock.elapsed += exits_after * SECOND
+
+        assert await drainer.stop_and_count(task, stop, 10 * SECOND) == cut

@@ -5,9 +5,11 @@ blocking read of a queue. While other tasks serve, waiting costs nothing, so eve
 While none does, new clients wait too, so only clear cases count, and for a shorter time.
 """
 
+import asyncio
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
+from typing import NamedTuple
 
 from cluster.api.deployments import SAFE
 from cluster.errors import ShoalError
@@ -16,6 +18,7 @@ from cluster.objects import Task
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.spec import ServiceSpec
+from cluster.values.quantities import duration_text
 from cluster.values.stack_label import DEFAULTS
 from netplane.kernel import netns
 from netplane.kernel.listening import tcp_listeners
@@ -76,8 +79,30 @@ def is_further_request(connection: Connection, waited: int, limit: int, *, proxi
     return connection.has_sent and unanswered and began_in_time and connection.since_received < limit
 
 
+def is_unanswered(connection: Connection) -> bool:
+    """Return whether a client has clearly been waiting for an answer, or for the rest of a large one."""
+    if connection.queued >= _BULK_BYTES:
+        return True
+    waiting_for = connection.since_received if connection.has_sent else connection.since_sent
+    return bool(connection.bytes_received) and _client_spoke_last(connection) and waiting_for > _QUICK_ANSWER
+
+
+def cut_requests_text(count: int, grace: int) -> str:
+    """Return the error of a task that was stopped with so many requests open; "" for none."""
+    if not count:
+        return ""
+    return (
+        f"stopped with {count} request{'s' * (count > 1)} open: if requests need more time, "
+        f"raise stop_grace_period (it was {duration_text(grace)})"
+    )
+
+
 def _client_spoke_last(connection: Connection) -> bool:
     return not connection.has_sent or connection.since_received < connection.since_sent
+
+
+def _is_safe(task: Task) -> bool:
+    return task.service_labels.get(DEFAULTS) == SAFE
 
 
 def _accepted(addresses: Collection[str], ports: Collection[int] | None) -> list[Connection]:
@@ -85,6 +110,19 @@ def _accepted(addresses: Collection[str], ports: Collection[int] | None) -> list
     if ports is None:
         ports = {listener.port for listener in tcp_listeners()}
     return [each for address in addresses for each in connections(address) if each.port in ports]
+
+
+class _Clients(NamedTuple):
+    """A task has these connections. Those `from_outside` came by a route or the routing mesh."""
+
+    accepted: list[Connection]
+    from_outside: list[Connection]
+
+    @property
+    def open_requests(self) -> int:
+        """Inside the cluster only a connection's first request counts: others may be a queue's reads."""
+        outside = set(self.from_outside)
+        return sum(is_unanswered(each) for each in self.accepted if each in outside or not each.has_sent)
 
 
 class Drainer:
@@ -101,42 +139,75 @@ class Drainer:
         Outside a safe stack only published and routed ports count, and the last task does not wait: its
         clients are refused meanwhile.
         """
-        sandbox = self._network.sandboxes().get(container_id(task.id))
-        if sandbox is None:
-            return
-        safe = task.service_labels.get(DEFAULTS) == SAFE
-        ingress = {network.id for network in self._networks().values() if network.ingress}
-        by_network = (*sandbox.addresses.items(), *sandbox.addresses6.items())
-        addresses = [bare(address) for id, address in by_network if address and (safe or id in ingress)]
-        from_outside = {bare(address) for id, address in by_network if address and id in ingress}
         endpoint = task.endpoint.spec if task.endpoint else None
-        outer = outer_ports(task.service_labels, endpoint)
         published = published_targets(ServiceSpec(endpoint_spec=endpoint))
-        read = partial(_accepted, addresses, None if safe else outer)
-        limit_alone = min(grace, LAST_TASK_DRAINS_WITHIN) if safe else 0
+        limit_alone = min(grace, LAST_TASK_DRAINS_WITHIN) if _is_safe(task) else 0
         begun = self._clock.monotonic()
-        while addresses:
+        while True:
             waited, others_serve = self._clock.monotonic() - begun, self._others_serve(task)
             if waited >= (grace if others_serve else limit_alone):
                 return
-            try:
-                accepted = await (
-                    netns.inside(sandbox.netns, read) if sandbox.netns else netns.in_thread(read)
-                )
-            except (ShoalError, OSError) as error:
-                log.warning("open requests are unknown", extra={"task": task.id, "error": str(error)})
-                return
+            accepted, from_outside = await self._clients(task)
             if others_serve:
                 busy = any(may_be_in_flight(each, waited) for each in accepted)
             else:
                 busy = any(is_in_flight(each, waited, limit_alone) for each in accepted) or any(
                     is_further_request(each, waited, limit_alone, proxied=each.port not in published)
-                    for each in accepted
-                    if each.address in from_outside
+                    for each in from_outside
                 )
             if not busy:
                 return
             await self._clock.sleep(min(max(_MIN_POLL, waited // 8), _MAX_POLL))
+
+    async def stop_and_count(self, task: Task, stop: Callable[[], Awaitable[None]], grace: int) -> int:
+        """Run `stop`, which kills a task after `grace` ns, and return how many requests that has cut.
+
+        Connections end with the program, so they are counted before the signal and before the kill. A program
+        that exits in between has taken its time, and is trusted to have answered. Only safe stacks count.
+        """
+        if not _is_safe(task):
+            await stop()
+            return 0
+        at_signal = await self._clients(task)
+
+        async def count_before_kill() -> int:
+            await self._clock.sleep(max(0, grace - _MAX_POLL))
+            # A stopping server may have closed its listeners, so the ports are those from before the signal.
+            return (await self._clients(task, {each.port for each in at_signal.accepted})).open_requests
+
+        signalled_at = self._clock.monotonic()
+        at_kill = asyncio.create_task(count_before_kill())
+        try:
+            await stop()
+            took = self._clock.monotonic() - signalled_at
+            if took < _QUICK_ANSWER:
+                return at_signal.open_requests
+            return await at_kill if took >= grace else 0
+        finally:
+            at_kill.cancel()
+
+    async def _clients(self, task: Task, ports: Collection[int] | None = None) -> _Clients:
+        """Return the connections that a stop may wait for; none if they can't be read."""
+        sandbox = self._network.sandboxes().get(container_id(task.id))
+        if sandbox is None:
+            return _Clients([], [])
+        ingress = {network.id for network in self._networks().values() if network.ingress}
+        by_network = (*sandbox.addresses.items(), *sandbox.addresses6.items())
+        outside = {bare(address) for id, address in by_network if address and id in ingress}
+        if _is_safe(task):
+            addresses = {bare(address) for _, address in by_network if address}
+        else:
+            endpoint = task.endpoint.spec if task.endpoint else None
+            addresses, ports = outside, outer_ports(task.service_labels, endpoint)
+        if not addresses:
+            return _Clients([], [])
+        read = partial(_accepted, addresses, ports)
+        try:
+            accepted = await (netns.inside(sandbox.netns, read) if sandbox.netns else netns.in_thread(read))
+        except (ShoalError, OSError) as error:
+            log.warning("open requests are unknown", extra={"task": task.id, "error": str(error)})
+            return _Clients([], [])
+        return _Clients(accepted, [each for each in accepted if each.address in outside])
 
     def _others_serve(self, task: Task) -> bool:
         networks = (self._network.known(each.network_id) for each in task.networks)

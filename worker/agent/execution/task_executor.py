@@ -44,7 +44,7 @@ from worker.agent.execution.container import (
 )
 from worker.agent.execution.container_health import ContainerHealth, paced
 from worker.agent.execution.databases import new_databases, present_databases
-from worker.agent.execution.draining import Drainer
+from worker.agent.execution.draining import Drainer, cut_requests_text
 from worker.agent.execution.files import TaskFiles
 from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.execution.ipv4_only import ipv4_only_ports
@@ -353,6 +353,7 @@ class TaskExecutor:
         if state is None:
             await self.network.remove_sandbox(identifier)
             return Ended(ContainerStatus(container_id=identifier))
+        loss = ""
         if state.running and await self.moves.ends(task.id):
             state = await self.runtime.wait(identifier)
         elif state.running:
@@ -365,10 +366,11 @@ class TaskExecutor:
             hooks = hooks_of(task).pre_stop
             left = await before_stop(self.runtime, identifier, hooks, grace, self.clock)
             signalled()
-            await self.runtime.stop(identifier, left)
+            cut = await self._drainer.stop_and_count(task, partial(self.runtime.stop, identifier, left), left)
+            loss = cut_requests_text(cut, grace)
             state = await self.runtime.wait(identifier)
         await self.network.remove_sandbox(identifier)
-        return Ended(self._container_status(identifier), _error(state))
+        return Ended(self._container_status(identifier), _error(state), loss=loss)
 
     async def remove(self, task: Task) -> None:
         """Remove the task's container, sandbox and anonymous volumes; its log is archived."""
