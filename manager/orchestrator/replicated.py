@@ -12,7 +12,7 @@ from manager.orchestrator.backlog import admit
 from manager.orchestrator.plan import Create, Desire
 from manager.orchestrator.restart import supervise
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, group
-from manager.orchestrator.successors.last_good import kept_through_update
+from manager.orchestrator.successors.last_good import kept_until_ready
 from manager.orchestrator.updates.canary import Split
 from manager.orchestrator.updates.disruption_budget import kept_until_replaced
 from manager.orchestrator.updates.rolling_update import config_of, progress
@@ -60,7 +60,7 @@ def reconcile(snapshot: ServiceSnapshot) -> Plan:
         plan.notes[f"slot {number}"] = f"scaled up to {wanted}: a task is created"
 
     busy, staying = set(), kept_until_replaced(snapshot, remaining, wanted)
-    staying |= kept_through_update(snapshot, remaining, config_of(snapshot).order)
+    staying |= kept_until_ready(plan, snapshot, remaining, config_of(snapshot).order)
     for slot in remaining:
         if snapshot.service.spec.task_template.mounts and (
             freed := [task for task in slot.runnable if is_let_go(snapshot.service, task)]

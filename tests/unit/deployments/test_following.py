@@ -51,13 +51,14 @@ async def test_a_site_that_a_drain_moves_is_not_down(live: Live) -> None:
         is_successor = task.service_id == old.service_id and task.id != old.id
         return replace(status, state=min(status.state, TaskState.STARTING)) if is_successor else status
 
-    await live.deploy(service("web", port=80))
+    web = service("web", port=80, Spec={"UpdateConfig": {"Order": "stop-first"}})
+    await live.deploy(web)
     (old,) = running(live, "v1")
     live.amend, node = keep_starting, live.view.get(Node, old.node_id)
     drained = replace(node, spec=replace(node.spec, availability=Availability.DRAIN))
     await live.store.update(lambda tx: tx.update(drained))
     await live.run(3)
-    result, _ = await deploy(live, service("web", port=80), migration("crash"))
+    result, _ = await deploy(live, web, migration("crash"))
     assert "DOWN" not in result.error
     assert "A drain is moving shop_web" in result.error
 

@@ -4,9 +4,11 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import DataClaim, Node, Task, TaskStatus
+from cluster.seams import SECOND
 from cluster.states import Availability, TaskState
 from manager.dispatcher.gaps import holds_clients
 from manager.orchestrator.readiness import time_to_stop
+from manager.orchestrator.successors.last_good import READY_WITHIN
 from tests.unit.deployments.live import Json, Live, service
 from tests.unit.deployments.shop import running
 
@@ -65,7 +67,7 @@ async def test_a_rejected_successor_does_not_cost_the_old_task(live: Live) -> No
 
 @pytest.mark.parametrize("called_off", [False, True])
 async def test_a_drained_task_serves_until_its_successor_is_prepared(live: Live, called_off: bool) -> None:
-    await live.deploy(service("web", port=8080))
+    await live.deploy(service("web", port=8080, Spec={"UpdateConfig": {"Order": "stop-first"}}))
     (old,) = running(live, "v1")
     keep_successors(live, TaskState.PREPARING)
     await set_availability(live, old.node_id, Availability.DRAIN)
@@ -77,6 +79,58 @@ async def test_a_drained_task_serves_until_its_successor_is_prepared(live: Live,
     (wanted,) = (task for task in live.view.all(Task) if not task.desired_state.stops)
     assert wanted.running
     assert (wanted.id == old.id) is called_off
+
+
+async def drain_with_successor(live: Live, state: TaskState, *, defaults: str = "safe") -> Task:
+    """Drain the node of a start-first task, whose successors get to `state` instead of running."""
+    starts_first = {"UpdateConfig": {"Order": "start-first"}}
+    await live.deploy(service("web", port=8080, Spec=starts_first), Defaults=defaults)
+    (old,) = running(live, "v1")
+
+    def amend(task: Task, status: TaskStatus) -> TaskStatus:
+        return TaskStatus(state=state) if task.id != old.id and status.state is TaskState.RUNNING else status
+
+    live.amend = amend
+    await set_availability(live, old.node_id, Availability.DRAIN)
+    return old
+
+
+async def test_a_drained_start_first_task_serves_until_its_successor_is_ready(live: Live) -> None:
+    old = await drain_with_successor(live, TaskState.STARTING)
+    await live.elect()
+    await live.run(15)
+    assert running(live, "v1") == [old]
+    live.amend = lambda _, status: status
+    await live.run(4)
+    assert [task.moves for task in running(live, "v1")] == [old.id]
+
+
+@pytest.mark.parametrize(
+    ("state", "wait"), [(TaskState.STARTING, READY_WITHIN), (TaskState.FAILED, 3 * SECOND)]
+)
+async def test_a_drain_ends_although_no_successor_gets_ready(live: Live, state: TaskState, wait: int) -> None:
+    await drain_with_successor(live, state)
+    await live.run(wait // SECOND)
+    assert not running(live, "v1")
+    live.amend = lambda _, status: status
+    await live.run(10)
+    assert len(running(live, "v1")) == 1
+
+
+async def test_a_drain_stops_a_plain_start_first_task_at_once(live: Live) -> None:
+    await drain_with_successor(live, TaskState.STARTING, defaults="plain")
+    assert not running(live, "v1")
+
+
+async def test_a_drain_ends_a_task_whose_successor_finds_no_room(live: Live) -> None:
+    settings: Json = {
+        "Spec": {"UpdateConfig": {"Order": "start-first"}},
+        "Template": {"Placement": {"MaxReplicas": 1}},
+    }
+    await live.deploy(service("web", port=8080, replicas=2, **settings))
+    await set_availability(live, running(live, "v1")[0].node_id, Availability.DRAIN)
+    await live.run(10)
+    assert len(running(live, "v1")) == 1
 
 
 async def test_a_drain_ends_a_task_whose_successor_finds_no_node(live: Live) -> None:
