@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from cluster.extensions.readiness import readiness, ready_ports
-from cluster.objects import Deployment, DeploymentStep, Service, Task
+from cluster.objects import Deployment, DeploymentStep, Node, Service, Task
 from cluster.objects.deployment import RouteDoubt, StepAction, StepKind, StepState
 from cluster.spec import ServiceMode, ServiceSpec
 from cluster.states import TaskReason, TaskState, UpdateState
@@ -13,6 +13,7 @@ from cluster.values.cluster_images import is_cluster_image
 from cluster.values.stack_label import DEFAULTS, STACK
 from cluster.volumes.local_data import is_on_file_server
 from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, is_declared
+from manager.data.first_starts import FirstStart, first_start
 from manager.failover.awaited import on_down_node
 from manager.store import View
 from manager.task_versions import same_version
@@ -42,8 +43,22 @@ def written_data(view: View, service_id: str, spec: ServiceSpec, *, with_shared:
     reported = (data for task in view.tasks_of_service(service_id) for data in data_of(task))
     of_image = [data for data in reported if data.mount is None]
     of_image += [Data(DataKind.VOLUME, claim.source) for claim in view.claims_of(spec.name) if claim.of_image]
+    of_image += [Data(DataKind.VOLUME, name) for name in global_image_volumes(view, spec)]
     written = (data for data in (*mounted, *of_image) if data.written)
     return {data.source for data in written if with_shared or not is_declared(spec.labels, data)}
+
+
+def global_image_volumes(view: View, spec: ServiceSpec) -> set[str]:
+    """Return the volumes that nodes keep for a global service's image. They have no claims, so after the
+    service's removal only their names (`slot_volume`) tell whose they are."""
+    if spec.mode.global_ is None:
+        return set()
+    return {
+        name
+        for node in view.all(Node)
+        for name in node.description.used_volumes
+        if name.startswith(f"{spec.name}.") and name.endswith(f".{node.id}")
+    }
 
 
 def data_of_step(view: View, step: DeploymentStep, *, with_shared: bool = False) -> set[str]:
@@ -103,7 +118,7 @@ def upgrading_task(view: View, step: DeploymentStep) -> Task | None:
     if not (step.changed or service.updating):
         return None
     is_first_start = step.action is StepAction.CREATE and not is_built(step)
-    while_listening = is_first_start or may_upgrade_while_listening(step)
+    while_listening = is_first_start or may_upgrade_while_listening(view, step)
     for task in view.tasks_of_service(service.id):
         if _may_be_upgrading(task, while_listening=while_listening) and not on_down_node(view, task):
             return task if has_data(view, step) else None
@@ -162,7 +177,11 @@ def _own_upgrade(view: View, task: Task) -> str:
         return ""
     if task.spec.force_update < service.spec.task_template.force_update:  # somebody has ended the wait
         return ""
-    is_busy = _may_be_upgrading(task, while_listening=True) or _is_unavailable_by_route(view, task)
+    is_busy = (
+        _may_be_upgrading(task, while_listening=True)
+        or _is_unavailable_by_route(view, task)
+        or first_start(view, task) is FirstStart.UNFINISHED
+    )
     if not is_busy or not written_data(view, service.id, service.spec):
         return ""
     return (
@@ -202,7 +221,8 @@ def _may_be_upgrading(task: Task, *, while_listening: bool) -> bool:
     return not answers_http and while_listening
 
 
-def may_upgrade_while_listening(step: DeploymentStep) -> bool:
+def may_upgrade_while_listening(view: View, step: DeploymentStep) -> bool:
     """Some servers listen at once, and are unhealthy or answer 503 until their data is upgraded. That is
-    expected of a newly pulled image. Of the project's own build, it is far more likely a bad release."""
-    return has_new_image(step) and not is_built(step)
+    expected of a newly pulled image, and of a database server, which projects often rebuild to add an
+    extension. Of the project's own program, it is far more likely a bad release."""
+    return has_new_image(step) and (not is_built(step) or is_database(view, step))

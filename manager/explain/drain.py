@@ -9,6 +9,7 @@ from cluster.extensions.failover import AFTER
 from cluster.objects import Node, Service, StoreObject, Task
 from cluster.volumes.task_data import DataKind, data_of
 from manager.data.claims import is_used
+from manager.data.first_starts import FirstStart, first_start
 from manager.data.location import holds, is_bound, is_replicated
 from manager.data.placement import ABANDON
 from manager.data.upgrades import awaited_upgrade
@@ -55,18 +56,30 @@ def forecast(view: View, node: Node, stacks: tuple[str, ...] = ()) -> list[Fate]
         *(fate for task in running for fate in _of_task(view, node, task)),
     ]
     for task in view.tasks_on_node(node.id):
-        if _sees(task, stacks) and (upgrade := awaited_upgrade(view, task)):
-            fates = _with_wait(fates, task, upgrade)
+        if _sees(task, stacks) and (remark := _on_unfinished_work(view, task)):
+            fates = _with_remark(fates, task, remark)
     return sorted(fates, key=lambda fate: (list(Outcome).index(fate.outcome), fate.source, fate.service))
 
 
-def _with_wait(fates: list[Fate], task: Task, upgrade: str) -> list[Fate]:
-    """Add to the fate of a task's data that the drain waits for its upgrade."""
+def _on_unfinished_work(view: View, task: Task) -> str:
+    """Say whether the drain waits for a task that may be setting up or upgrading its data; or return ""."""
+    if upgrade := awaited_upgrade(view, task):
+        return f"First the drain waits for {upgrade}"
+    if first_start(view, task) is FirstStart.UNKNOWN:
+        return (
+            f"Task {place(task)} has no health check and has never listened, so it is taken for a worker. "
+            "If it is still setting up its data, the drain interrupts that"
+        )
+    return ""
+
+
+def _with_remark(fates: list[Fate], task: Task, remark: str) -> list[Fate]:
+    """Add a remark to the fates of a task's data."""
     sources = {data.source for data in data_of(task)}
+    if sources.isdisjoint(fate.source for fate in fates):  # a global service's data has no fate of its own
+        return [*fates, Fate("", task.service_name, Outcome.STAYS, remark)]
     return [
-        msgspec.structs.replace(fate, message=f"{fate.message}. First the drain waits for {upgrade}")
-        if fate.source in sources
-        else fate
+        msgspec.structs.replace(fate, message=f"{fate.message}. {remark}") if fate.source in sources else fate
         for fate in fates
     ]
 

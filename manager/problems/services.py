@@ -166,10 +166,10 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
 
 def _of_unopened_port(snapshot: Snapshot, standing: Standing) -> Iterator[Problem]:
     """A first task counts as ready once its node gives up waiting, although it may serve nothing."""
-    silent = (task for task in standing.running if task.status.served and task.status.served.awaited_in_vain)
-    if task := next((task for task in silent if snapshot.now - task.running_at < SETBACK_SHOWN), None):
+    recent = (task for task in standing.running if snapshot.now - task.running_at < SETBACK_SHOWN)
+    if unopened := max((unopened_port(snapshot.view, task) for task in recent), default=""):
         name = standing.service.spec.name
-        text, advice = f"Service {name}: {unopened_port(task)}.", f"`shoal service logs {name}` may say why."
+        text, advice = f"Service {name}: {unopened}.", f"`shoal service logs {name}` may say why."
         yield of_service(standing.service, NOT_READY, "port", text, advice)
 
 

@@ -3,11 +3,12 @@
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator
+from functools import cache, partial
 
 from msgspec.structs import replace
 
 from cluster.extensions.backup import EXCLUDE, excludes
-from cluster.objects import Node, ReplicatedVolume, Service, Task
+from cluster.objects import Deployment, Node, ReplicatedVolume, Service, Task
 from cluster.rbac import STACK
 from cluster.states import TaskState
 from cluster.volumes import replicated
@@ -16,6 +17,7 @@ from cluster.volumes.databases import REDIS
 from cluster.volumes.local_data import local_names, local_volumes
 from cluster.volumes.task_data import data_of
 from manager.data.copies import Copies, awaited_data
+from manager.data.upgrades import data_of_step
 from manager.replicated_volumes.nodes import host, knows_leases, owner_host, reached
 from manager.replicated_volumes.operations import exists
 from manager.replicated_volumes.users import volume_names
@@ -99,10 +101,13 @@ def _volumes(view: View, hosts: dict[str, Host]) -> Iterator[VolumeSource]:
         if (owner := view.by_name(Service, claim.service_name)) is not None:
             users[claim.source][owner.id] = owner
 
+    stacks_of_unclaimed = cache(partial(_stacks_of_global_data, view))
+
     def local(name: str, at: Host) -> VolumeSource:
         stack, services = _owners(users[name].values())
         if not services:  # a removed service's data is still its stack's
             stack = min((claim.stack for claim in copies.claims.get((name, at.node_id), ())), default="")
+            stack = stack or stacks_of_unclaimed().get(name, "")
         return VolumeSource(
             name=name,
             node_id=at.node_id,
@@ -154,6 +159,17 @@ def _unclaimed_image_volumes(task: Task) -> Collection[str]:
     """A global service has no claims, so only its tasks name the volumes of its image."""
     container = task.status.container
     return container.image_volumes if container and not task.slot and not task.one_off else ()
+
+
+def _stacks_of_global_data(view: View) -> dict[str, str]:
+    """Map the data that global services have written to its stack. Only their releases remember that."""
+    return {
+        source: release.stack
+        for release in view.all(Deployment)
+        for step in view.steps_of(release.id)
+        if step.since and step.service and step.service.mode.global_ is not None
+        for source in data_of_step(view, step, with_shared=True)
+    }
 
 
 def _owners(services: Collection[Service]) -> tuple[str, tuple[str, ...]]:

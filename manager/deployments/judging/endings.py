@@ -10,7 +10,7 @@ from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, Stage, StepAction, StepKind, StepState
 from cluster.seams import SECOND
 from cluster.states import UpdateState
-from manager.data.upgrades import has_data
+from manager.data.upgrades import has_data, has_new_image
 from manager.deployments.judging.deadlines import TIMEOUT
 from manager.deployments.judging.drains import is_moving
 from manager.deployments.judging.ports import lost_ports
@@ -171,8 +171,12 @@ def _not_undone(
     kept: Sequence[DeploymentStep],
     stuck: Sequence[DeploymentStep],
 ) -> Iterator[str]:
-    if names := _names(step for step in stuck if has_data(view, step)):
-        yield f"Release {deployment.number} may have changed the data of {_listed(names, ', ')}"
+    returned = [s for s in survey.steps if s.state is StepState.UNDONE and s.before and has_new_image(s)]
+    if names := _names(step for step in (*stuck, *returned) if has_data(view, step)):
+        yield (
+            f"Release {deployment.number} may have changed the data of {_listed(names, ', ')}. Going back "
+            "does not undo that: if the failed version upgrades its files, check them, or restore a backup"
+        )
     if kept and deployment.restores:
         yield f"Gone back to release {deployment.restores}, and left there: {_listed(_names(kept), ', ')}"
     elif kept:

@@ -8,6 +8,7 @@ from cluster.extensions.readiness import fixed_ports
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import StepState
 from cluster.objects.service import Served
+from manager.data.first_starts import FirstStart, first_start
 from manager.store import View
 from manager.task_versions import dirty
 
@@ -33,17 +34,17 @@ def lost_ports(view: View, deployment: Deployment, *, has_succeeded: bool) -> It
                 f"service {step.name}: the new version does not listen on port {_listed(lost)}, "
                 f"which the previous one served{instead}"
             )
-        elif unopened := max(map(unopened_port, _new_tasks(view, step)), default=""):
+        elif unopened := max((unopened_port(view, task) for task in _new_tasks(view, step)), default=""):
             yield f"service {step.name}: {unopened}"
 
 
-def unopened_port(task: Task) -> str:
+def unopened_port(view: View, task: Task) -> str:
     """Describe the wait for a first task's port that its node has given up; or return ""."""
-    if task.status.served is None or not (port := task.status.served.awaited_in_vain):
+    if task.status.served is None or first_start(view, task) is not FirstStart.UNFINISHED:
         return ""
     return (
-        f"nothing listens on port {port}, which is no longer waited for. If it is still setting up its data, "
-        "a drain or a release would interrupt that. If it is no server, give it "
+        f"nothing listens on port {task.status.served.awaited_in_vain} yet. The task may still be setting "
+        "up its data, so a drain waits for it, and a release would interrupt it. If it is no server, give it "
         "`x-shoal: {ready: {ports: none}}`"
     )
 

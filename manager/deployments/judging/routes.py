@@ -203,7 +203,7 @@ class RouteWatch:
         if deployment.timeout:
             return deployment.timeout, False
         goes_forward = deployment.status is DeploymentStatus.RUNNING
-        if goes_forward and may_upgrade_while_listening(step) and has_data(self._view, step):
+        if goes_forward and may_upgrade_while_listening(self._view, step) and has_data(self._view, step):
             return TIMEOUT, True
         if set(statuses) == {502} and self._has_lost_its_backend(step):
             return ERROR_TIMEOUT, False
@@ -215,7 +215,7 @@ class RouteWatch:
         return not proxy.changed and any(
             port_change(view, deployment, step)
             for step in suspects(view, proxy, view.steps_of(deployment.id))
-            if not (may_upgrade_while_listening(step) and has_data(view, step))
+            if not (may_upgrade_while_listening(view, step) and has_data(view, step))
         )
 
     def _probe(self, step: DeploymentStep) -> None:

@@ -12,7 +12,7 @@ from cluster.objects.deployment import RestorePoint
 from cluster.spec import Mount, ServiceMode
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.task_data import DataKind, data_of_spec
-from manager.data.upgrades import data_of_step, has_new_image, is_built
+from manager.data.upgrades import data_of_step, global_image_volumes, has_new_image, is_built
 from manager.deployments.releases import history
 from manager.deployments.restore_points.reporting import restore_advice
 from manager.deployments.restore_points.taking import backups_of
@@ -97,6 +97,7 @@ def _written_volumes(view: View, services: Sequence[Service]) -> list[VolumeSour
             name for name, mount in volume_names(service.id, service.spec).items() if mount.read_only
         }
         written |= {each.name for each in volumes if service.spec.name in each.services} - only_read
+        written |= global_image_volumes(view, service.spec)
     mounts = (pair for each in services for pair in volume_names(each.id, each.spec).items())
     devices = {name for name, mount in mounts if _mounts_device(mount)}
     return [

@@ -1,9 +1,11 @@
 """A release's report shows its backup as a step, and after a failure the command that restores it. Pure."""
 
+import shlex
+
 from msgspec.structs import replace
 
 from cluster.api.deployments import Progress, StepReport
-from cluster.objects import Deployment, Service
+from cluster.objects import Deployment, Node, Service
 from cluster.objects.backup import BACKUP
 from cluster.objects.deployment import RestorePoint, StepAction, StepKind
 from manager.deployments.restore_points.taking import awaits_backup, backups_of
@@ -18,7 +20,9 @@ def restore_advice(view: View, deployment: Deployment) -> str:
         return ""
     if deployment.first:  # the stack had no services, so the backup has only its volumes
         restores = ", ".join(
-            f"`shoal restore volume {name} --backup {point.backup}`" for name in point.volumes
+            f"`shoal restore volume {copy} --backup {point.backup}`"
+            for name in point.volumes
+            for copy in _copies(view, name)
         )
         how = f"runs {restores}"
     else:
@@ -34,6 +38,14 @@ def restore_advice(view: View, deployment: Deployment) -> str:
         f"To return to the images and the data from before release {deployment.number}, an admin {how}. "
         f"That sets aside what was written since.{lacks}"
     )
+
+
+def _copies(view: View, volume: str) -> list[str]:
+    """Return the arguments that name each copy of a volume. A global service has one on every node."""
+    hosts = sorted(node.display_name for node in view.all(Node) if volume in node.description.used_volumes)
+    if len(hosts) < 2 or view.claims_on(volume):
+        return [volume]
+    return [shlex.join((volume, "--from-node", host)) for host in hosts]
 
 
 def message_of(deployment: Deployment, *, for_team: bool = False) -> str:

@@ -300,3 +300,24 @@ def test_a_unix_socket_counts_in_a_volume() -> None:
         server.listen()
         assert listens_below([folder])
         assert not listens_below([f"{folder}/other"])
+
+
+async def test_the_end_of_a_set_up_is_noticed_however_long_it_takes(host: HostTask) -> None:
+    first = replace(host.task, service_labels={DEFAULTS: "safe"}, expectation=Expectation(sets_up_data=True))
+    await host.ports.before_start(first)
+    status = replace(first.status, served=Served(declared=(host.port,), awaited_in_vain=host.port))
+    program = Program(PortRules(replace(first, status=status)), host.clock.now(), os.getpid())
+
+    async def set_up() -> None:
+        await ManualClock.sleep(host.clock, 2 * WATCHED_FOR)
+        host.socket.listen()
+
+    _, seen = await asyncio.gather(set_up(), host.ports.more_listening(program))
+    assert seen.served == Served(ports=(host.port,), declared=(host.port,))
+
+
+def test_another_program_in_the_hosts_network_does_not_end_a_set_up() -> None:
+    expected = Expectation(sets_up_data=True, is_called=True)
+    rules = PortRules(Task(id="t", service_labels={DEFAULTS: "safe"}, expectation=expected), frozenset({80}))
+    assert rules.awaited_for_set_up(Sockets(frozenset({22}))) == 80
+    assert rules.awaited_for_set_up(Sockets(frozenset({22, 80}))) == 0

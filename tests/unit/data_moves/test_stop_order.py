@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Task, TaskStatus
+from cluster.objects.service import Served
 from cluster.seams import SECOND
 from cluster.states import Availability, TaskReason, TaskState
 from manager.data.stop_order import JOB_TIMEOUT
@@ -165,3 +166,47 @@ async def test_rejected_successors_are_a_problem_and_no_restarts() -> None:
         (moved,) = running(live, "web")
         assert moved.node_id != "host1"
         assert moved.restarts.count == 0
+
+
+async def report_first_start(live: Live, served: Served) -> None:
+    """Let the nodes say this of `db`, and that every other task listens."""
+    live.amend = lambda task, status: replace(
+        status, listening=(), served=served if task.service_name == "shop_db" else Served(ports=(80,))
+    )
+    await live.run(1)
+
+
+@pytest.mark.parametrize("end", ["listens", "is declared a worker"])
+async def test_a_drain_waits_for_the_first_port_of_a_running_task(end: str) -> None:
+    async with on_host1(stateful("db", "shop_data")) as live:
+        await report_first_start(live, Served(awaited_in_vain=80))
+        await make(live, "host1", Availability.DRAIN)
+        await live.run(20)
+        assert nodes(live, "db") == ["host1"]
+        assert "ends the wait" in await explained(live, "db")
+        if end == "listens":
+            await report_first_start(live, Served(ports=(80,)))
+        else:
+            await live.deploy(stateful("db", "shop_data", labels={"shoal.ready.ports": "none"}))
+        await live.run(20)
+        assert nodes(live, "db") == ["host2"]
+
+
+@pytest.mark.parametrize(
+    ("served", "has_server", "is_told"),
+    [
+        (Served(), False, True),
+        (Served(awaited_in_vain=80, has_health_check=True), False, False),
+        (Served(awaited_in_vain=80), True, False),
+    ],
+)
+async def test_a_drain_says_when_it_only_assumes_that_a_set_up_is_over(served, has_server, is_told) -> None:
+    uploads = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
+    server = service("web", Container={"Mounts": [uploads], "Args": ["serve"]})
+    async with on_host1(stateful("db", "shop_data"), *[server] * has_server) as live:
+        await report_first_start(live, served)
+        forecast = str(await live.api.ok("GET", "/shoal/nodes/host1/drain"))
+        assert ("the drain interrupts that" in forecast) is is_told
+        await make(live, "host1", Availability.DRAIN)
+        await live.run(20)
+        assert nodes(live, "db") == ["host2"]

@@ -3,7 +3,9 @@
 import base64
 from typing import Any
 
-from cluster.objects import Task
+from msgspec.structs import replace
+
+from cluster.objects import ClusterImage, Node, Task
 from tests.unit.deployments.live import PATH, Json, Live, migration, service
 
 AFTER = "migrate:service_completed_successfully"
@@ -35,3 +37,17 @@ async def preview(live: Live, *services: Json, **wanted: Any) -> Json:
 
 def running(live: Live, image: str) -> list[Task]:
     return [task for task in live.view.all(Task) if task.running and task.spec.image == image]
+
+
+async def change_node(live: Live, id: str, **fields: Any) -> None:
+    await live.store.update(lambda tx: tx.update(replace(tx.get(Node, id), **fields)))
+
+
+async def built(live: Live, number: int) -> str:
+    for node in live.view.all(Node):
+        engine = replace(node.description.engine, knows=(*node.description.engine.knows, ClusterImage.kind))
+        await change_node(live, node.id, description=replace(node.description, engine=engine))
+    reference = f"shoal.internal/shop/web@sha256:{number:064x}"
+    copies = {"host1": 1, "host2": 1}
+    await live.api.put(ClusterImage(id=reference, stack="shop", copies=copies, holders=("host1",)))
+    return reference

@@ -7,7 +7,7 @@ from cluster.seams import SECOND
 from cluster.states import TaskReason, TaskState
 from tests.unit.deployments.following import deploy, problems
 from tests.unit.deployments.live import PATH, Json, Live, service
-from tests.unit.deployments.shop import preview
+from tests.unit.deployments.shop import built, preview
 
 VOLUME = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
 NFS = {"VolumeOptions": {"DriverConfig": {"Name": "local", "Options": {"type": "nfs", "device": ":/db"}}}}
@@ -79,3 +79,31 @@ async def test_both_go_back_if_the_server_fails_soon_after_its_worker(live: Live
     for image in ("v1", "v2"):
         release = await live.deploy(db(image), service("worker", image, Container={"Mounts": [VOLUME]}))
     assert (release["Status"], live.images()) == ("rolled-back", {"db": {"v1"}, "worker": {"v1"}})
+
+
+async def test_the_result_names_the_data_on_which_an_old_image_is_back(live: Live) -> None:
+    def both(image: str) -> list[Json]:
+        return [db(image), service("worker", image, Container={"Mounts": [VOLUME]})]
+
+    await live.deploy(*both("v1"), service("web"))
+    release = await live.deploy(*both("crash"), service("web"))
+    assert release["Status"] == "rolled-back"
+    assert "may have changed the data of shop_db, shop_worker" in release["Message"]
+    release = await live.deploy(*both("v1"), service("web", "crash"))
+    assert "may have changed" not in release["Message"]
+
+
+async def test_a_rebuilt_database_is_not_stopped_while_it_upgrades_on_loopback(live: Live) -> None:
+    old, new = await built(live, 1), await built(live, 2)
+
+    def amend(task: Task, status: TaskStatus) -> TaskStatus:
+        if task.spec.image == new and status.state is TaskState.RUNNING:
+            return TaskStatus(state=TaskState.STARTING, reason=TaskReason.NOT_LISTENING, loopback=(5432,))
+        return replace(status, databases={"shop_data": "PostgreSQL"})
+
+    live.amend = amend
+    await live.deploy(db(old))
+    await live.post(db(new))
+    await live.run(75)
+    assert live.starts["db", old] == 1
+    assert (await live.api.ok("GET", f"{PATH}/2"))["Status"] == "running"

@@ -12,6 +12,7 @@ from cluster.states import Availability, NodeState, TaskState
 from cluster.values.logins import registry_of
 from manager.images.needs import FRESH, may_have, named, spare, unneeded
 from tests.unit.deployments.live import PATH, Json, Live, migration, service
+from tests.unit.deployments.shop import built, change_node
 
 PULLING = TaskStatus(state=TaskState.PREPARING)
 DENIED = TaskStatus(state=TaskState.REJECTED, error="No such image")
@@ -27,10 +28,6 @@ def running(live: Live, name: str) -> list[Task]:
 
 def on(host: str, **more: Any) -> Json:
     return {"Placement": {"Constraints": [f"node.hostname=={host}"]}, **more}
-
-
-async def change_node(live: Live, id: str, **fields: Any) -> None:
-    await live.store.update(lambda tx: tx.update(replace(tx.get(Node, id), **fields)))
 
 
 async def step(live: Live, number: int = 2) -> Json:
@@ -159,16 +156,6 @@ async def test_a_login_goes_only_with_the_images_of_its_registry(live: Live) -> 
         task.service_name: task.registry_auth and registry_of(task.registry_auth) for task in pulls(live)
     }
     assert logins == {"shop_same": "a.example", "shop_other": "", "shop_new": "c.example"}
-
-
-async def built(live: Live, number: int) -> str:
-    for node in live.view.all(Node):
-        engine = replace(node.description.engine, knows=(*node.description.engine.knows, ClusterImage.kind))
-        await change_node(live, node.id, description=replace(node.description, engine=engine))
-    reference = f"shoal.internal/shop/web@sha256:{number:064x}"
-    copies = {"host1": 1, "host2": 1}
-    await live.api.put(ClusterImage(id=reference, stack="shop", copies=copies, holders=("host1",)))
-    return reference
 
 
 async def test_cluster_images_are_kept_for_the_way_back(live: Live) -> None:

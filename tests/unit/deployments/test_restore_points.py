@@ -208,7 +208,7 @@ async def test_the_image_on_the_data_is_remembered_after_the_stacks_removal(shop
         shop.view, newest(shop.view, "shop")
     )
     (step,) = (each for each in shop.view.all(DeploymentStep) if each.object_id == shop.service("db").id)
-    assert may_upgrade_while_listening(step)
+    assert may_upgrade_while_listening(shop.view, step)
 
     await remove(shop)
     assert "gets an older image" in str((await preview(shop, db("v1")))["Warnings"])
@@ -266,3 +266,16 @@ async def test_the_result_of_a_failed_rename_names_no_removed_service(live: Live
     release = await live.ended(posted, 200)
     assert (release["Status"], release["Kept"]) == ("failed", ["shop_db"])
     assert "shop_pg" not in str(release["WayOut"])
+
+
+@pytest.mark.parametrize(("mounts", "volume"), [([], "shop_db.data.host1"), ([VOLUME], "shop_data")])
+async def test_a_removed_global_service_gets_a_restore_point(live: Live, mounts, volume) -> None:
+    everywhere = {"Spec": {"Mode": {"Global": {}}}, "Container": {"Mounts": mounts}}
+    await set_backups(live, Backups())
+    await live.deploy(service("db", **everywhere))
+    node = live.view.get(Node, "host1")
+    description = replace(node.description, local_volumes={volume: 1}, used_volumes={volume: 1})
+    await live.store.update(lambda tx: tx.update(replace(node, description=description)))
+    await remove(live)
+    await live.post(service("db", "v2", **everywhere))
+    assert (await begin_run(live)).needs == (volume,)

@@ -114,6 +114,17 @@ class PortRules:
                 unmet.append(Missing(wait.ports[0], wait.limit))
         return max(unmet, key=lambda each: each.limit or 0, default=None)
 
+    def awaited_for_set_up(self, sockets: Sockets) -> int:
+        """Return the port whose opening would show that a first task has set up its data; or 0."""
+        if self.task.expectation is None or not self.task.expectation.sets_up_data:
+            return 0
+        # In the host's network, a listener at an undeclared port may be any other program's.
+        missing = self.missing(sockets._replace(open=sockets.open.intersection(self.declared)))
+        if missing is None:
+            return 0
+        is_only_possible = missing.limit == FIRST_TIMEOUT
+        return min(outer_ports_of(self.task), default=0) if is_only_possible else missing.port
+
     def to_try(self, sockets: Sockets) -> set[int]:
         """Return the open ports whose program must also accept a connection."""
         if self.is_stated:

@@ -21,7 +21,6 @@ from netplane.kernel import netns
 from netplane.kernel.listening import Bound, tcp_listeners
 from netplane.plane import NetPlane
 from worker.agent.execution.port_rules import (
-    FIRST_TIMEOUT,
     LONG_TIMEOUT,
     PORT_TIMEOUT,
     Missing,
@@ -43,6 +42,7 @@ Listeners = Mapping[int, Collection[str]]
 WATCHED_FOR = 900 * SECOND
 """A task's first port, or a published one, is looked for so long after the start."""
 _SHORTEST_PAUSE = 25 * MILLISECOND
+_MAX_PAUSE = 60 * SECOND
 _ANY = "0.0.0.0"
 _LOCAL = {_ANY: "127.0.0.1", "::": "::1"}
 _MAX_NAMED = 5
@@ -109,11 +109,9 @@ def _not_accepting(rules: PortRules, look: _Look, tried: Collection[int], quiet:
     return None
 
 
-def _awaited_in_vain(rules: PortRules, sockets: Sockets) -> int:
-    """Return the port that a first task with data was expected to open, and has not; or 0."""
-    expectation = rules.task.expectation
-    missing = rules.missing(sockets) if expectation and expectation.sets_up_data else None
-    return missing.port if missing and missing.limit != FIRST_TIMEOUT else 0
+def _sets_up_data(task: Task) -> bool:
+    """Return whether a drain waits for the task's first port. That port is looked for without a limit."""
+    return task.status.served is not None and bool(task.status.served.awaited_in_vain)
 
 
 def _pause(waited: int) -> int:
@@ -200,15 +198,16 @@ class TaskPorts:
         while outer_ports_of(task).difference(status.listening) or self._still_starts(program, LONG_TIMEOUT):
             if (seen := await self.listening(program)) != known:
                 return seen
-            if (age := abs(self._clock.now() - program.started_at)) > WATCHED_FOR:
+            age = abs(self._clock.now() - program.started_at)
+            if age > WATCHED_FOR and not _sets_up_data(task):
                 break
-            await self._clock.sleep(max(age // 8, SECOND // 2))
+            await self._clock.sleep(min(max(age // 8, SECOND // 2), _MAX_PAUSE))
         return None
 
     def _still_starts(self, program: Program, timeout: int) -> bool:
         """Return whether a port that opens now belongs to the task's start, so that successors await it."""
         task = program.rules.task
-        if task.status.served is None:
+        if task.status.served is None or _sets_up_data(task):
             return is_observed(task)
         since = self._last_opened.get(task.id, program.started_at)
         return abs(self._clock.now() - since) < (timeout if task.status.served.ports else WATCHED_FOR)
@@ -235,7 +234,7 @@ class TaskPorts:
             ports=ports,
             declared=declared,
             in_volume=known.in_volume or look.sockets.in_volume,
-            awaited_in_vain=0 if ports else _awaited_in_vain(program.rules, look.sockets),
+            awaited_in_vain=0 if ports else program.rules.awaited_for_set_up(look.sockets),
             has_health_check=program.rules.has_health_check,
         )
 
