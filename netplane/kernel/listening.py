@@ -1,6 +1,6 @@
 """Finds the addresses and programs that listen on a port.
 
-It reads /proc/net of the calling thread's namespace.
+It looks into the calling thread's namespace.
 """
 
 import ipaddress
@@ -14,8 +14,9 @@ from typing import NamedTuple
 from pyroute2.netlink.diag import DiagSocket
 from pyroute2.netlink.exceptions import NetlinkError
 
+from netplane.kernel.netlink import tcp_diag, wire
+
 _LISTEN, _UNCONNECTED = "0A", "07"
-_PER_PROTOCOL = {"tcp": _LISTEN, "udp": _UNCONNECTED}
 _SCTP_LISTEN = "10"
 _MAPPED = bytes(10) + b"\xff\xff"
 
@@ -33,14 +34,25 @@ class Bound(NamedTuple):
 
 def tcp_listeners() -> list[Bound]:
     """Return all TCP listeners. One at :: that takes IPv4 is there as 0.0.0.0, too."""
+    try:
+        found = tcp_diag.listeners()
+    except (OSError, wire.NetlinkError):
+        sockets, only6 = _tcp_listeners_in_proc(), set()
+    else:
+        sockets = [Bound(_text(each.address), each.port, _LISTEN, each.inode, each.waiting) for each in found]
+        only6 = {each.inode for each in found if each.ipv6_only}
+    dual_stack = [each for each in sockets if each.address == "::" and each.inode not in only6]
+    return sockets + [each._replace(address="0.0.0.0") for each in dual_stack]
+
+
+def _tcp_listeners_in_proc() -> list[Bound]:
+    """For kernels without tcp_diag. Each read walks the connections of all namespaces, for milliseconds."""
     sockets: list[Bound] = []
     for name in ("tcp", "tcp6"):
         # IPv6 may be off. Listeners come first (Documentation/networking/proc_net_tcp.rst).
         with suppress(FileNotFoundError), Path("/proc/thread-self/net", name).open() as lines:
             sockets += takewhile(lambda each: each.state == _LISTEN, _bound(lines))
-    any6 = [each for each in sockets if each.address == "::"]
-    only6 = _ipv6_only("tcp") if any6 else ()
-    return sockets + [each._replace(address="0.0.0.0") for each in any6 if each.port not in only6]
+    return sockets
 
 
 def udp_listeners() -> list[Bound]:
@@ -55,6 +67,8 @@ def udp_listeners() -> list[Bound]:
 def listening(protocol: str, port: int) -> dict[str, int] | None:
     """Return the local addresses that listen on a port, 0.0.0.0 and :: included, each with its socket's inode
     (0: unknown). Return None if the kernel does not say."""
+    if protocol == "tcp":
+        return {each.address: each.inode for each in tcp_listeners() if each.port == port}
     here = Path("/proc/thread-self/net")
     if protocol == "sctp":
         try:
@@ -64,10 +78,10 @@ def listening(protocol: str, port: int) -> dict[str, int] | None:
     sockets: dict[str, int] = {}
     for name in (protocol, f"{protocol}6"):
         try:
-            sockets |= listeners(here.joinpath(name).read_text(), port, _PER_PROTOCOL[protocol])
+            sockets |= listeners(here.joinpath(name).read_text(), port, _UNCONNECTED)
         except FileNotFoundError:  # IPv6 may be off
             continue
-    if "::" in sockets and port not in _ipv6_only(protocol):
+    if "::" in sockets and port not in _ipv6_only_udp():
         sockets.setdefault("0.0.0.0", sockets["::"])
     return sockets
 
@@ -88,14 +102,14 @@ def program_of(inodes: Iterable[int]) -> str:
     return ""
 
 
-def _ipv6_only(protocol: str) -> set[int]:
+def _ipv6_only_udp() -> set[int]:
     """The ports on which what listens at :: takes no IPv4; none, the usual, where the kernel can't tell."""
     with DiagSocket() as diag:
         try:
             sockets = diag.get_sock_stats(
                 family=socket.AF_INET6,
-                protocol=getattr(socket, f"IPPROTO_{protocol.upper()}"),
-                states=1 << int(_PER_PROTOCOL[protocol], 16),
+                protocol=socket.IPPROTO_UDP,
+                states=1 << int(_UNCONNECTED, 16),
             )
         except NetlinkError:
             return set()
@@ -122,11 +136,14 @@ def _bound(lines: Iterable[str]) -> Iterator[Bound]:
         packed = b"".join(
             int(address[at : at + 8], 16).to_bytes(4, "little") for at in range(0, len(address), 8)
         )
-        if packed[:12] == _MAPPED:  # an IPv6 socket that was bound to an IPv4 address
-            packed = packed[12:]
-        family = socket.AF_INET6 if len(packed) == 16 else socket.AF_INET
         waiting = int(fields[4].partition(":")[2], 16) if fields[3] == _LISTEN else 0
-        yield Bound(socket.inet_ntop(family, packed), int(port, 16), fields[3], int(fields[9]), waiting)
+        yield Bound(_text(packed), int(port, 16), fields[3], int(fields[9]), waiting)
+
+
+def _text(packed: bytes) -> str:
+    if packed[:12] == _MAPPED:  # an IPv6 socket that was bound to an IPv4 address
+        packed = packed[12:]
+    return socket.inet_ntop(socket.AF_INET6 if len(packed) == 16 else socket.AF_INET, packed)
 
 
 def associations(text: str, port: int) -> set[str]:

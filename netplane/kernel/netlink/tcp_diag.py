@@ -1,4 +1,4 @@
-"""Reads and aborts the TCP connections of the calling thread's namespace, through sock_diag(7).
+"""Reads the TCP sockets of the calling thread's namespace, and aborts connections, through sock_diag(7).
 
 The layouts are those of linux/inet_diag.h, and of `tcp_info` in linux/tcp.h.
 """
@@ -14,11 +14,13 @@ from cluster.seams import MILLISECOND
 from netplane.kernel.netlink.wire import NetlinkError, NetlinkSocket, attributes, message
 
 _SOCK_DIAG, _BY_FAMILY, _DESTROY, _INFO = 4, 20, 21, 2
-_SYN_SENT = 2
+_SYN_SENT, _LISTEN = 2, 10
+_V6_ONLY = 11  # INET_DIAG_SKV6ONLY
 _ESTABLISHED, _SYN_RECV, _FIN_WAIT1, _CLOSE_WAIT, _LAST_ACK, _CLOSING = 1, 3, 4, 8, 9, 11
 _OPEN = sum(1 << state for state in (_ESTABLISHED, _SYN_RECV, _FIN_WAIT1, _CLOSE_WAIT, _LAST_ACK, _CLOSING))
 _REQUEST = struct.Struct("=BBBxI48x")
 _REPLY = struct.Struct("=4x2s2x16s32xII8x")
+_LISTENER = struct.Struct("=4x2s2x16s32xI8xI")
 _PEER_AND_INODE = struct.Struct("=6x2s16x4s40xI")
 _REQUEST_FOR_ONE = struct.Struct("=BB2xI48s")
 _STATE, _SOCKET_ID = 1, slice(4, 52)  # in a reply
@@ -37,6 +39,29 @@ class Connection(NamedTuple):
     bytes_sent: int = 0  # and acknowledged
     bytes_received: int = 0
     address: str = ""  # the local one
+
+
+class Listener(NamedTuple):
+    """A socket listens at a packed address of 4 or 16 bytes, and has yet to accept `waiting` connections."""
+
+    address: bytes
+    port: int
+    inode: int
+    waiting: int
+    ipv6_only: bool
+
+
+def listeners() -> list[Listener]:
+    """Return all listeners. Raises OSError or NetlinkError, also if the kernel lacks tcp_diag."""
+    found = []
+    with closing(NetlinkSocket(_SOCK_DIAG)) as diag:
+        for family, size in ((socket.AF_INET, 4), (socket.AF_INET6, 16)):
+            request = _REQUEST.pack(family, socket.IPPROTO_TCP, 0, 1 << _LISTEN)
+            for reply in diag.dump(message(_BY_FAMILY, 0, request), strict=True):
+                port, address, waiting, inode = _LISTENER.unpack_from(reply)
+                ipv6_only = any(attributes(reply[_LISTENER.size :]).get(_V6_ONLY, b""))
+                found.append(Listener(address[:size], int.from_bytes(port, "big"), inode, waiting, ipv6_only))
+    return found
 
 
 def connections(address: str) -> list[Connection]:

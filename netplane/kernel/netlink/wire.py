@@ -147,23 +147,26 @@ class NetlinkSocket:
             index, errno = failed[0]
             raise NetlinkError(errno, what, index - 1)
 
-    def dump(self, request: bytes) -> list[bytes]:
-        """Send a dump request and return the replies (type-specific header and attributes)."""
-        return self._ask(request, DUMP)
+    def dump(self, request: bytes, *, strict: bool = False) -> list[bytes]:
+        """Send a dump request and return the replies (type-specific header and attributes).
+
+        A dump's last message can carry an error, as for a missing module. `strict` raises that, too.
+        """
+        return self._ask(request, DUMP, strict=strict)
 
     def request(self, request: bytes) -> list[bytes]:
         """Send a plain request and return its one reply."""
         return self._ask(request, ACK)
 
-    def _ask(self, request: bytes, flags: int) -> list[bytes]:
+    def _ask(self, request: bytes, flags: int, *, strict: bool = False) -> list[bytes]:
         """Ask until the answer is whole: where something changed meanwhile it may lack entries."""
         for _ in range(_TRIES):
-            replies, interrupted = self._asked(request, flags)
+            replies, interrupted = self._asked(request, flags, strict=strict)
             if not interrupted:
                 break
         return replies
 
-    def _asked(self, request: bytes, flags: int) -> tuple[list[bytes], bool]:
+    def _asked(self, request: bytes, flags: int, *, strict: bool) -> tuple[list[bytes], bool]:
         replies: list[bytes] = []
         interrupted = False
         with self._lock:
@@ -179,9 +182,9 @@ class NetlinkSocket:
                     if sequence != self._sequence:
                         continue
                     interrupted |= bool(marks & _INTERRUPTED)
-                    if kind == _DONE:
+                    if kind == _DONE and not strict:
                         return replies, interrupted
-                    if kind == _ERROR:
+                    if kind in (_DONE, _ERROR):
                         errno = -struct.unpack_from("=i", body)[0]
                         if errno:
                             raise NetlinkError(errno, "asking the kernel")

@@ -1,9 +1,12 @@
 """Who listens on a port, as the kernel tells it."""
 
 import os
+import select
 import socket
 
-from netplane.kernel.listening import associations, listeners, listening, program_of
+import pytest
+
+from netplane.kernel.listening import associations, listeners, listening, program_of, tcp_listeners
 
 
 def test_what_the_kernel_prints() -> None:
@@ -28,3 +31,21 @@ def test_the_program_is_found() -> None:
         assert found == {"127.0.0.1": os.fstat(server.fileno()).st_ino}
         assert program_of(found.values()).endswith(f"(process {os.getpid()})")
     assert program_of([0]) == ""
+
+
+@pytest.mark.parametrize("has_tcp_diag", [True, False])
+@pytest.mark.parametrize(
+    ("bound", "addresses"),
+    [("127.0.0.1", ["127.0.0.1"]), ("::ffff:127.0.0.1", ["127.0.0.1"]), ("::", ["::", "0.0.0.0"])],
+)
+def test_a_listener_is_found_with_its_inode_and_queue(bound, addresses, has_tcp_diag, monkeypatch) -> None:
+    with socket.socket(socket.AF_INET6 if ":" in bound else socket.AF_INET) as server:
+        server.bind((bound, 0))
+        server.listen()
+        port, inode = server.getsockname()[1], os.fstat(server.fileno()).st_ino
+        with socket.create_connection(("127.0.0.1", port)):
+            select.select([server], [], [])
+            if not has_tcp_diag:  # the kernel has no module for this experimental number (RFC 3692)
+                monkeypatch.setattr(socket, "IPPROTO_TCP", 253)
+            found = [each for each in tcp_listeners() if each.inode == inode]
+    assert found == [(address, port, "0A", inode, 1) for address in addresses]
