@@ -13,7 +13,8 @@ from tests.support.shapes import TWO_HOSTS
 # Many waits in a row: on a busy machine each may take its time, and one that is in vain is to say so itself.
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(400)]
 
-ROUNDS = 10
+EACH_CASE = (0, 1, 2, 5)
+"""These rounds kill the daemon during a start and during an update, with and without a removal meanwhile."""
 
 
 @pytest.fixture
@@ -52,7 +53,11 @@ def settle(cluster: Cluster, host: str, service: str, count: int) -> None:
         raise AssertionError(f"{error}: missing {state[0] - state[1]}, stray {state[1] - state[0]}") from None
 
 
-def test_killed_at_any_moment(doomed: Cluster) -> None:
+@pytest.mark.parametrize(
+    "rounds",
+    [pytest.param(EACH_CASE, id="once"), pytest.param(range(10), id="often", marks=pytest.mark.long)],
+)
+def test_killed_at_any_moment(doomed: Cluster, rounds) -> None:
     place, victim = doomed.playground, "host2"
     doomed.run("warm", "--constraint", f"node.hostname=={victim}", "-p", "8070:80", replicas=2)
     emptied(doomed)
@@ -65,7 +70,7 @@ def test_killed_at_any_moment(doomed: Cluster) -> None:
     kinds = {word.split()[0] for word in remains(doomed, victim) - before}
     assert kinds >= {"device", "neighbour", "rule", "mount", "file", "cgroup", "process", "namespaces"}
     doomed.docker("service", "rm", "sample")
-    for number in range(ROUNDS):
+    for number in rounds:
         name = f"web{number}"
         words = ["--constraint", f"node.hostname=={victim}", "--network", "back", "-p", "8080:80"]
         words += ["--mount", "type=tmpfs,target=/scratch", "--restart-delay", "100ms"]

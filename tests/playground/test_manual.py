@@ -67,9 +67,12 @@ def test_the_page_about_the_playground(docker_command: None, tmp_path: Path) -> 
 
 @pytest.fixture(scope="module")
 def manual_cluster(docker_command: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Three managers, as on real machines: host1 is 192.0.2.11, host2 192.0.2.12, host3 192.0.2.13."""
+    """The manager host1 is 192.0.2.11, and the workers host2 and host3 are 192.0.2.12 and 192.0.2.13.
+
+    test_manual_story.py types the commands that need several managers.
+    """
     folder = tmp_path_factory.mktemp("images")
-    with playground() as cluster:
+    with playground(managers=1) as cluster:
         cluster.load(image(folder, "nginx:latest", *WEB_SERVER))
         cluster.load(image(folder, "alpine:latest", "sh"))
         yield cluster

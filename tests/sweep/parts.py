@@ -117,6 +117,7 @@ PARTS = (
         _tier_3(
             "tests",
             "apps/test_no_copies.py",
+            "chaos/test_engine.py",
             "playground/test_ansible_changes.py",
             "playground/test_crash.py",
             "playground/test_floating_address.py",
