@@ -73,3 +73,8 @@ def _bound(
     ports = spec.ports or []
     host = tuple(port for port in ports if port.publish_mode == "host")
     return spec.mode or "vip", routed or len(host) < len(ports), host
+
+
+def image_id(image: str) -> str:
+    """Return an image's digest, or its name if it has none: one build may have a name for each service."""
+    return image.rpartition("@")[2]

@@ -12,6 +12,7 @@ from cluster.values.stack_label import STACK
 from cluster.volumes.finishing import is_server
 from cluster.volumes.task_data import data_of
 from manager.store import View
+from manager.task_versions import image_id
 
 
 class FirstStart(Enum):
@@ -44,14 +45,10 @@ def _works_for_server(view: View, task: Task) -> bool:
     return any(
         other.service_id != task.service_id
         and is_server(other)
-        and _digest(other) == _digest(task)
+        and image_id(other.spec.image) == image_id(task.spec.image)
         and not _written_sources(other).isdisjoint(_written_sources(task))
         for other in others
     )
-
-
-def _digest(task: Task) -> str:
-    return task.spec.image.rpartition("@")[2]
 
 
 def _written_sources(task: Task) -> set[str]:

@@ -2,8 +2,9 @@
 
 from cluster.objects import DeploymentStep, Service
 from cluster.values.stack_label import STACK
-from manager.data.upgrades import data_of_step, has_new_image, image_id, new_image
+from manager.data.upgrades import data_of_step, has_new_image, new_image
 from manager.store import View
+from manager.task_versions import image_id
 
 
 def may_share_database(view: View, step: DeploymentStep, owner: DeploymentStep) -> bool:

@@ -16,7 +16,7 @@ from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, is_
 from manager.data.first_starts import FirstStart, first_start
 from manager.failover.awaited import on_down_node
 from manager.store import View
-from manager.task_versions import same_version
+from manager.task_versions import image_id, same_version
 
 _BACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
 
@@ -76,11 +76,6 @@ def has_data(view: View, step: DeploymentStep) -> bool:
 def is_database(view: View, step: DeploymentStep) -> bool:
     """Return whether a node has recognised a database server's files in the service's data."""
     return any(task.status.databases for task in view.tasks_of_service(step.object_id))
-
-
-def image_id(image: str) -> str:
-    """Return an image's digest, or its name if it has none: one build may have a name for each service."""
-    return image.rpartition("@")[2]
 
 
 def new_image(step: DeploymentStep) -> str:

@@ -12,9 +12,9 @@ from cluster.objects.service import Served
 from cluster.objects.task import Expectation
 from cluster.spec import ContainerSpec, ServiceSpec
 from cluster.values.stack_label import DEFAULTS, STACK
-from manager.data.upgrades import image_id, written_data
+from manager.data.upgrades import written_data
 from manager.store import View
-from manager.task_versions import dirty
+from manager.task_versions import dirty, image_id
 
 
 def expectation(view: View, service: Service) -> Expectation | None:

@@ -7,8 +7,9 @@ from cluster.api.deployments import WantedStack
 from cluster.extensions.readiness import PORTS, readiness
 from cluster.objects import Deployment
 from cluster.spec import ContainerSpec, ServiceSpec
-from manager.data.upgrades import image_id, upgrading_task
+from manager.data.upgrades import upgrading_task
 from manager.store import View
+from manager.task_versions import image_id
 
 
 def corrects_checks(view: View, release: Deployment | None, wanted: WantedStack) -> bool:

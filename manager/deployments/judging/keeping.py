@@ -12,19 +12,12 @@ from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import StepAction, StepKind, StepState
 from cluster.values.stack_label import IMAGE
 from manager.data.shared_upgrades import may_share_database, release_decides_rollback
-from manager.data.upgrades import (
-    data_of_step,
-    has_data,
-    has_new_image,
-    image_id,
-    new_image,
-    old_image,
-    upgrading_task,
-)
+from manager.data.upgrades import data_of_step, has_data, has_new_image, new_image, old_image, upgrading_task
 from manager.deployments.kinds.services import way_back
 from manager.deployments.releases import needs_of
 from manager.orchestrator.snapshot import update_paused
 from manager.store import View
+from manager.task_versions import image_id
 
 
 class Keeping(NamedTuple):

@@ -40,10 +40,11 @@ def lost_ports(view: View, deployment: Deployment, *, has_succeeded: bool) -> It
 
 def unopened_port(view: View, task: Task) -> str:
     """Describe the wait for a first task's port that its node has given up; or return ""."""
-    if task.status.served is None or first_start(view, task) is not FirstStart.UNFINISHED:
+    port = task.status.served.awaited_in_vain if task.status.served else 0
+    if not port or first_start(view, task) is not FirstStart.UNFINISHED:
         return ""
     return (
-        f"nothing listens on port {task.status.served.awaited_in_vain} yet. The task may still be setting "
+        f"nothing listens on port {port} yet. The task may still be setting "
         "up its data, so a drain waits for it, and a release would interrupt it. If it is no server, give it "
         "`x-shoal: {ready: {ports: none}}`"
     )

@@ -5,11 +5,12 @@ from collections.abc import Sequence
 from cluster.objects import Deployment, Service
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.states import UpdateState
-from manager.data.upgrades import has_data, has_new_image, image_id, is_back, new_image
+from manager.data.upgrades import has_data, has_new_image, is_back, new_image
 from manager.deployments.releases import history, last_good
 from manager.deployments.restore_points.reporting import restore_advice
 from manager.planning.comparison import listed
 from manager.store import View
+from manager.task_versions import image_id
 
 _GONE_WRONG = (
     DeploymentStatus.FAILED,

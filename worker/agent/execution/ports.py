@@ -40,7 +40,7 @@ Listeners = Mapping[int, Collection[str]]
 """These local addresses listen on each port."""
 
 WATCHED_FOR = 900 * SECOND
-"""A task's first port, or a published one, is looked for so long after the start."""
+"""A task's first port, or a published one, is looked for so long after the start, unless `_sets_up_data`."""
 _SHORTEST_PAUSE = 25 * MILLISECOND
 _MAX_PAUSE = 60 * SECOND
 _ANY = "0.0.0.0"
