@@ -17,6 +17,7 @@ from cluster.objects import (
     DataMove,
     EngineDescription,
     NodeDescription,
+    Stack,
     StackRemoval,
 )
 from cluster.objects.deployment import Deployment
@@ -129,6 +130,7 @@ class Machine:
                             Deployment.kind,
                             DataMove.kind,
                             StackRemoval.kind,
+                            Stack.kind,
                             TUNNELS,
                             ONE_OFFS,
                             SHARING_ONE_OFFS,

@@ -57,6 +57,7 @@ from cluster.objects.service import Rollout as Rollout
 from cluster.objects.service import Service as Service
 from cluster.objects.service import UpdateStatus as UpdateStatus
 from cluster.objects.service import VirtualIP as VirtualIP
+from cluster.objects.stacks.stack import Stack as Stack
 from cluster.objects.task import ContainerStatus as ContainerStatus
 from cluster.objects.task import NetworkAttachment as NetworkAttachment
 from cluster.objects.task import OneOff as OneOff
@@ -90,6 +91,7 @@ AnyObject = (
     | Variables
     | DataClaim
     | DataMove
+    | Stack
     | StackExpiry
     | StackRemoval
 )

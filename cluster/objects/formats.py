@@ -9,6 +9,7 @@ from cluster.objects.audit import AuditRecord
 from cluster.objects.deployment import Deployment
 from cluster.objects.node import NodeDescription
 from cluster.objects.replicated_volume import VOLUME_LEASES
+from cluster.objects.stacks.stack import Stack
 
 
 class Format(IntEnum):
@@ -18,6 +19,7 @@ class Format(IntEnum):
     SECOND = 2
     THIRD = 3
     FOURTH = 4
+    FIFTH = 5
 
     @property
     def release(self) -> str:
@@ -31,6 +33,7 @@ _RELEASES = {
     Format.SECOND: "0.1.0 (4b1d2732)",
     Format.THIRD: "0.2.0",
     Format.FOURTH: "0.3.0",
+    Format.FIFTH: "0.4.0",
 }
 
 AUDIT_LOG = "the audit log and revision history"
@@ -54,6 +57,7 @@ DATA_GUARD = "the data guard"
 STORED_QUOTAS = "quotas of the managers' memory"
 STACK_PATTERNS = "patterns of stacks"
 STOPPED_SERVICES = "stopping and starting services"
+STORED_STACKS = "stored stacks"
 FEATURES = {
     AUDIT_LOG: Format.SECOND,
     CLUSTER_VOLUMES: Format.SECOND,
@@ -76,6 +80,7 @@ FEATURES = {
     CHAT_CHANNELS: Format.FOURTH,
     STORED_QUOTAS: Format.FOURTH,
     STACK_PATTERNS: Format.FOURTH,
+    STORED_STACKS: Format.FIFTH,
 }
 """These features store what releases of an earlier format can't read, or give it another meaning."""
 
@@ -86,6 +91,8 @@ def format_of(description: NodeDescription) -> Format | None:
     The first two releases both call themselves 0.1.0; what they announce in `knows` tells them apart.
     """
     engine = description.engine
+    if Stack.kind in engine.knows:
+        return Format.FIFTH
     if Deployment.kind in engine.knows:
         return Format.FOURTH
     if VOLUME_LEASES in engine.knows:

@@ -14,6 +14,7 @@ from cluster.objects import (
     Quota,
     Secret,
     Service,
+    Stack,
     StackExpiry,
     StackRemoval,
     StoreObject,
@@ -84,7 +85,7 @@ def weight(obj: StoreObject | None) -> dict[Measure, int]:
         return dict.fromkeys((STORED_SIZE, OLD_VERSIONS), _size(obj.spec))
     if isinstance(obj, Secret | Config | Network):
         return {_COUNTED[type(obj)]: 1, STORED_SIZE: _size(obj.spec)}
-    if isinstance(obj, Volume | Variables | ClusterImage | DataClaim | StackExpiry | StackRemoval):
+    if isinstance(obj, Volume | Variables | ClusterImage | DataClaim | Stack | StackExpiry | StackRemoval):
         return {STORED_SIZE: _size(obj)}
     return {RELEASE_SIZE: _size(obj)} if isinstance(obj, DeploymentStep) else {}
 

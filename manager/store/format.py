@@ -17,6 +17,7 @@ from cluster.objects import (
     DeploymentStep,
     Node,
     Service,
+    Stack,
     StackExpiry,
     StackRemoval,
     Variables,
@@ -37,6 +38,7 @@ _KINDS_SINCE = {
     DataMove.kind: Format.FOURTH,
     StackExpiry.kind: Format.FOURTH,
     StackRemoval.kind: Format.FOURTH,
+    Stack.kind: Format.FIFTH,
 }
 
 

@@ -19,6 +19,7 @@ from cluster.objects import (
     ReplicatedVolume,
     Secret,
     Service,
+    Stack,
     StackExpiry,
     StackRemoval,
     StoreObject,
@@ -41,7 +42,7 @@ KINDS: dict[str, type[AnyObject]] = {
     for cls in (
         *(Cluster, Node, Network, Secret, Config, Service, Task),
         *(AuditRecord, Volume, ReplicatedVolume, ClusterImage, Deployment, DeploymentStep),
-        *(Variables, DataClaim, DataMove, StackExpiry, StackRemoval),
+        *(Variables, DataClaim, DataMove, StackExpiry, StackRemoval, Stack),
     )
 }
 
@@ -318,4 +319,4 @@ def stack_of(obj: StoreObject) -> str:
         return (obj.spec.labels or {}).get(STACK, "")
     if isinstance(obj, Variables | ClusterImage | Deployment | DeploymentStep | DataClaim | DataMove):
         return obj.stack
-    return obj.id if isinstance(obj, StackExpiry | StackRemoval) else ""
+    return obj.id if isinstance(obj, Stack | StackExpiry | StackRemoval) else ""

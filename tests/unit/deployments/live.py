@@ -25,6 +25,7 @@ from cluster.objects import (
     NodeDescription,
     NodeStatus,
     Service,
+    Stack,
     StackRemoval,
     Task,
     TaskStatus,
@@ -262,7 +263,15 @@ async def live_cluster() -> AsyncIterator[Live]:
     api = await start(clock)
     engine = EngineDescription(
         version="0.3.0",
-        knows=(*LATER_KINDS, Deployment.kind, DataMove.kind, StackRemoval.kind, RELIEF, *NODE_FEATURES),
+        knows=(
+            *LATER_KINDS,
+            Deployment.kind,
+            DataMove.kind,
+            StackRemoval.kind,
+            Stack.kind,
+            RELIEF,
+            *NODE_FEATURES,
+        ),
         plugins=(("Volume", "local"), ("Volume", "shoal")),
     )
     for name in ("host1", "host2"):

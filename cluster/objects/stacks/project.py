@@ -1,0 +1,14 @@
+"""A stack belongs to one project, so that another project of the same name can't replace it."""
+
+from cluster.objects.base import Record
+
+
+class ProjectIdentity(Record, frozen=True):
+    """The identity says which project a stack, its variables and its data belong to."""
+
+    marks: tuple[str, ...] = ()
+    """The repositories and folders that have deployed the stack, each as `KIND:HASH`."""
+    origin: str = ""
+    """The repository or folder of the last deployment, for messages."""
+    removed_services: dict[str, str] | None = None
+    """The images by service, if the stack was removed and has left data."""

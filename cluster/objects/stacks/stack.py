@@ -1,0 +1,28 @@
+"""A `Stack` holds the facts about a stack that must not depend on the client that writes next."""
+
+from enum import StrEnum
+from typing import ClassVar
+
+from cluster.objects.base import StoreObject
+from cluster.objects.stacks.project import ProjectIdentity
+
+
+class Defaults(StrEnum):
+    """A stack's services get these defaults wherever their specs leave a setting open."""
+
+    UNDECIDED = ""
+    """Nothing has been deployed yet."""
+    SAFE = "safe"
+    PLAIN = "plain"
+
+
+class Stack(StoreObject, frozen=True):
+    """The id is the stack's name. Read and write it through `manager.stacks.records`."""
+
+    kind: ClassVar[str] = "stack"
+    defaults: Defaults = Defaults.UNDECIDED
+    project: ProjectIdentity = ProjectIdentity()
+    environment: str = ""
+    """The stack was deployed as this environment of its project (`-e`)."""
+    variables: dict[str, str] = {}
+    """The values of `shoal env`. They are as confidential as secrets, and outlive the services."""

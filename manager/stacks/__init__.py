@@ -1,0 +1,1 @@
+"""The stored `Stack` is read, written and migrated here."""
