@@ -240,13 +240,17 @@ class Release(_Message, frozen=True):
 
 
 class Releases(_Message, frozen=True):
-    """A stack has these releases, the newest first. `RollbackTo` is the number of the last good one, or 0."""
+    """A stack has these releases, the newest first. `RollbackTo` is the number of the last good one, or 0.
+
+    `KnowsStacks`: all managers take the fields of requests that came after 0.3.0.
+    """
 
     exists: bool
     safe: bool
     releases: list[Release] = []
     rollback_to: int = 0
     expiry: Expiry | None = None
+    knows_stacks: bool = False
 
 
 class Refusal(_Message, frozen=True):

@@ -181,6 +181,7 @@ ROUTES = (
         Where.PREFER_LEADER,
         "workloads.deployments:list_addresses",
     ),
+    Route("GET", "/shoal/stacks/{stack}", VIEWER, Where.LOCAL, "workloads.stacks:inspect_stack"),
     Route("GET", _VARIABLES, VIEWER, Where.LOCAL, "workloads.variables:list_names"),
     Route("GET", _VARIABLES + "/values", DEPLOYER, Where.LOCAL, "workloads.variables:list_values"),
     Route("POST", _VARIABLES, DEPLOYER, Where.LEADER, "workloads.variables:update"),

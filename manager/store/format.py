@@ -86,6 +86,11 @@ def older_managers(view: View, than: Format = NEWEST_FORMAT) -> list[Node]:
     ]
 
 
+def managers_know(view: View, feature: str) -> bool:
+    """Return whether every manager's release has a feature of `FEATURES`, finalized or not."""
+    return allows(view, feature) or not older_managers(view, FEATURES[feature])
+
+
 def with_release(node: Node) -> str:
     """Return a node's name and its version, for messages."""
     release = release_of(node.description)

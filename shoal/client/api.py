@@ -205,6 +205,11 @@ class Client:
             raise NotFound(f"nothing found in stack: {name}")
         return Stack(name, tuple(services))
 
+    def stored_stack(self, name: str) -> Json:
+        """Return what the cluster remembers of a stack, without the values of its variables."""
+        stored: Json = self.engine.get(f"/shoal/stacks/{Namespace(name).name}")
+        return stored
+
     def wait_for_stack(self, name: str, *, timeout: float = 600.0) -> Stack:
         """Wait as `wait_for_service` does, for all services that the stack has now."""
         self._wait(self.stack(name).services, timeout)

@@ -64,6 +64,7 @@ class Releasing(Preparation):
         super().__init__(engine, project, choices, result, show, warn)
         self._safe = is_safe(project, releases)
         self._held = ExitStack()
+        self._knows_stacks = releases.knows_stacks
         self._commit = commit_of(project.folder)
         self._prunes &= not choices.services
         self._in_files = list(project.inactive)

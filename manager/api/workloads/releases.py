@@ -12,7 +12,7 @@ from cluster.api.request import body, strict_flag
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Config, Deployment, DeploymentStep, Secret, StackExpiry
 from cluster.objects.deployment import StepAction, StepKind, StepState
-from cluster.objects.formats import DEPLOYMENTS
+from cluster.objects.formats import DEPLOYMENTS, STORED_STACKS
 from cluster.rbac import UserRole
 from cluster.values.quantities import whole
 from manager.api.access import ACCESS
@@ -35,7 +35,7 @@ from manager.deployments.steps import kind_of
 from manager.planning.comparison import printable
 from manager.planning.proposal import Applied
 from manager.store import Transaction, View
-from manager.store.format import check_allows
+from manager.store.format import check_allows, managers_know
 from manager.versions.payloads import number as version_number
 
 _DRY_RUN = Query("dry-run", "Only plan, and return a Preview", bool)
@@ -172,6 +172,7 @@ async def list_releases(request: web.Request) -> web.Response:
             exists=bool(services),
             safe=is_safe(services),
             releases=rows,
+            knows_stacks=managers_know(view, STORED_STACKS),
             rollback_to=good.number if good else 0,
             expiry=expiry.report(stored) if (stored := view.get(StackExpiry, stack)) else None,
         )

@@ -1,0 +1,17 @@
+"""The API shows what the cluster remembers of a stack."""
+
+import msgspec
+
+
+class StoredStack(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """The cluster remembers this of a stack. All but `Name` is empty for a stack that it does not know.
+
+    `Defaults` is safe or plain. `Origin` names the repository or folder of the project that the stack belongs
+    to, and `Environment` is the one as which it was deployed. `Variables` are the names of its kept values.
+    """
+
+    name: str
+    defaults: str = ""
+    origin: str = ""
+    environment: str = ""
+    variables: list[str] = []
