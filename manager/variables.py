@@ -6,8 +6,9 @@ from collections.abc import Collection, Mapping, Sequence
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, NotFound
-from cluster.objects import Variables
+from cluster.objects import Stack
 from cluster.objects.formats import VARIABLES
+from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction
 from manager.store.format import check_allows
 
@@ -28,8 +29,8 @@ def update(
     check_allows(tx, VARIABLES)
     for name, value in given.items():
         _check(name, value)
-    stored = tx.get(Variables, stack)
-    before = stored.values if stored else {}
+    stored = read_stack(tx, stack)
+    before = stored.variables
     if missing := sorted(set(removed) - before.keys()):
         raise NotFound(f"stack {stack} has no variable {missing[0][:80]}: nothing was changed")
     values = {name: before[name] for name in before.keys() - set(removed)} | dict(given)
@@ -37,19 +38,22 @@ def update(
         raise InvalidArgument(
             f"a stack keeps at most {MAX_VARIABLES} variables, of {MAX_BYTES >> 10} KiB together"
         )
-    values = dict(sorted(values.items()))
-    if not values:
-        remove(tx, stack)
-    elif stored is None:
-        tx.create(Variables(id=stack, values=values, marks=tuple(marks)))
-    elif (new := replace(stored, values=values, marks=tuple(marks) or stored.marks)) != stored:
-        tx.update(new)
+    write_stack(tx, _with_values(stored, dict(sorted(values.items())), marks))
 
 
 def remove(tx: Transaction, stack: str) -> None:
     """Remove all variables of a stack, if it has any."""
-    if tx.get(Variables, stack) is not None:
-        tx.delete(Variables, stack)
+    if (stored := read_stack(tx, stack)).variables:
+        write_stack(tx, _with_values(stored, {}, ()))
+
+
+def _with_values(stack: Stack, values: dict[str, str], marks: Sequence[str]) -> Stack:
+    """Until a project has deployed a stack, it belongs to the project that has set its values. Afterwards,
+    setting a value from another folder must not give that folder the stack."""
+    project = stack.project
+    if not project.origin:
+        project = replace(project, marks=(tuple(marks) or project.marks) if values else ())
+    return replace(stack, variables=values, project=project)
 
 
 def _check(name: str, value: str) -> None:

@@ -279,8 +279,7 @@ class DeploymentStep(StoreObject, frozen=True):
 
 
 class StackExpiry(StoreObject, frozen=True):
-    """The stack whose name is the id is removed `at` this time, which is `after` so many ns from its last
-    deployment unless the leader has postponed it."""
+    """Format 4 keeps `Stack.expiry` in this object. The id is the stack's name."""
 
     kind: ClassVar[str] = "stack_expiry"
     at: int = 0

@@ -21,7 +21,7 @@ class Config(StoreObject, frozen=True):
 
 
 class Variables(StoreObject, frozen=True):
-    """A stack's variables are as confidential as its secrets, and outlive it. The id is the stack's name."""
+    """Format 4 keeps `Stack.variables` in this object. The id is the stack's name."""
 
     kind: ClassVar[str] = "variables"
     values: dict[str, str] = {}

@@ -44,6 +44,7 @@ from manager.audit.previous_specs import (
     let_specifications_go,
     specification,
 )
+from manager.audit.stacks import as_audited
 from manager.audit.volumes import audited
 from manager.store import Transaction
 from manager.store.entry import MAX_CHANGES
@@ -94,7 +95,7 @@ def record_changes(tx: Transaction, caller: Caller, rng: Random, since: int = 0)
         return
     begin = tx.touched
     for old, new in list(tx.written(since)):
-        _record(tx, new_id(rng), caller, old, new)
+        _record(tx, new_id(rng), caller, *as_audited(tx, old, new))
     _let_old_go(tx, MAX_CHANGES - tx.touched)
     _let_large_go(tx, begin, MAX_CHANGES - tx.touched)
 

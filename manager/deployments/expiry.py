@@ -4,7 +4,8 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import Expiry, WantedExpiry
 from cluster.errors import Conflict
-from cluster.objects import Deployment, Node, ReplicatedVolume, Service, StackExpiry, StackRemoval, Volume
+from cluster.objects import Deployment, Node, ReplicatedVolume, Service, StackRemoval, Volume
+from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.rbac import caller_in
 from cluster.seams import SECOND
 from cluster.values.quantities import lifetime_text
@@ -12,6 +13,7 @@ from cluster.values.stack_label import STACK
 from cluster.values.timestamps import rfc3339
 from manager.deployments.own_volumes import known_on
 from manager.rbac.quotas import check_stored
+from manager.stacks.records import read_expiry, read_stack, write_stack
 from manager.store import Transaction, View
 from manager.store.tables import stack_of
 
@@ -20,7 +22,7 @@ def check(view: View, stack: str, wanted: WantedExpiry | None) -> None:
     """Raise Conflict if a stack or its data has lived without an expiry, and nobody has confirmed one."""
     if wanted is None or wanted.confirmed:
         return
-    had, lives = view.get(StackExpiry, stack), bool(view.of_stack(Service, stack))
+    had, lives = read_expiry(view, stack), bool(view.of_stack(Service, stack))
     if lives and had is None:
         state = f"stack {stack} runs without an expiry"
     elif wanted.volumes and not (had and had.volumes) and (lives or _has_volumes(view, stack)):
@@ -55,46 +57,44 @@ def plan_line(view: View, stack: str, wanted: WantedExpiry | None) -> str:
     """Return what a plan says of the stack's expiry; "" if it had none, and gets none."""
     if wanted is not None:
         return f"EXPIRES: stack {stack} will be {_outcome(wanted)}."
-    return f"Stack {stack} no longer expires." if view.get(StackExpiry, stack) else ""
+    return f"Stack {stack} no longer expires." if read_expiry(view, stack) else ""
 
 
 def renew(tx: Transaction, deployment: Deployment, wanted: WantedExpiry | None, now: int) -> None:
     """Write the expiry that a deployment wants. Raises Conflict, or Forbidden beyond a quota."""
     check(tx, deployment.stack, wanted)
-    had = tx.get(StackExpiry, deployment.stack)
+    stack = read_stack(tx, deployment.stack)
     if wanted is None:
-        if had is not None:
-            tx.delete(StackExpiry, had.id)
+        if stack.expiry is not None:
+            write_stack(tx, replace(stack, expiry=None))
         return
     after = int(wanted.after * SECOND)
-    new = replace(
-        had or StackExpiry(id=deployment.stack),
+    new = ScheduledExpiry(
         at=now + after,
         after=after,
         volumes=wanted.volumes,
         variables=wanted.volumes and wanted.variables,
         caller=deployment.caller,
         generation=deployment.generation,
+        index=tx.index,
     )
-    if had is not None:
-        tx.update(new)
-        return
     begin = tx.touched
-    tx.create(new)
-    check_stored(tx, caller_in(deployment.caller), begin)
+    write_stack(tx, replace(stack, expiry=new))
+    if stack.expiry is None:
+        check_stored(tx, caller_in(deployment.caller), begin)
 
 
 def as_wanted(view: View, stack: str) -> WantedExpiry | None:
     """Return what a deployment wants that keeps the stack's expiry, as a rollback does."""
-    if (had := view.get(StackExpiry, stack)) is None:
+    if (had := read_expiry(view, stack)) is None:
         return None
     return WantedExpiry(after=had.after / SECOND, volumes=had.volumes, variables=had.variables)
 
 
-def report(expiry: StackExpiry) -> Expiry:
+def report(stack: str, expiry: ScheduledExpiry) -> Expiry:
     """Return an expiry as the API shows it."""
     return Expiry(
-        stack=expiry.id,
+        stack=stack,
         at=rfc3339(expiry.at),
         after=expiry.after / SECOND,
         volumes=expiry.volumes,

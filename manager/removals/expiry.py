@@ -10,13 +10,15 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from cluster.api.deployments import WantedRemoval
-from cluster.objects import Deployment, Service, StackExpiry
+from cluster.objects import Deployment, Service
+from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.rbac import caller_in
 from cluster.seams import SECOND, Clock, Random
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.deployments.releases import newest
 from manager.removals import start
+from manager.stacks.records import KINDS_WITH_EXPIRY, all_expiries, read_expiry, read_stack, write_stack
 from manager.store import Event, Store, Transaction, View
 from manager.store.tables import stack_of
 
@@ -32,11 +34,12 @@ _BUSY = 5 * SECOND
 class _OfExpiry(Change):
     """A change of an expiry is dropped if a deployment has renewed or ended it."""
 
-    expiry: StackExpiry
+    stack: str
+    expiry: ScheduledExpiry
 
     def overtaken(self, tx: Transaction) -> bool:
         """Return whether the expiry has changed since the decision."""
-        return tx.get(StackExpiry, self.expiry.id) != self.expiry
+        return read_expiry(tx, self.stack) != self.expiry
 
 
 @dataclass(frozen=True)
@@ -48,7 +51,8 @@ class Postpone(_OfExpiry):
 
     def apply(self, tx: Transaction) -> None:
         """Write the change."""
-        tx.update(replace(self.expiry, at=self.at, generation=self.generation))
+        postponed = replace(self.expiry, at=self.at, generation=self.generation, index=tx.index)
+        write_stack(tx, replace(read_stack(tx, self.stack), expiry=postponed))
 
 
 @dataclass(frozen=True)
@@ -57,7 +61,7 @@ class End(_OfExpiry):
 
     def apply(self, tx: Transaction) -> None:
         """Write the change."""
-        tx.delete(StackExpiry, self.expiry.id)
+        write_stack(tx, replace(read_stack(tx, self.stack), expiry=None))
 
 
 @dataclass(frozen=True)
@@ -72,38 +76,45 @@ class Expire(_OfExpiry):
         expiry = self.expiry
         caller = replace(caller_in(expiry.caller), name="shoal", address="")
         wanted = WantedRemoval(volumes=expiry.volumes, variables=expiry.variables)
-        removal = replace(start.planned(tx, expiry.id, caller, wanted, self.now), expired=True)
+        removal = replace(start.planned(tx, self.stack, caller, wanted, self.now), expired=True)
         start.begin(tx, removal, caller, self.rng)
 
 
-def time_left(expiry: StackExpiry, now: int) -> int:
+def time_left(expiry: ScheduledExpiry, now: int) -> int:
     """Return the ns that a leader begins to count down when it first sees an expiry."""
     left = expiry.at - now
     return min(expiry.after, GRACE if left < -TOLERANCE else max(left, 0))
 
 
 def decide(
-    view: View, expiry: StackExpiry, now: int, left: int, generation: int, leased: bool, rng: Random
+    view: View,
+    stack: str,
+    expiry: ScheduledExpiry,
+    now: int,
+    left: int,
+    generation: int,
+    leased: bool,
+    rng: Random,
 ) -> Plan:
     """Decide about an expiry of which so many ns are `left`. `leased`: a `shoal deploy` has the stack."""
-    plan, last = Plan(), newest(view, expiry.id)
-    services = view.of_stack(Service, expiry.id)
+    plan, last = Plan(), newest(view, stack)
+    services = view.of_stack(Service, stack)
     deploying = last is not None and last.status.active
-    known = max(expiry.version, last.version if last else 0)
+    known = max(expiry.index, last.version if last else 0)
     if services and not deploying and all(each.created_version > known for each in services):
-        plan.do(End(expiry))  # docker's client has removed the stack, and made another of its name
+        plan.do(End(stack, expiry))  # docker's client has removed the stack, and made another of its name
     elif expiry.generation < generation:
-        plan.do(Postpone(expiry, now + expiry.after, generation))
+        plan.do(Postpone(stack, expiry, now + expiry.after, generation))
     elif left <= 0 and deploying:
-        plan.do(Postpone(expiry, now + min(expiry.after, GRACE), expiry.generation))
+        plan.do(Postpone(stack, expiry, now + min(expiry.after, GRACE), expiry.generation))
     elif left <= 0 and leased:
         plan.wake(now + _BUSY, _BUSY)
     elif left > 0 and (abs(now + left - expiry.at) > TOLERANCE):
-        plan.do(Postpone(expiry, now + left, expiry.generation))
+        plan.do(Postpone(stack, expiry, now + left, expiry.generation))
     elif left > 0:
         plan.wake(now + min(left, _LOOK), _LOOK)
     else:
-        plan.do(Expire(expiry, now, rng))
+        plan.do(Expire(stack, expiry, now, rng))
     return plan
 
 
@@ -111,8 +122,8 @@ class Expirer(Controller):
     """This controller counts down each stack's expiry on the monotonic clock."""
 
     name = "expiry"
-    watches = (StackExpiry, Deployment, Service)
-    works_on = (StackExpiry,)
+    watches = (*KINDS_WITH_EXPIRY, Deployment, Service)
+    works_on = KINDS_WITH_EXPIRY
 
     def __init__(
         self, store: Store, clock: Clock, rng: Random, generation: Callable[[], int] = lambda: 0
@@ -120,26 +131,26 @@ class Expirer(Controller):
         """`generation`: how many times a new cluster was forced or restored, by Raft's log."""
         super().__init__(store, clock)
         self._rng, self._generation = rng, generation
-        self._due: dict[str, tuple[int, int]] = {}
-        """Each stack's expiry of this version comes at this monotonic time."""
+        self._due: dict[str, tuple[ScheduledExpiry, int]] = {}
+        """Each stack's expiry comes at this monotonic time. Only another expiry restarts the count."""
 
     def subjects(self, view: View) -> set[str]:
         """Return the stacks that expire."""
-        return {each.id for each in view.all(StackExpiry)}
+        return set(all_expiries(view))
 
     def touched(self, view: View, event: Event) -> set[str]:
         """Return the stack of a changed object, if it expires or did."""
         stack = stack_of(event.object)
-        return {stack} if isinstance(event.object, StackExpiry) or view.get(StackExpiry, stack) else set()
+        return {stack} if stack in self._due or read_expiry(view, stack) else set()
 
     def decide(self, view: View, subject: str) -> Plan:
         """Decide about one stack's expiry."""
-        version, due = self._due.pop(subject, (-1, 0))
-        if (expiry := view.get(StackExpiry, subject)) is None:
+        counted, due = self._due.pop(subject, (None, 0))
+        if (expiry := read_expiry(view, subject)) is None:
             return Plan()
         now, monotonic = self.clock.now(), self.clock.monotonic()
-        if version != expiry.version:
+        if counted != expiry:
             due = monotonic + time_left(expiry, now)
-        self._due[subject] = expiry.version, due
+        self._due[subject] = expiry, due
         leased = self.board.leases.is_held(subject, monotonic)
-        return decide(view, expiry, now, due - monotonic, self._generation(), leased, self._rng)
+        return decide(view, subject, expiry, now, due - monotonic, self._generation(), leased, self._rng)

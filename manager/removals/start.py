@@ -15,21 +15,24 @@ from cluster.objects import (
     ReplicatedVolume,
     Secret,
     Service,
-    StackExpiry,
+    Stack,
     StackRemoval,
     Volume,
 )
 from cluster.objects.deployment import DeploymentStatus, Fate, RemovalPhase
 from cluster.rbac import STACK, Caller
 from cluster.seams import Random
+from cluster.values.stack_label import IMAGE
 from manager.audit.records import record_removal
 from manager.deployments.own_volumes import mounted
 from manager.deployments.releases import is_unfinished, newest
 from manager.images.needs import in_use
+from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction, View
 from manager.store.tables import name_of, stack_of
 
 Removable = Service | Secret | Config | Network | Volume | ReplicatedVolume
+_MAX_REMEMBERED = 50
 
 
 def planned(view: View, stack: str, caller: Caller, wanted: WantedRemoval, now: int) -> StackRemoval:
@@ -65,13 +68,28 @@ def begin(tx: Transaction, removal: StackRemoval, caller: Caller, rng: Random) -
     that is also of volumes which stay."""
     stack = removal.id
     tx.create(removal) if tx.get(StackRemoval, stack) is None else tx.update(removal)
-    if (expiry := tx.get(StackExpiry, stack)) is not None and (removal.volumes or not expiry.volumes):
-        tx.delete(StackExpiry, stack)
+    remembered = read_stack(tx, stack)
+    if (remaining := _as_removed(tx, remembered, removal)) != remembered:
+        write_stack(tx, remaining)
     if (last := newest(tx, stack)) is not None and (last.status.active or is_unfinished(last)):
         status, message = DeploymentStatus.CANCELLED, "the stack was removed"
         tx.update(replace(last, status=status, message=message, ended_at=removal.since, digest=""))
     detail = "with its volumes" if removal.volumes else "its volumes stay"
     record_removal(tx, caller, rng, stack, "stack", stack, "it has expired; " * removal.expired + detail)
+
+
+def _as_removed(view: View, stack: Stack, removal: StackRemoval) -> Stack:
+    """Return what to remember of a stack while its data remains. Its services help to tell whether a later
+    deployment is of the same project."""
+    if stack.expiry is not None and (removal.volumes or not stack.expiry.volumes):
+        stack = replace(stack, expiry=None)
+    specs = [each.spec for each in view.of_stack(Service, stack.id)[:_MAX_REMEMBERED]]
+    if specs and stack.project.origin:
+        images = {
+            each.name.removeprefix(f"{stack.id}_"): (each.labels or {}).get(IMAGE, "") for each in specs
+        }
+        stack = replace(stack, project=replace(stack.project, removed_services=images))
+    return stack
 
 
 def name(obj: Removable) -> str:

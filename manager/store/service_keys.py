@@ -1,6 +1,6 @@
 """Services are found by what they may claim, so that the check of one does not look at all the others.
 
-A key only narrows the search: it stands for any spec that the service still has.
+Most keys only narrow the search: they stand for any spec that the service still has.
 """
 
 from collections.abc import Iterator
@@ -10,8 +10,10 @@ from cluster.extensions.depends_on import depends_on, whole_name
 from cluster.extensions.http import http_routes
 from cluster.extensions.rebalance import may_move
 from cluster.objects import Service
+from cluster.objects.stacks.stack import Defaults
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
+from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.file_servers import is_file_server
 from cluster.volumes.task_data import mount_key
 
@@ -64,6 +66,11 @@ def previous_key(reference: str) -> str:
     return f"previous {reference}"
 
 
+def safe_key(stack: str) -> str:
+    """Return the key of a stack's services whose present spec has the label of the safe defaults."""
+    return f"safe {stack}"
+
+
 def in_stack(key: str, stack: str) -> str:
     """Return the key of one stack's services with a key."""
     return f"{key}\0{stack}"
@@ -82,7 +89,11 @@ def claim_keys(service: Service) -> set[str]:
     for port in service.endpoint.ports if service.endpoint else ():
         keys.add(port_key(port.protocol, port.published_port, port.publish_mode))
     stack, *others = {(spec.labels or {}).get(STACK, "") for spec in specs}
-    return keys if others else keys | {in_stack(key, stack) for key in keys}
+    if not others:
+        keys |= {in_stack(key, stack) for key in keys}
+    if (labels := service.spec.labels) and labels.get(DEFAULTS) == Defaults.SAFE:
+        keys.add(safe_key(labels.get(STACK, "")))
+    return keys
 
 
 def _keys(spec: ServiceSpec) -> Iterator[str]:

@@ -162,6 +162,10 @@ class View:
         """Return a stack's services, networks or tasks. Tasks of no stack are not found under ""."""
         return self._indexed(cls, OWNER, stack)
 
+    def has_in_stack(self, cls: type[T], stack: str) -> bool:
+        """Return whether `of_stack` would find anything."""
+        return stack in self.table(cls.kind).indexes[OWNER]
+
     def stacks(self) -> Iterable[str]:
         """Return the stacks that have services; "" stands for none."""
         return iter(self.table(Service.kind).indexes[OWNER])

@@ -4,6 +4,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from cluster.objects.base import StoreObject
+from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.objects.stacks.project import ProjectIdentity
 
 
@@ -24,5 +25,6 @@ class Stack(StoreObject, frozen=True):
     project: ProjectIdentity = ProjectIdentity()
     environment: str = ""
     """The stack was deployed as this environment of its project (`-e`)."""
+    expiry: ScheduledExpiry | None = None
     variables: dict[str, str] = {}
     """The values of `shoal env`. They are as confidential as secrets, and outlive the services."""

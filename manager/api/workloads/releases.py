@@ -10,7 +10,7 @@ from cluster.api.deployments import Preview, Release, Releases, WantedRelease, W
 from cluster.api.documented import Query, documented
 from cluster.api.request import body, strict_flag
 from cluster.errors import InvalidArgument, NotFound
-from cluster.objects import Config, Deployment, DeploymentStep, Secret, StackExpiry
+from cluster.objects import Config, Deployment, DeploymentStep, Secret
 from cluster.objects.deployment import StepAction, StepKind, StepState
 from cluster.objects.formats import DEPLOYMENTS, STORED_STACKS
 from cluster.rbac import UserRole
@@ -34,6 +34,7 @@ from manager.deployments.safe_defaults import is_safe
 from manager.deployments.steps import kind_of
 from manager.planning.comparison import printable
 from manager.planning.proposal import Applied
+from manager.stacks.records import read_expiry
 from manager.store import Transaction, View
 from manager.store.format import check_allows, managers_know
 from manager.versions.payloads import number as version_number
@@ -174,7 +175,7 @@ async def list_releases(request: web.Request) -> web.Response:
             releases=rows,
             knows_stacks=managers_know(view, STORED_STACKS),
             rollback_to=good.number if good else 0,
-            expiry=expiry.report(stored) if (stored := view.get(StackExpiry, stack)) else None,
+            expiry=expiry.report(stack, stored) if (stored := read_expiry(view, stack)) else None,
         )
     )
 

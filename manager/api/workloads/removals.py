@@ -8,7 +8,7 @@ from cluster.api.deployments import Expiry, Removal, RemovedObject, WantedRemova
 from cluster.api.documented import Query, documented
 from cluster.api.request import body, strict_flag
 from cluster.errors import InvalidArgument, NotFound
-from cluster.objects import Node, Service, StackExpiry, StackRemoval, Variables
+from cluster.objects import Node, Service, StackRemoval, Variables
 from cluster.objects.deployment import Fate, RemovalPhase
 from cluster.objects.formats import DEPLOYMENTS
 from cluster.rbac import UserRole
@@ -22,6 +22,7 @@ from manager.deployments import expiry
 from manager.rbac.quotas import check_stored
 from manager.removals import nodes, start
 from manager.removals.steps import stopping
+from manager.stacks.records import all_expiries, read_stack
 from manager.store import Transaction, View
 from manager.store.format import check_allows
 
@@ -58,7 +59,7 @@ def _preview(view: View, removal: StackRemoval) -> Removal:
         names += sorted((each.kind, left.pop(each.id).spec.name) for each in group)
     others = [(each.kind, start.name(each)) for each in start.other_objects(view, removal)]
     names += [each for kind in ("secret", "config", "network") for each in sorted(others) if each[0] == kind]
-    if removal.variables and view.get(Variables, removal.id) is not None:
+    if removal.variables and read_stack(view, removal.id).variables:
         names.append((Variables.kind, removal.id))
     if removal.volumes:
         names += [(each.kind, start.name(each)) for each in start.volumes(view, removal)]
@@ -97,5 +98,5 @@ def _report(view: View, stack: str) -> Removal:
 @documented(returns=list[Expiry])
 async def list_expiries(request: web.Request) -> web.Response:
     """List the stacks that expire."""
-    expiries = sorted((await state(request)).all(StackExpiry), key=lambda each: each.id)
-    return answer([expiry.report(each) for each in expiries])
+    expiries = all_expiries(await state(request))
+    return answer([expiry.report(stack, each) for stack, each in expiries.items()])

@@ -8,13 +8,14 @@ from aiohttp import web
 from cluster.api.documented import documented
 from cluster.api.request import body
 from cluster.errors import InvalidArgument
-from cluster.objects import Variables
+from cluster.objects import Stack
 from cluster.rbac import UserRole
 from manager import variables
 from manager.api.answer import answer
 from manager.api.caller import writes
 from manager.api.reads import read
 from manager.api.workloads.deployments import stack_in
+from manager.stacks.records import read_stack
 
 
 class VariableNames(msgspec.Struct, frozen=True, rename="pascal"):
@@ -24,7 +25,7 @@ class VariableNames(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class VariableValues(msgspec.Struct, frozen=True, rename="pascal"):
-    """The values are by name. The marks are those of the last update that had any."""
+    """The values are by name. The marks are those of the project that they belong to."""
 
     values: dict[str, str]
     marks: tuple[str, ...]
@@ -38,22 +39,22 @@ class VariablesUpdate(msgspec.Struct, frozen=True, rename="pascal", forbid_unkno
     marks: Annotated[list[Annotated[str, msgspec.Meta(max_length=64)]], msgspec.Meta(max_length=40)] = []
 
 
-async def _stored(request: web.Request, role: UserRole) -> Variables:
+async def _stored(request: web.Request, role: UserRole) -> Stack:
     stack = stack_in(request, role)
-    return (await read(request)).view.get(Variables, stack) or Variables(id=stack)
+    return read_stack((await read(request)).view, stack)
 
 
 @documented(returns=VariableNames)
 async def list_names(request: web.Request) -> web.Response:
     """List the names of the variables that the cluster keeps for a stack."""
-    return answer(VariableNames(list((await _stored(request, UserRole.VIEWER)).values)))
+    return answer(VariableNames(list((await _stored(request, UserRole.VIEWER)).variables)))
 
 
 @documented(returns=VariableValues)
 async def list_values(request: web.Request) -> web.Response:
     """Get the variables that the cluster keeps for a stack, to fill its Compose files."""
     stored = await _stored(request, UserRole.DEPLOYER)
-    return answer(VariableValues(stored.values, stored.marks))
+    return answer(VariableValues(stored.variables, stored.project.marks if stored.variables else ()))
 
 
 @documented(body=VariablesUpdate, status=204)

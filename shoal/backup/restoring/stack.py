@@ -11,7 +11,7 @@ from cluster.api.deployments import Progress, Release, Releases, WantedService, 
 from cluster.api.spec_json import spec_json
 from cluster.engine_json import Json
 from cluster.errors import Conflict, ErrorCode, ShoalError
-from cluster.objects import Config, Network, Secret, Service, Variables
+from cluster.objects import Config, Network, Secret, Service
 from cluster.objects.deployment import StepAction
 from cluster.spec import ServiceSpec
 from cluster.values.logins import bound
@@ -19,6 +19,7 @@ from cluster.values.timestamps import rfc3339
 from manager.deployments.releases import history, services_of
 from manager.deployments.safe_defaults import is_safe
 from manager.orchestrator.rollout import as_good
+from manager.stacks.records import read_stack
 from manager.store import View
 from manager.store.tables import references, stack_of
 from manager.versions.payloads import OF
@@ -112,10 +113,10 @@ async def _restore_objects(
 
 async def _restore_variables(proxy: Manager, state: View, stack: str, report: Callable[[str], None]) -> None:
     """Set the variables that the cluster no longer keeps; the others stay as they are."""
-    if (old := state.get(Variables, stack)) is not None:
+    if old := read_stack(state, stack).variables:
         path = f"/shoal/stacks/{stack}/variables"
         present = (await proxy.call("GET", path))["Names"]
-        if missing := {name: value for name, value in old.values.items() if name not in present}:
+        if missing := {name: value for name, value in old.items() if name not in present}:
             await proxy.call("POST", path, {"Set": missing})
             report(f"set the variables {', '.join(missing)}")
 

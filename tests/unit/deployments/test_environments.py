@@ -10,6 +10,7 @@ import pytest
 
 from cluster.objects import AuditRecord, Config, Network, Service, Variables
 from cluster.rbac import UserRole
+from manager.stacks.records import all_stacks
 from manager.variables import MAX_BYTES, MAX_VARIABLES
 from shoal.cli.main import main
 from shoal.deploy.context import Listing
@@ -106,7 +107,7 @@ async def test_values_in_the_cluster_need_no_file_and_win(shoal, live, monkeypat
     await ok(shoal, "stack rm shop")
     assert (await ok(shoal, "env ls -q")).out == "DB\nONLY\nTOKEN\n"
     await ok(shoal, "env rm DB ONLY TOKEN")
-    assert not live.view.count(Variables)
+    assert not any(each.variables for each in all_stacks(live.view))
 
 
 async def test_previews_share_values(shoal, live):
@@ -206,7 +207,7 @@ async def test_no_build_and_no_env_set_takes_another_environments_file(shoal, li
         "-e staging --from-file .env",
     ):
         assert "has the values of" in await refused(shoal, f"env set {line}")
-    assert not live.view.count(Variables)
+    assert not any(each.variables for each in all_stacks(live.view))
     await ok(shoal, "env set -e production --from-file .env")
     write(**{"compose.staging.yaml": "services: {web: {build: .}}", "Dockerfile": "FROM scratch\nCOPY . /"})
 

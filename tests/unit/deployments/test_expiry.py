@@ -7,13 +7,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
-from cluster.objects import AuditRecord, Service, StackExpiry, StackRemoval, Variables
+from cluster.objects import AuditRecord, Service, StackRemoval
 from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.values.quantities import lifetime, lifetime_text
 from cluster.volumes.catalog import NodeVolume
 from manager.controller.board import Board
 from manager.controller.stack_leases import Lease
+from manager.stacks.records import all_expiries, all_stacks
 from tests.unit.deployments.command_line import Shell
 from tests.unit.deployments.live import PATH, Live, service
 
@@ -102,7 +103,7 @@ async def test_what_has_lived_without_an_expiry_gets_none_unasked(live: Live) ->
     assert "the volumes of stack shop do not expire" in await refusal(Volumes=True)
     await live.api.ok("POST", "/shoal/stacks/shop/removal", {})
     await live.run(2)
-    assert not live.view.count(StackExpiry)
+    assert not all_expiries(live.view)
     assert "the volumes of stack shop do not expire" in await refusal(Volumes=True)
 
 
@@ -136,7 +137,7 @@ async def test_an_outage_or_a_restore_gives_more_time(
     live.generation += restored
     await live.elect()
     await later(live, 120)
-    (expiry,) = live.view.all(StackExpiry)
+    (expiry,) = all_expiries(live.view).values()
     assert lives(live)
     assert abs((expiry.at - live.clock.now()) / SECOND - (left - 120)) < 5
 
@@ -178,7 +179,7 @@ async def test_a_preview_says_that_it_expires_and_takes_its_variables_along(type
     )
     assert (await typed("stack ls")).out.endswith(" UTC, with volumes\n")
     await later(typed.live, 2 * HOUR)
-    assert [each.id for each in typed.live.view.all(Variables)] == ["shop-pr-all"]
+    assert [each.id for each in all_stacks(typed.live.view) if each.variables] == ["shop-pr-all"]
     assert (await typed("stack ls")).out.split() == ["NAME", "SERVICES"]
 
 
@@ -189,7 +190,7 @@ async def test_status_shows_it_and_down_without_volumes_keeps_the_variables(type
     ended = await typed("compose -e pr-1 down --yes")
     assert ended.code == 0, ended.err
     assert lives(typed.live) is False, ended.err
-    assert typed.live.view.count(Variables) == 2
+    assert sum(bool(each.variables) for each in all_stacks(typed.live.view)) == 2
 
 
 async def test_a_preview_s_volumes_expire_also_after_down(typed: Shell) -> None:
@@ -204,7 +205,7 @@ async def test_a_preview_s_volumes_expire_also_after_down(typed: Shell) -> None:
     assert (await typed("stack ls")).out.splitlines()[1].split()[:2] == ["shop-pr-1", "0"]
     assert typed.live.volumes["host1"]
     await later(typed.live, HOUR)
-    assert (typed.live.volumes["host1"], typed.live.view.count(StackExpiry)) == ([], 0)
+    assert (typed.live.volumes["host1"], all_expiries(typed.live.view)) == ([], {})
 
 
 async def test_the_preview_s_file_does_not_make_production_expire(typed: Shell) -> None:

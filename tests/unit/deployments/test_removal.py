@@ -62,8 +62,8 @@ async def test_a_deployer_leaves_nothing_of_its_stack(live: Live) -> None:
     await live.deploy(
         db(), service("web", Spec={"Labels": {"shoal.depends-on": "db"}}), Networks=[{"Name": "shop_net"}]
     )
+    await live.api.ok("POST", "/shoal/stacks/shop/variables", {"Set": {"A": "1"}})
     await live.api.put(
-        Variables(id="shop", values={"A": "1"}),
         ClusterImage(id="built", stack="shop", published_at=live.clock.now()),
         ClusterImage(id="theirs", stack="bank", published_at=live.clock.now()),
         ReplicatedVolume(id="shop_copied", labels=((STACK, "shop"),)),

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from cluster.objects import Deployment, FloatingAddress, Network, Node, NodeSubnet, Subnet
+from cluster.objects import Deployment, FloatingAddress, Network, Node, NodeSubnet, Stack, Subnet
 from cluster.protocol.floating import Claim, Report
 from cluster.spec import NetworkSpec
 from manager.controller.board import Failure
@@ -70,7 +70,7 @@ async def _(scene):
 async def _(scene):
     await scene.api.ok("POST", "/shoal/users/create", {"Name": "bob", "Role": "deployer", "Stacks": ["shop"]})
     engine = scene.get(Node, "n1").description.engine
-    knows = tuple(each for each in engine.knows if each != Deployment.kind)
+    knows = tuple(each for each in engine.knows if each not in (Deployment.kind, Stack.kind))
     await scene.describe("n1", engine=replace(engine, version="0.2.0", knows=knows))
     yield
     await scene.describe("n1", engine=engine)

@@ -20,6 +20,7 @@ from cluster.objects import (
     NodeDescription,
     NodeStatus,
     Service,
+    Stack,
     StoreObject,
     Task,
     TaskStatus,
@@ -43,7 +44,7 @@ STEP = 5
 """The notifiers look every so many seconds."""
 MINUTE, HOUR, DAY = 60 * SECOND, 3600 * SECOND, 86400 * SECOND
 MANAGERS = ("founder", "m2", "m3", "m4", "m5")
-KNOWS = (*LATER_KINDS, Deployment.kind)
+KNOWS = (*LATER_KINDS, Deployment.kind, Stack.kind)
 RUNNING = TaskStatus(state=TaskState.RUNNING)
 
 

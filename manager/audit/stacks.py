@@ -1,0 +1,21 @@
+"""Of a `Stack`, the audit log records the names of changed variables. Its releases record the rest."""
+
+from cluster.objects import Stack, StackExpiry, StoreObject, Variables
+from manager.stacks.records import read_stack
+from manager.store import Transaction, View
+
+
+def as_audited(
+    tx: Transaction, old: StoreObject | None, new: StoreObject | None
+) -> tuple[StoreObject | None, StoreObject | None]:
+    """Return a change as the audit log shows it, which is the same in every format; None twice to omit it."""
+    obj = new or old
+    if isinstance(obj, Stack):
+        return _variables(tx.base, obj.id), _variables(tx, obj.id)
+    was_migrated = isinstance(obj, Variables) and tx.get(Stack, obj.id) is not None
+    return (None, None) if was_migrated or isinstance(obj, StackExpiry) else (old, new)
+
+
+def _variables(view: View, stack: str) -> Variables | None:
+    values = read_stack(view, stack).variables
+    return Variables(id=stack, values=values) if values else None
