@@ -1,10 +1,13 @@
 """These errors reach users. Each has an HTTP status; the API layer renders `{"message": …}`."""
 
+from collections.abc import Sequence
 from enum import StrEnum
 from typing import Self
 
 ERROR_CODE = "X-Shoal-Error"
 """This header of an error response has its `ErrorCode`. The body stays as dockerd's."""
+OVERRIDES = "X-Shoal-Overrides"
+"""This header of an error response has the flags of `shoal` that override the refusal, between spaces."""
 
 
 class ErrorCode(StrEnum):
@@ -33,11 +36,40 @@ class ShoalError(Exception):
     status = 500
     code = ""
     error_code: str = ErrorCode.OTHER
+    overrides: tuple[str, ...] = ()
+    """These flags of `shoal` override the refusal. The last sentence of the message names them."""
+    obstacles: tuple[tuple[str, str], ...] = ()
+    """The message was made of these texts, each with the flag that overrides it, or ""."""
+
+    def unless(self, flag: str) -> Self:
+        """Name the flag that overrides this refusal, and return it. Its message has the safer ways out."""
+        return self.listing([(str(self), flag)])
+
+    def listing(self, obstacles: Sequence[tuple[str, str]]) -> Self:
+        """Make the message of these `obstacles`, and return the error. Flags come last, as the least safe."""
+        self.obstacles = tuple(dict.fromkeys(obstacles))
+        self.overrides = tuple(dict.fromkeys(flag for _, flag in obstacles if flag))
+        to_correct = [text for text, flag in self.obstacles if not flag]
+        is_mixed = bool(to_correct) or len(self.overrides) > 1
+        to_allow = [f"{text} [{flag}]" if is_mixed else text for text, flag in self.obstacles if flag]
+        ending = "Nothing was changed"
+        if self.overrides:
+            first = "correct what has no flag, and " if to_correct else ""
+            ending += f". To go on all the same, {first}say {' '.join(self.overrides)}"
+        self.args = ("\n".join([*to_correct, *to_allow, ending]),)
+        return self
 
     def coded(self, error_code: str) -> Self:
         """Give the error an `ErrorCode`, and return it. A later release may send one that is unknown here."""
         self.error_code = error_code
         return self
+
+
+def together(errors: Sequence[ShoalError]) -> ShoalError:
+    """Return the first error, which decides status and exit code, with a message that has them all."""
+    if len(errors) == 1:
+        return errors[0]
+    return errors[0].listing([each for error in errors for each in error.obstacles or [(str(error), "")]])
 
 
 class InvalidArgument(ShoalError):

@@ -5,6 +5,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
+from cluster.errors import Conflict
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
 
 SAFE: Final = "safe"
@@ -254,13 +255,21 @@ class Releases(_Message, frozen=True):
 
 
 class Refusal(_Message, frozen=True):
-    """An object would be refused. `Cause` is the message without its advice."""
+    """An object would be refused. `Cause` is the message without its advice.
+
+    `Flag` is the flag of `shoal` that overrides the refusal, if one does.
+    """
 
     kind: str
     name: str
     message: str
     code: str = ""
     cause: str = ""
+    flag: str = ""
+
+    def as_conflict(self) -> Conflict:
+        """Return the refusal as an error."""
+        return Conflict(self.message).unless(self.flag)
 
 
 class Preview(_Message, frozen=True):
@@ -270,6 +279,7 @@ class Preview(_Message, frozen=True):
     from POST /shoal/plan. `Irreversible` says what a rollback can't undo. `Running` is the number of
     a release under way that wants the same, or 0. `Expiry` says when the stack would be removed, or that it
     no longer would. `Corrects`: it changes the checks for which a release waits, and would end that release.
+    `Obstacles` refuse the stack as a whole; without the query `gather` they are an error.
     """
 
     revision: str
@@ -285,3 +295,4 @@ class Preview(_Message, frozen=True):
     running: int = 0
     expiry: str = ""
     corrects: bool = False
+    obstacles: list[Refusal] = []

@@ -18,7 +18,7 @@ from cluster.objects import DataClaim, Node, Service, Task
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
 from cluster.values.cluster_images import is_cluster_image
 from cluster.volumes import replicated
-from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
+from cluster.volumes.empty_volumes import FLAG
 from cluster.volumes.image_volumes import anonymous_name, slot_volume
 from cluster.volumes.task_data import data_of
 from manager.admission.data_nodes import MAX_TOLD, DataNodes, is_local
@@ -53,7 +53,8 @@ class DataLoss(Conflict):
     """A write is refused, which would have stored `service`."""
 
     def __init__(self, service: Service, messages: Sequence[str]) -> None:
-        super().__init__("\n".join([*messages, HOW_TO_CONFIRM]))
+        super().__init__("\n".join(messages))
+        self.unless(FLAG)
         self.service = service
 
 

@@ -7,7 +7,7 @@ from pkgutil import resolve_name
 from aiohttp import web
 
 from cluster.api.request import check_api_version, flag, refusal, refusal_code
-from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
+from cluster.errors import ERROR_CODE, OVERRIDES, ErrorCode, ShoalError, Unavailable
 from cluster.seams import MILLISECOND
 from manager.api import reads
 from manager.api.access import ACCESS, OVERVIEWS, Access, SelfLeads
@@ -183,7 +183,10 @@ def _refusal(request: web.Request, error: ShoalError) -> web.Response:
     """Return the error with dockerd's `rpc error` prefix: programs compare the whole message."""
     of_docker = request.method != "GET" and "/shoal/" not in request.path
     message = f"rpc error: code = {error.code} desc = {error}" if of_docker and error.code else str(error)
-    return problem(error.status, message, error.error_code)
+    response = problem(error.status, message, error.error_code)
+    if error.overrides:
+        response.headers[OVERRIDES] = " ".join(error.overrides)
+    return response
 
 
 def problem(status: int, message: str, error_code: str = ErrorCode.OTHER) -> web.Response:

@@ -30,9 +30,9 @@ def check(view: View, stack: str, wanted: WantedExpiry | None) -> None:
     else:
         return
     raise Conflict(
-        f"{state}, and this deployment would have it {_outcome(wanted)}. Nothing was changed: check the "
-        "environment and the files, or add --allow-expiry"
-    )
+        f"{state}, and this deployment would have it {_outcome(wanted)}. Check the environment, or leave out "
+        "--expires and the files' `expires`"
+    ).unless("--allow-expiry")
 
 
 def _has_volumes(view: View, stack: str) -> bool:

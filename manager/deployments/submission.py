@@ -1,7 +1,7 @@
 """A wanted stack is planned, checked and stored here. From then on it is the controller's."""
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import MAX_OBJECTS, PLAIN, SAFE, Progress, Refusal, WantedStack
 from cluster.cancellation import whole
-from cluster.errors import Conflict, ErrorCode, InvalidArgument, NotFound, Unavailable
+from cluster.errors import Conflict, ErrorCode, InvalidArgument, NotFound, ShoalError, Unavailable, together
 from cluster.ids import new_id
 from cluster.objects import Deployment, DeploymentStep, Service, StackRemoval
 from cluster.objects.deployment import DeploymentStatus, RemovalPhase, StepAction, StepKind, StepState
@@ -19,7 +19,7 @@ from cluster.rbac import Caller, UserRole
 from cluster.seams import SECOND, Clock, Random
 from cluster.spec import Placement, ServiceSpec
 from cluster.system.turns import Pace
-from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
+from cluster.volumes.empty_volumes import FLAG
 from manager.admission.data_loss import Level
 from manager.data.upgrades import interruption_warnings, steps_setting_up, upgrading_task
 from manager.deployments import expiry
@@ -62,6 +62,7 @@ class Planned:
     empty_volumes: list[Refusal]
     left_out: list[Service]
     restore_point_lines: list[str]
+    obstacles: list[Refusal]
 
 
 async def plan(
@@ -79,7 +80,6 @@ async def plan(
     check_allows(view, DEPLOYMENTS)
     if wanted.backup:
         caller.require(UserRole.ADMIN)
-    expiry.check(view, stack, wanted.expires)
     if wanted.objects > MAX_OBJECTS:
         raise InvalidArgument(f"the stack has {wanted.objects} objects; the limit is {MAX_OBJECTS}")
     present, last, cluster = services_of(view, stack), newest(view, stack), view.cluster()
@@ -119,7 +119,7 @@ def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: P
     in_files = {*wanted.spare, *(each.spec.name for each in wanted.services)}
     whole_stack = wanted.prune or not (wanted.partial or wanted.as_docker or wanted.backup)
     left_out = [each for each in present if whole_stack and each.spec.name not in in_files]
-    judged = () if planner.refusals or wanted.backup else written
+    judged = () if wanted.backup else written
     losses = planned_losses(view, planner.view, judged, left_out)
     empty = [each for level, each in losses if level is Level.EMPTY]
     told = [each.message for level, each in losses if level is not Level.EMPTY]
@@ -139,10 +139,21 @@ def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: P
         view,
         planner.view,
         refusals,
-        [Refusal(kind=each.kind, name=each.name, message=each.message) for each in empty],
+        [Refusal(kind=each.kind, name=each.name, message=each.message, flag=FLAG) for each in empty],
         left_out,
         point_lines,
+        list(_obstacles(view, stack, wanted)),
     )
+
+
+def _obstacles(view: View, stack: str, wanted: WantedStack) -> Iterator[Refusal]:
+    """Yield what refuses the deployment as a whole."""
+    try:
+        expiry.check(view, stack, wanted.expires)
+    except Conflict as error:
+        yield from (
+            Refusal(kind="stack", name=stack, message=text, flag=flag) for text, flag in error.obstacles
+        )
 
 
 def _with_first_versions(
@@ -250,12 +261,15 @@ def is_in_the_way(last: Deployment, *, supersede: bool) -> bool:
 
 
 def check(planned: Planned) -> None:
-    """Raise ShoalError if a plan must not be carried out."""
+    """Raise one ShoalError for all the reasons why a plan must not be carried out."""
+    errors: list[ShoalError] = [each.as_conflict() for each in planned.obstacles]
     if planned.refusals:
         lines = (f"{each.kind} {each.name}: {each.message}" for each in planned.refusals[:_MAX_TOLD])
-        raise InvalidArgument("\n".join(lines)).coded(ErrorCode.DEPLOYMENT_REFUSED)
-    if planned.empty_volumes and not planned.deployment.allow_empty_volumes:
-        raise Conflict("\n".join([*(each.message for each in planned.empty_volumes), HOW_TO_CONFIRM]))
+        errors.append(InvalidArgument("\n".join(lines)).coded(ErrorCode.DEPLOYMENT_REFUSED))
+    if not planned.deployment.allow_empty_volumes:
+        errors += (each.as_conflict() for each in planned.empty_volumes)
+    if errors:
+        raise together(errors)
 
 
 def unchanged(planned: Planned, now: int) -> Deployment | None:

@@ -12,7 +12,7 @@ import click
 from cluster.errors import InvalidArgument, ShoalError
 from shoal.cli.forms import flag, one
 from shoal.cli.output import drop_unwritable_output, eprint, eprint_lines
-from shoal.cli.session import Session, environment_option
+from shoal.cli.session import ARGUMENTS, Session, environment_option
 from shoal.version import version_option
 
 if TYPE_CHECKING:
@@ -96,6 +96,11 @@ _LIST_NAMES = ("ls", "list", "ps", "services")
 
 class LazyGroup(click.Group):
     """This group imports its commands on use, so that help and completion start fast."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments, and keep them for advice that repeats the command."""
+        ctx.meta[ARGUMENTS] = tuple(args)
+        return super().parse_args(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of all commands, sorted."""
@@ -201,7 +206,9 @@ def main(arguments: list[str] | None = None) -> NoReturn:
         sys.stderr.close()  # the reader, such as `head`, has seen enough
         sys.exit(0)
     except ShoalError as error:
-        eprint_lines(f"shoal: {error}")
+        from shoal.cli.typed_command import with_command
+
+        eprint_lines(f"shoal: {with_command(error, sys.argv[1:] if arguments is None else arguments)}")
         drop_unwritable_output()
         sys.exit(2 if isinstance(error, InvalidArgument) else 1)
     sys.exit(status if isinstance(status, int) else 0)

@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from shoal.client.api import Client
 
 ID_WIDTH = 12
+ARGUMENTS = "shoal.arguments"
+"""Under this key, click's `Context.meta` has the words that were typed after `shoal`."""
 _Check = Callable[[str, Mapping[str, object], object], None]
 _OF_THE_CLUSTER = frozenset(
     {

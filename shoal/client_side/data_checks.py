@@ -7,7 +7,7 @@ from typing import NamedTuple
 from cluster.errors import Conflict
 from cluster.extensions.storage.writable_configs import SEED
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
-from cluster.volumes.empty_volumes import FLAG, HOW_TO_CONFIRM
+from cluster.volumes.empty_volumes import FLAG
 from shoal.client.answers import PlannedJson, ServiceJson
 from shoal.client.stacks.state import name_of
 from shoal.client.typed import spec_of
@@ -123,13 +123,13 @@ def check_hidden(services: Sequence[str], *, allowed: bool) -> None:
     """Raise Conflict for services that keep a volume, but get new mounts or files over its data."""
     if services and not allowed:
         names = ", ".join(dict.fromkeys(services))
-        raise Conflict(f"this is refused without {FLAG}: {names} would get mounts or files over kept data")
+        raise Conflict(f"{names} would get mounts or files over kept data").unless(FLAG)
 
 
 def check_losses(losses: Sequence[str], *, allowed: bool) -> None:
     """Raise Conflict with these sentences about data that an update would lose."""
     if losses and not allowed:
-        raise Conflict("\n".join([*losses, HOW_TO_CONFIRM]))
+        raise Conflict("\n".join(losses)).unless(FLAG)
 
 
 def _files_in(spec: ServiceSpec, target: str) -> set[PurePosixPath]:

@@ -15,7 +15,7 @@ from cluster.api.deployments import Refusal
 from cluster.api.spec_json import spec_json
 from cluster.errors import Conflict
 from cluster.extensions.depends_on import COMPLETED, Dependency
-from cluster.volumes.empty_volumes import ALLOW, HEADER, HOW_TO_CONFIRM
+from cluster.volumes.empty_volumes import ALLOW, FLAG, HEADER
 from shoal.cli.output import print_line
 from shoal.client.answers import (
     ContainerJson,
@@ -169,7 +169,7 @@ class Deployment:
             empty += (answer or {}).get("EmptyVolumes") or ()
         check_refusals(self.stack, [typed(each, Refusal) for each in refused])
         if empty and not self.options.allow_empty_volumes:
-            raise Conflict("\n".join([*(each["Message"] for each in empty), HOW_TO_CONFIRM]))
+            raise Conflict("\n".join(each["Message"] for each in empty)).unless(FLAG)
         for each in empty:
             self.options.warn(each["Message"])
 

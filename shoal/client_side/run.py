@@ -62,6 +62,10 @@ class Run(Preparation):
 
     def deploy(self) -> None:
         """Deploy. Raises ShoalError if it ends before the rollout, or the cluster can't be asked."""
+        with self._obstacles.reported():
+            self._deploy()
+
+    def _deploy(self) -> None:
         outline = self._outline()
         if self._choices.dry_run:
             self._plan(self._keep_volumes(self._keep_secrets(self._build(outline))))
@@ -108,6 +112,7 @@ class Run(Preparation):
         self._present(stack, deployed, proposal["Services"], plan)
         warn_of_ignored_options(engine, {key for each in stack.services for key in each.spec.labels or ()})
         self._check_data(stack, deployed, plan)
+        self._check_obstacles()
         return changes
 
     def _data_warnings(self, stack: Stack, deployed: list[ServiceJson]) -> list[str]:
@@ -124,9 +129,11 @@ class Run(Preparation):
         allowed = self._choices.allow_empty_volumes
         hidden = [name for name, _ in data_checks.hidden_data(stack, deployed)]
         hidden += [each.service for each in data_checks.hidden_files(stack, deployed) if each.first]
-        data_checks.check_hidden(hidden, allowed=allowed)
+        with self._obstacles.gathering():
+            data_checks.check_hidden(hidden, allowed=allowed)
         losses = again(lambda: data_checks.anonymous_losses(plan["Services"], self._image_volumes.in_tasks))
-        data_checks.check_losses(losses, allowed=allowed)
+        with self._obstacles.gathering():
+            data_checks.check_losses(losses, allowed=allowed)
 
     def _ask_for_plan(self, stack: Stack) -> tuple[ProposalJson, PlanJson]:
         try:

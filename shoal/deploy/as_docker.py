@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import PLAIN, Preview, Progress, Release, Releases, StepReport, WantedStack
 from cluster.errors import ErrorCode, ShoalError
+from shoal.cli.obstacles import Obstacles
 from shoal.cli.output import eprint, print_warnings
 from shoal.client.answers import PlanJson, ServiceJson
 from shoal.client.engine.credentials import Credentials
@@ -19,6 +20,7 @@ from shoal.client.stacks.state import name_of
 from shoal.compose.stack import Stack
 from shoal.deploy.following import News, failure_text, follow, no_line, stack_lines
 from shoal.deploy.image_volumes import ImageVolumes
+from shoal.deploy.refusals import note_preview
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Result, Status
 from shoal.deploy.wanted import check_preview, wanted_stack
@@ -94,8 +96,13 @@ class StackDeployment:
         return with_reruns(outcome, [each.spec.name for each in self._stack.services if each.is_step])
 
     def _preview(self, *, simulate: bool = False) -> Preview:
-        preview = deployments.preview(self._engine, self._name, self._wanted, simulate=simulate)
-        check_preview(self._engine, self._stack, preview, self._left_out)
+        preview = deployments.preview(self._engine, self._name, self._wanted, simulate=simulate, gather=True)
+        obstacles = Obstacles()
+        with obstacles.gathering():
+            check_preview(self._engine, self._stack, preview, self._left_out)
+        if preview.refusals or preview.obstacles:  # a plan that only loses data is shown before its refusal
+            note_preview(obstacles, preview, allow_empty=self._wanted.allow_empty_volumes)
+        obstacles.check()
         return preview
 
     def write(self, tell: Callable[[str], None]) -> Release:

@@ -7,7 +7,7 @@ from shoal.compose.project.unset import Gap
 from shoal.compose.stack import Stack
 
 FLAG = "--allow-unset-variables"
-ADVICE = f"Nothing was changed. Set the variable, also to nothing if you mean that, or add {FLAG}"
+ADVICE = "Set the variable, also to nothing if you mean that"
 
 
 def blanked(gaps: Sequence[Gap], stack: Stack, steps: Sequence[StepReport]) -> Iterator[str]:

@@ -10,6 +10,7 @@ import click
 
 from cluster.errors import Conflict, InvalidArgument
 from cluster.values.cluster_images import reference_of
+from shoal.cli.obstacles import Obstacles, no_terminal
 from shoal.cli.output import eprint
 from shoal.client.answers import (
     AddressesJson,
@@ -103,6 +104,7 @@ class Preparation:
         self._warned: list[str] = []
         self._prunes = choices.prune or project.removes_orphans
         self._safe = False
+        self._obstacles = Obstacles()
         self._part: set[str] | None = None
         self.stage = "building"
         """An interruption is explained by this: building, asking, writing, posting or following."""
@@ -141,8 +143,10 @@ class Preparation:
         wanted = {each.name: "" if each.name in project.builds else each.image for each in whole.services}
         wanted |= dict.fromkeys(project.inactive, "")
         if not self._choices.take_over:
-            again(lambda: self._record.check(wanted, self._services(), named=project.has_name))
-            again(lambda: check_env_files(self._engine, project))
+            with self._obstacles.gathering():
+                again(lambda: self._record.check(wanted, self._services(), named=project.has_name))
+            with self._obstacles.gathering():
+                again(lambda: check_env_files(self._engine, project))
         builds = project.builds if self._part is None else builds_for(project.builds, self._part)
         if not builds:
             return outline
@@ -220,11 +224,19 @@ class Preparation:
             if name not in kept:
                 yield f"service {name} is not in the files, and stays as it is: --prune removes it"
 
+    def _check_obstacles(self) -> None:
+        """Raise one ShoalError for all that is in the way, with the question that nobody could answer."""
+        choices = self._choices
+        would_ask = choices.asks_scripts and not (choices.yes or choices.dry_run)
+        if self._obstacles and would_ask and not sys.stdin.isatty():
+            self._obstacles.add(no_terminal())
+        self._obstacles.check()
+
     def _confirm(self, question: str = DEPLOY) -> None:
         if not sys.stdin.isatty():
             if question == DEPLOY and not self._choices.asks_scripts:
                 return
-            raise InvalidArgument("nothing was changed: there is no terminal to ask at, so add --yes")
+            raise no_terminal()
         self.stage = "asking"
         if not click.confirm(question, err=True):
             raise Conflict("nothing was changed")
@@ -264,9 +276,10 @@ class Preparation:
         return set(map(self._namespace.scope, self._project.inactive))
 
     def _check_data(self, stack: Stack, deployed: list[ServiceJson], plan: PlanJson) -> None:
-        """Raise ShoalError if the plan would part a service from its data."""
+        """Note an obstacle wherever the plan would part a service from its data."""
         external, allowed = self._project.external_volumes, self._choices.allow_empty_volumes
-        again(lambda: check_plan(self._engine, plan, external, allow_empty=allowed))
+        with self._obstacles.gathering():
+            again(lambda: check_plan(self._engine, plan, external, allow_empty=allowed))
 
     def _conclude(self, stack: Stack, changes: bool) -> None:
         """Give the result of a rollout its addresses, and the warnings that hold now."""

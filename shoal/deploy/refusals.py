@@ -2,30 +2,44 @@
 
 from collections.abc import Mapping
 
+from cluster.api.deployments import Preview
 from cluster.errors import Conflict
 from cluster.volumes.empty_volumes import FLAG
+from shoal.cli.obstacles import Obstacles
+from shoal.cli.typed_command import shoal_line
 from shoal.client.answers import PlanJson, PlannedJson
 from shoal.client.engine.requests import Engine, EngineError
 from shoal.compose.syntax.node import ComposeError, Node
-from shoal.stack.planning import check_volumes
 from shoal.stack.refusals import has_volume
 
 
 def check_plan(engine: Engine, plan: PlanJson, external: Mapping[str, Node], *, allow_empty: bool) -> None:
-    """Raise Conflict, or ComposeError for an `external` volume that is not found."""
-    for name in () if allow_empty else plan.get("UnknownVolumes", ()):
-        if name in external and not _manager_has(engine, name):
-            raise ComposeError(
-                external[name],
-                f"volume {name!r} is declared as external, but could not be found: create it, or correct "
-                f"the name. If it is on another node, and empty or a file server's, say {FLAG} once",
-            )
-    empty = [*plan.get("EmptyVolumes", ()), *plan.get("UnreachedVolumes", ())]
-    check_volumes({"EmptyVolumes": empty}, allowed=allow_empty)
-    stopped = [line for each in plan["Services"] if (line := _stopped(each))]
-    if stopped and plan["Complete"]:
-        advice = "Nothing was changed. Make room, change the placement, or remove the service first"
-        raise Conflict("\n".join([*stopped, advice]))
+    """Raise one error for all: Conflict, or ComposeError if an `external` volume is not found."""
+    obstacles = Obstacles()
+    if not allow_empty:
+        for name in plan.get("UnknownVolumes", ()):
+            if name in external and not _manager_has(engine, name):
+                text = (
+                    f"volume {name!r} is declared as external, but could not be found. Correct the name, or "
+                    f"create it with `{shoal_line('volume', 'create', name)}`. The managers don't see a "
+                    "volume on another node that is empty or a file server's"
+                )
+                obstacles.add(ComposeError(external[name], text).unless(FLAG))
+        for loss in (*plan.get("EmptyVolumes", ()), *plan.get("UnreachedVolumes", ())):
+            obstacles.add(Conflict(loss["Message"]).unless(FLAG))
+    for service in plan["Services"] if plan["Complete"] else ():
+        if reason := _stopped(service):
+            removal = shoal_line("service", "rm", service["Name"])
+            advice = f"Make room or change the placement, or first remove the service with `{removal}`"
+            obstacles.add(Conflict(f"{reason}. {advice}"))
+    obstacles.check()
+
+
+def note_preview(obstacles: Obstacles, preview: Preview, *, allow_empty: bool) -> None:
+    """Note what the managers have against the stack as a whole, and the data that it would lose."""
+    obstacles.add_reported(preview.obstacles)
+    if not allow_empty:  # managers of 0.3.0 name no flag
+        obstacles.add(*(Conflict(each.message).unless(FLAG) for each in preview.empty_volumes))
 
 
 def _manager_has(engine: Engine, name: str) -> bool:

@@ -28,9 +28,11 @@ from shoal.client.stacks.state import name_of
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
 from shoal.deploy.blanked import ADVICE, blanked
+from shoal.deploy.blanked import FLAG as ALLOW_UNSET
 from shoal.deploy.following import News, follow, no_line, stack_lines
 from shoal.deploy.identity import commit_of
 from shoal.deploy.preparation import DEPLOY, NOTHING, Choices, Preparation, again
+from shoal.deploy.refusals import note_preview
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.selection import selected
 from shoal.deploy.wanted import check_preview, timeout_of, wanted_stack
@@ -73,19 +75,20 @@ class Releasing(Preparation):
         """Deploy. Raises ShoalError if it ends before the deployment, or the cluster can't be asked."""
         choices, result = self._choices, self._result
         outline = self._outline()
-        with self._held:
+        with self._held, self._obstacles.reported():
             if not choices.dry_run:
                 self._held.enter_context(self._leased())
             built = self._keep_secrets(self._build(outline))
             stack, wanted, preview = self._preview(built)
-            if not choices.dry_run and preview.running:
+            may_act = not (choices.dry_run or self._obstacles)
+            if may_act and preview.running:
                 eprint(f"release {preview.running} deploys the same, and is under way: following it")
                 self._note_services(preview)
                 self._follow(stack, self._inspect(preview.running), changes=True)
                 return
             if preview.corrects:
                 eprint("these files correct the checks for which a release waits, and take its place")
-            elif not choices.dry_run and self._make_way():
+            elif may_act and self._make_way():
                 stack, wanted, preview = self._preview(built)
             changes = self._plan(stack, wanted, preview)
             if choices.dry_run:
@@ -119,7 +122,7 @@ class Releasing(Preparation):
     # --- the plan -----------------------------------------------------------------------------------------
 
     def _preview(self, built: Stack) -> tuple[Stack, WantedStack, Preview]:
-        """Return the stack with its images' volumes, its request and its plan. Raises what is refused."""
+        """Return the stack with its images' volumes, its request and its plan. Notes what is refused."""
         choices, project, registries = self._choices, self._project, self._registries
         stack, deployed = self._keep_volumes(built), self._services()
         named = choices.services or [each.name for each in stack.services if not each.is_step]
@@ -144,10 +147,14 @@ class Releasing(Preparation):
             no_backup=choices.no_backup,
         )
         with activity("the managers are making the plan"):
-            preview = again(lambda: deployments.preview(self._engine, project.name, wanted, simulate=True))
+            preview = again(
+                lambda: deployments.preview(self._engine, project.name, wanted, simulate=True, gather=True)
+            )
         kept = {*self._spared(stack, deployed), *(each.spec.name for each in stack.services)}
         left_out = [each for each in deployed if name_of(each) not in kept and not self._prunes]
-        check_preview(self._engine, stack, preview, left_out)
+        self._obstacles.add_reported(preview.obstacles)
+        with self._obstacles.gathering():
+            check_preview(self._engine, stack, preview, left_out)
         return stack, wanted, preview
 
     def _expiry(self) -> WantedExpiry | None:
@@ -164,7 +171,13 @@ class Releasing(Preparation):
         )
 
     def _plan(self, stack: Stack, wanted: WantedStack, preview: Preview) -> bool:
-        """Show the plan, and return whether it changes anything. Raises Conflict if it would lose data."""
+        """Show the plan, and return whether it changes anything. Raises ShoalError for all obstacles."""
+        blanks = list(dict.fromkeys(blanked(self._project.gaps, stack, preview.steps)))
+        if blanks and not self._choices.allow_unset_variables:
+            self._obstacles.add(Conflict("\n".join([*blanks, ADVICE])).unless(ALLOW_UNSET))
+        if preview.refusals:  # such a plan is incomplete, and has no outcome
+            note_preview(self._obstacles, preview, allow_empty=self._choices.allow_empty_volumes)
+            self._check_obstacles()
         result, deployed, outcome = self._result, self._services(), cast("PlanJson", preview.outcome)
         changes = any(step.action not in ("keep", "pull") for step in preview.steps)
         self._note_services(preview)
@@ -174,13 +187,12 @@ class Releasing(Preparation):
         if not self._safe and not self._project.defaults:
             result.plan.append(f"Note: {_OPT_IN}.")
         self._present(stack, deployed, [spec_json(each.spec) for each in wanted.services], outcome)
-        if blanks := list(dict.fromkeys(blanked(self._project.gaps, stack, preview.steps))):
-            if not self._choices.allow_unset_variables:
-                raise Conflict("\n".join([*blanks, ADVICE]))
+        if self._choices.allow_unset_variables:
             result.warnings += blanks
             for warning in blanks:
                 self._warn(warning)
         self._check_data(stack, deployed, outcome)
+        self._check_obstacles()
         return changes
 
     def _note_services(self, preview: Preview) -> None:

@@ -84,4 +84,4 @@ def check_volumes(answer: PlanJson, *, allowed: bool) -> None:
     """Raise Conflict if a plan starts a service on an empty volume, unless that is `allowed`."""
     if answer.get("EmptyVolumes") and not allowed:
         names = ", ".join(dict.fromkeys(each["Name"] for each in answer["EmptyVolumes"]))
-        raise Conflict(f"this is refused without {FLAG}: {names} would start without the data of a volume")
+        raise Conflict(f"{names} would start without the data of a volume").unless(FLAG)

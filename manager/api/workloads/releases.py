@@ -41,9 +41,10 @@ from manager.versions.payloads import number as version_number
 
 _DRY_RUN = Query("dry-run", "Only plan, and return a Preview", bool)
 _SIMULATE = Query("simulate", "Give a Preview its Outcome: where the tasks would run", bool)
+_GATHER = Query("gather", "Give a Preview its Obstacles, in place of an error", bool)
 
 
-@documented(_DRY_RUN, _SIMULATE, body=WantedStack, returns=Release | Preview, status=201)
+@documented(_DRY_RUN, _SIMULATE, _GATHER, body=WantedStack, returns=Release | Preview, status=201)
 async def deploy(request: web.Request) -> web.Response:
     """Deploy a stack.
 
@@ -58,7 +59,7 @@ async def deploy(request: web.Request) -> web.Response:
     return await _deploy(request, (await confirm(request)).view, stack, replace(wanted, services=services))
 
 
-@documented(_DRY_RUN, _SIMULATE, body=WantedRelease, returns=Release | Preview, status=201)
+@documented(_DRY_RUN, _SIMULATE, _GATHER, body=WantedRelease, returns=Release | Preview, status=201)
 async def roll_back(request: web.Request) -> web.Response:
     """Deploy an earlier release of a stack again, without its jobs."""
     stack, asked = stack_in(request, UserRole.DEPLOYER), await body(request, WantedRelease)
@@ -84,6 +85,8 @@ async def _deploy(
         access.store, access.clock, access.rng, view, stack, caller(request), wanted, *earlier
     )
     if dry_run:
+        if planned.obstacles and not strict_flag(request, "gather"):  # earlier clients would overlook them
+            submission.check(planned)
         preview = await _preview(request, planned, back.irreversible if back else [])
         line = expiry.plan_line(view, stack, wanted.expires)
         preview = replace(preview, corrects=corrects_checks(view, newest(view, stack), wanted))
@@ -115,6 +118,7 @@ async def _preview(request: web.Request, planned: submission.Planned, irreversib
         steps=[step_report(step, final_standing(step)) async for step in pace(request).each(planned.steps)],
         lines=[*lines, *map(printable, planned.restore_point_lines)],
         refusals=planned.refusals,
+        obstacles=planned.obstacles,
         empty_volumes=planned.empty_volumes,
         warnings=list(deployment.warnings),
         restores=deployment.restores,

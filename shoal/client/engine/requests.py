@@ -15,7 +15,7 @@ from urllib.parse import quote, unquote, urlencode
 
 from cluster.api.consistency import CONSISTENCY, READ, STALE
 from cluster.api.versions import MAX_API_VERSION, parsed, written
-from cluster.errors import ERROR_CODE, ErrorCode, InvalidArgument, NotFound, ShoalError
+from cluster.errors import ERROR_CODE, OVERRIDES, ErrorCode, InvalidArgument, NotFound, ShoalError
 from shoal.client.engine import plain_http
 from shoal.client.engine.errors import (
     ASK_FOR_TLS,
@@ -237,6 +237,7 @@ class Engine:
         if answer.status < 400:
             return answer
         error = engine_error(answer.status, _message(answer), answer.headers.get(ERROR_CODE.lower()))
+        error.overrides = tuple(answer.headers.get(OVERRIDES.lower(), "").split())
         if error.error_code == ErrorCode.TLS_ONLY:
             error.args = (f"{self.host} takes TLS only: {ASK_FOR_TLS}, and use {CERTIFICATES}",)
         if error.error_code == ErrorCode.NO_ROUTE and (own := _OWN_ROUTE.match(target)):

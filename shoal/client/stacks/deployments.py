@@ -35,9 +35,15 @@ def releases(engine: Engine, stack: str) -> Releases | None:
         raise
 
 
-def preview(engine: Engine, stack: str, wanted: Wanted, *, simulate: bool = False) -> Preview:
-    """Return the plan of a deployment or a rollback. `simulate` asks for its `outcome`, too."""
-    return typed(_send(engine, stack, wanted, {"dry-run": True, "simulate": simulate}), Preview)
+def preview(
+    engine: Engine, stack: str, wanted: Wanted, *, simulate: bool = False, gather: bool = False
+) -> Preview:
+    """Return the plan of a deployment or a rollback. `simulate` asks for its `outcome`, too.
+
+    With `gather`, what refuses the whole stack is in its `obstacles`, and is not raised.
+    """
+    query = {"dry-run": True, "simulate": simulate, "gather": gather}
+    return typed(_send(engine, stack, wanted, query), Preview)
 
 
 def post(engine: Engine, stack: str, wanted: Wanted, tell: Tell = lambda line: None) -> Release:

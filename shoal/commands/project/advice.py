@@ -1,8 +1,7 @@
 """A command that a message advises acts on the same project and environment as the one that was typed."""
 
-import shlex
-
 from shoal.cli.session import Session
+from shoal.cli.typed_command import shoal_line
 
 
 def compose_line(session: Session, *arguments: str) -> str:
@@ -15,4 +14,4 @@ def compose_line(session: Session, *arguments: str) -> str:
         *(("--env-file", each) for each in chosen.env_files),
     )
     given = (str(part) for flag in flags if flag[1] for part in flag)
-    return shlex.join(("shoal", "compose", *given, *arguments))
+    return shoal_line("compose", *given, *arguments)

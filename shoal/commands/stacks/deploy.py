@@ -15,6 +15,7 @@ from shoal.cli.output import eprint, eprint_lines, print_json, print_line
 from shoal.cli.seconds import is_given, wait_option
 from shoal.cli.session import ProjectChoice, Session, empty_volumes_option, pass_session
 from shoal.cli.signals import exit_on_signals
+from shoal.cli.typed_command import with_command
 from shoal.client.stacks import deployments
 from shoal.client_side.run import Run
 from shoal.commands.here import load, project_options
@@ -147,7 +148,7 @@ def deploy(
         result.error = _INTERRUPTED[run.stage if run else "building"].format(stack=result.stack)
         code = result.status.exit_code
     except ShoalError as error:
-        result.status, result.error = Status.FAILED, str(error)
+        result.status, result.error = Status.FAILED, with_command(error)
         code = 2 if isinstance(error, InvalidArgument) else 1
     except BrokenPipeError:
         raise

@@ -6,11 +6,11 @@ import click
 import msgspec
 
 from cluster.api.deployments import Progress, Release, Releases, WantedRelease
-from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
+from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.values.records import Record
-from cluster.volumes.empty_volumes import HOW_TO_CONFIRM
 from shoal.cli.formats import Columns, format_option, json_option, show_list
 from shoal.cli.forms import Count, flag, one, options
+from shoal.cli.obstacles import Obstacles, no_terminal
 from shoal.cli.output import eprint, print_json, print_line, table
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Engine
@@ -18,6 +18,7 @@ from shoal.client.stacks import deployments
 from shoal.client.stacks.namespace import Namespace
 from shoal.commands import here
 from shoal.deploy.following import follow, print_failure
+from shoal.deploy.refusals import note_preview
 from shoal.deploy.result import Result, Status
 
 _COLUMNS = Columns.of("Release Time User Commit Subject Result", Message="MESSAGE")
@@ -148,7 +149,7 @@ def roll_back(
         supersede=last.active,
         allow_empty_volumes=session.allow_empty_volumes,
     )
-    plan = deployments.preview(engine, name, wanted)
+    plan = deployments.preview(engine, name, wanted, gather=True)
     same = all(step.action in ("keep", "pull") for step in plan.steps) and not (plan.refusals or last.active)
     # Where the site is down, it may help to write a service again as it is: its paused update goes on.
     if same and all(
@@ -166,9 +167,12 @@ def roll_back(
     print_line(*(f"Not undone: {each}." for each in plan.irreversible))
     for warning in plan.warnings:
         eprint(f"warning: {warning}")
-    if refusals := [*plan.refusals, *(() if wanted.allow_empty_volumes else plan.empty_volumes)]:
-        hint = [] if plan.refusals else [HOW_TO_CONFIRM]
-        raise ShoalError("\n".join([*(each.message for each in refusals), *hint, "Nothing was changed"]))
+    obstacles = Obstacles()
+    obstacles.add_reported(plan.refusals)
+    note_preview(obstacles, plan, allow_empty=wanted.allow_empty_volumes)
+    if obstacles and not (yes or dry_run or sys.stdin.isatty()):
+        obstacles.add(no_terminal())
+    obstacles.check()
     if dry_run:
         return 0
     confirm(yes)
@@ -216,7 +220,7 @@ def confirm(yes: bool) -> None:
     """Ask unless `yes`. Raises Abort, or InvalidArgument without a terminal."""
     if not yes:
         if not sys.stdin.isatty():
-            raise InvalidArgument("nothing was changed: nobody can be asked here, so say --yes")
+            raise no_terminal()
         click.confirm("Do it?", abort=True)
 
 

@@ -41,9 +41,9 @@ def engine(fake: FakeEngine, tmp_path: Path) -> Engine:
 
 
 def test_a_new_service_away_from_its_data_needs_consent(engine: Engine) -> None:
-    plan = PLAN | {"UnreachedVolumes": [{"Name": "s_db"}]}
+    plan = PLAN | {"UnreachedVolumes": [{"Name": "s_db", "Message": "s_db lacks data"}]}
     check_plan(engine, plan, {}, allow_empty=True)
-    with pytest.raises(Conflict, match="--allow-empty-volumes: s_db"):
+    with pytest.raises(Conflict, match=r"s_db .*\n.*--allow-empty-volumes"):
         check_plan(engine, plan, {}, allow_empty=False)
 
 
@@ -109,13 +109,17 @@ def test_a_run_shows_its_plan_with_the_image_s_volume_and_then_refuses(
     for path in ("/services", "/networks", "/secrets", "/configs", "/nodes"):
         fake.on("GET", path, [])
     fake.on("GET", "/images/pg:1/json", {"Config": {"Volumes": {"/data": {}}}})
-    plan = PLAN | {"Objects": [], "Sentences": [], "UnreachedVolumes": [{"Name": "s_db"}]}
+    plan = PLAN | {
+        "Objects": [],
+        "Sentences": [],
+        "UnreachedVolumes": [{"Name": "s_db", "Message": "s_db lacks data"}],
+    }
     fake.on("POST", "/shoal/plan", plan)
     off = dict.fromkeys(("dry_run", "prune", "allow_commands", "allow_empty_volumes"), False)
     choices = Choices(yes=True, take_over=True, resolve="never", timeout=1, **off)
     fake.on("POST", "/shoal/stacks/s/lease", {"Granted": True, "Held": True})
     shown: list[str] = []
-    with pytest.raises(Conflict, match="--allow-empty-volumes: s_db"):
+    with pytest.raises(Conflict, match=r"s_db .*\n.*--allow-empty-volumes"):
         Run(engine, load_project(tmp_path, name="s", environ={}), choices, Result(), shown.append).deploy()
     assert shown[-2].startswith("  Note: /data, a volume of the image of db, becomes a named volume")
     (mount,) = fake.asked("POST", "/shoal/plan")[0].body["Services"][0]["TaskTemplate"]["ContainerSpec"][
@@ -147,7 +151,7 @@ def test_a_run_keeps_a_secret_and_hides_data_only_with_consent(
         dry_run=True, take_over=True, allow_empty_volumes=allowed, resolve="never", timeout=1, **off
     )
     shown: list[str] = []
-    with nullcontext() if allowed else pytest.raises(Conflict, match="--allow-empty-volumes: s_db"):
+    with nullcontext() if allowed else pytest.raises(Conflict, match=r"s_db .*\n.*--allow-empty-volumes"):
         Run(engine, project, choices, Result(), shown.append).deploy()
     assert shown[-1].startswith("  Warning: the new mount at /d/up hides from service s_db")
     assert any("/v in db stays a secret" in line for line in shown)

@@ -2,11 +2,13 @@
 
 import asyncio
 import json
+import shlex
 from typing import NamedTuple
 
 import pytest
 
 from shoal.cli.main import main
+from tests.support.advice import advised_command
 from tests.unit.deployments.live import Json, Live
 
 
@@ -23,9 +25,24 @@ class Shell:
         self.live, self._patch, self._output = live, patch, output
 
     async def __call__(self, line: str, **variables: str) -> Ended:
+        return await self._run(["--host", self.host, *line.split()], variables)
+
+    @property
+    def host(self) -> str:
+        return f"tcp://127.0.0.1:{self.live.api.client.port}"
+
+    async def follow(self, refused: Ended, words: str = "", **variables: str) -> Ended:
+        """Type the first advised command that has these words, or else the last one. It must succeed."""
+        program, *arguments = shlex.split(advised_command(refused.err, words))
+        assert program == "shoal"
+        ended = await self._run(arguments, {"SHOAL_HOST": self.host, **variables})
+        assert ended.code == 0, ended.err
+        return ended
+
+    async def _run(self, arguments: list[str], variables: dict[str, str]) -> Ended:
         def run() -> int:
             with pytest.raises(SystemExit) as ended:
-                main(["--host", f"tcp://127.0.0.1:{self.live.api.client.port}", *line.split()])
+                main(arguments)
             return int(ended.value.code or 0)
 
         with self._patch.context() as patch:

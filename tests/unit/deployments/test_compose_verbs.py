@@ -408,7 +408,7 @@ async def test_a_service_without_replicas_is_not_called_started(shoal: Shell) ->
     for verb in ("start", "restart"):
         ended = await shoal(f"compose -p shop {verb} web")
         assert ended.code == 1
-        assert "`shoal compose -p shop scale web=1` starts it" in ended.err
+        assert f"`shoal -H {shoal.host} compose -p shop scale web=1` starts it" in ended.err
         assert "Started" not in ended.err
         assert "is not stopped" not in ended.err
     ended = await shoal("compose restart")
@@ -457,7 +457,10 @@ async def test_start_says_that_it_waits_for_a_node(shoal: Shell, live: Live) -> 
     await ok(shoal, UP)
     (home,) = {task.node_id for task in live.view.tasks_of_service(live.service("db").id)}
     await ok(shoal, "compose stop")
-    assert "db is stopped: `shoal compose start db`" in (await shoal("compose exec db true")).err
+    assert (
+        f"db is stopped: `shoal -H {shoal.host} compose start db`"
+        in (await shoal("compose exec db true")).err
+    )
     node = live.view.get(Node, home)
     assert node is not None
     await live.store.update(lambda tx: tx.update(replace(node, status=NodeStatus(state=NodeState.DOWN))))
