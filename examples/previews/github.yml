@@ -26,7 +26,7 @@ jobs:
     runs-on: ubuntu-24.04
     environment: production
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - name: Install Shoal
         run: |
@@ -47,7 +47,7 @@ jobs:
       name: pr-${{ github.event.number }}
       url: ${{ steps.deploy.outputs.url }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - name: Install Shoal
         run: |
@@ -67,14 +67,14 @@ jobs:
       github.event.action == 'closed'
       && github.event.pull_request.head.repo.full_name == github.repository && github.actor != 'dependabot[bot]'
     runs-on: ubuntu-24.04
+    # There is no checkout, as the branch may be gone.
     steps:
-      - uses: actions/checkout@v4
-        with: {persist-credentials: false}
       - name: Install Shoal
         run: |
           pipx install "$SHOAL_SOURCE"
           printf '%s\n' "$SHOAL_CA" > "$RUNNER_TEMP/ca.pem"
           echo "DOCKER_CERT_PATH=$RUNNER_TEMP" >> "$GITHUB_ENV"
-      - run: shoal compose -e "$PREVIEW" down --volumes --yes
+      - run: shoal stack rm --volumes --variables --if-exists --yes "${SHOAL_PROJECT:?}-$PREVIEW"
         env:
+          SHOAL_PROJECT: ${{ vars.SHOAL_PROJECT }}
           SHOAL_TOKEN: ${{ secrets.SHOAL_PREVIEW_TOKEN }}

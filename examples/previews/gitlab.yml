@@ -45,5 +45,7 @@ remove-preview:
   environment:
     name: review/$CI_MERGE_REQUEST_IID
     action: stop
+  variables:
+    GIT_STRATEGY: none # the branch may be gone
   script:
-    - shoal compose -e "pr-$CI_MERGE_REQUEST_IID" down --volumes --yes
+    - shoal stack rm --volumes --variables --if-exists --yes "${SHOAL_PROJECT:?}-pr-$CI_MERGE_REQUEST_IID"

@@ -166,22 +166,30 @@ def test_the_workflows_for_previews(manual_cluster: Cluster, tmp_path: Path) -> 
         yaml.safe_load((ROOT / f"examples/previews/{name}.yml").read_text()) for name in ("github", "gitlab")
     )
 
-    def run(lines: list[str], token: str, variables: str) -> None:
+    def run(lines: list[str], token: str, variables: str, *, checkout: bool) -> None:
         script = tmp_path / "job"
         script.write_text("\n".join(['pip() { [ "$*" = "install a.whl" ]; }; pipx() { pip "$@"; }', *lines]))
         given = f"SHOAL_SOURCE=a.whl SHOAL_HOST=tcp://192.0.2.11:2376 SHOAL_TOKEN=$(cat ../{token})"
-        reader.run(f"{given} {variables} bash -e {script}")
+        folder = "." if checkout else '"$(mktemp -d -p ..)"'
+        reader.run(f"(cd {folder} && SHOAL_PROJECT=shop {given} {variables} bash -e {script})")
 
     def on_github(job: str, token: str) -> None:
         exported = 'set -a; . "$GITHUB_ENV"; set +a'
         steps = [f"{step['run']}\n{exported}" for step in github["jobs"][job]["steps"] if "run" in step]
         assert "${{" not in "".join(steps)
         files = "RUNNER_TEMP=$HOME GITHUB_ENV=$HOME/env GITHUB_OUTPUT=$HOME/output"
-        run(steps, token, f'{files} SHOAL_CA="$(cat ../trusted)" DOCKER_TLS_VERIFY=1 PREVIEW=pr-7')
+        checkout = any("checkout" in step.get("uses", "") for step in github["jobs"][job]["steps"])
+        run(
+            steps,
+            token,
+            f'{files} SHOAL_CA="$(cat ../trusted)" DOCKER_TLS_VERIFY=1 PREVIEW=pr-7',
+            checkout=checkout,
+        )
 
     def on_gitlab(job: str, token: str) -> None:
         lines = [*gitlab["default"]["before_script"], *gitlab[job]["script"]]
-        run(lines, token, "TMPDIR=$HOME SHOAL_CA=$HOME/trusted CI_MERGE_REQUEST_IID=7")
+        checkout = gitlab[job].get("variables", {}).get("GIT_STRATEGY") != "none"
+        run(lines, token, "TMPDIR=$HOME SHOAL_CA=$HOME/trusted CI_MERGE_REQUEST_IID=7", checkout=checkout)
 
     try:
         reader.run("shoal web --name 192.0.2.11; shoal web certificate > trusted")
@@ -194,10 +202,15 @@ def test_the_workflows_for_previews(manual_cluster: Cluster, tmp_path: Path) -> 
             ci("production", "production")
             ci("preview", "previews")
             assert "://shop-pr-7.example.org" in reader.run(f"cat {report}")
+            reader.run("shoal env set -e pr-7 BANNER=hello")
             ci("remove-preview", "previews")
+            assert "BANNER" not in reader.run("shoal env ls -p shop-pr-7")
             assert reader.run("shoal stack ls --format '{{.Name}}'").split() == ["shop"]
             assert "shop-pr-7" not in reader.run("shoal volume ls; shoal network ls; shoal config ls")
         on_github("remove-preview", "previews")  # as after its expiry
+        # A wrong SHOAL_PROJECT must fail the job, and not pass for a preview that is gone.
+        misnamed = "if shoal stack rm --volumes --if-exists --yes shpo-pr-7; then exit 1; fi"
+        run([misnamed], "previews", "DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=$HOME", checkout=False)
         reader.run("shoal stack rm --volumes --yes shop")
     finally:
         reader.run("shoal web off; shoal user rm ci-previews; shoal user rm ci-production")

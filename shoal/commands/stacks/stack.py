@@ -2,12 +2,13 @@
 
 import os
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar
 
 import click
 
-from cluster.errors import InvalidArgument
+from cluster.errors import InvalidArgument, NotFound
 from cluster.values import text_file
 from shoal.cli.forms import Group, flag, many
 from shoal.cli.output import eprint, print_data, print_line, print_warnings
@@ -217,6 +218,8 @@ def logs(session: Session, /, name: str, services: tuple[str, ...], **options: A
 @flag("--wait", "Wait until the last task has stopped")
 @click.option("-d", "--detach/--no-detach", default=True, help="The opposite of --wait (the default).")
 @flag("--volumes", "Also delete the stack's own volumes, once its tasks have ended")
+@flag("--variables", "With --volumes: also delete the values that `shoal env` keeps for the stack")
+@flag("--if-exists", "Only warn of a stack that has nothing to remove")
 @flag("-y --yes", "Don't ask before deleting volumes")
 @pass_session
 def rm(
@@ -226,13 +229,29 @@ def rm(
     detach: bool,
     volumes: bool = False,
     yes: bool = False,
+    variables: bool = False,
+    if_exists: bool = False,
 ) -> None:
     """Remove stacks. Services go before those that they depend on.
 
     Volumes stay, and are named. --volumes deletes them on all nodes, with the stack's releases, built images
     and logs; but no external volume, none that another service or a container uses, and no bound folder.
     """
-    remove_stacks(session, names, volumes=volumes, yes=yes, wait=wait or not detach)
+    if variables and not volumes:
+        raise InvalidArgument("--variables needs --volumes: the data that stays may need its passwords")
+    remove = partial(
+        remove_stacks, session, volumes=volumes, yes=yes, wait=wait or not detach, variables=variables
+    )
+    if not if_exists:
+        remove(names)
+        return
+    for name in names:
+        try:
+            remove([name])
+        except NotFound:
+            if list_services(session.engine, Namespace(name).filter):
+                raise  # the stack is there, so an older manager has not found the route
+            print_warnings(f"stack {name} has nothing to remove")
 
 
 @stack.command()
