@@ -1,6 +1,7 @@
 """Have a project's images built on the manager that the client talks to (`cluster.api.builds`)."""
 
 import os
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import closing
 from functools import partial
@@ -20,11 +21,14 @@ from shoal.client.observing import nodes_by_id
 from shoal.compose.builds import Build
 from shoal.compose.git_contexts import checked_out
 from shoal.compose.syntax.node import ComposeError
-from shoal.deploy.context import IGNORE, Listing, Upload, ignored_in
+from shoal.deploy.context import IGNORE, Listing, Upload, ignored_in, reading
 from shoal.deploy.progress import BuildProgress
 
 Tell = Callable[[str], None]
 _IMAGE, _SERVICE = "docker-image://", "service:"
+_GIT_CONFIG = re.compile(r"(^|/)(\.git/(modules/.+/)?config|\.git-credentials)$")
+_GIT_LOGIN = re.compile(rb"https?://[^/\s]+@|extraheader\s*=\W*authorization", re.IGNORECASE)
+"""CI leaves its token in the remote's URL, or in a header. A token may stand in the user's place."""
 _UPLOADS = 3
 """Files are sent again if the node has dropped them meanwhile, or another manager answers."""
 
@@ -202,7 +206,7 @@ def taken_files(listing: Listing, files: Collection[Path]) -> list[str]:
 
 
 def taken_secrets(services: str, listing: Listing, private: Collection[Path]) -> Iterator[str]:
-    """Yield a warning for each listed file that is one of the `private` ones, or is named `.env`."""
+    """Yield a warning for each listed file that is `private`, is named `.env`, or has Git's login."""
     folder = os.path.realpath(listing.folder)
     known = {os.path.realpath(each) for each in (*private, listing.folder / ".env")}
     for entry in listing.entries:
@@ -212,6 +216,17 @@ def taken_secrets(services: str, listing: Listing, private: Collection[Path]) ->
                 f"the build of {services} takes {entry.path}, an env file or a secret's source, so whoever "
                 f"gets the image may read it: add it to {IGNORE} in {listing.folder}"
             )
+        elif entry.kind == "file" and _GIT_CONFIG.search(entry.path) and _has_git_login(Path(path)):
+            yield (
+                f"the build of {services} takes {entry.path}, which holds a login to a repository, so "
+                f"whoever gets the image may use it: add the line `{entry.path}` to {IGNORE} in "
+                f"{listing.folder}"
+            )
+
+
+def _has_git_login(config: Path) -> bool:
+    with reading(config):
+        return _GIT_LOGIN.search(config.read_bytes()) is not None
 
 
 def missing_copies(engine: Engine, references: Collection[str]) -> list[str]:
