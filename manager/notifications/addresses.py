@@ -35,6 +35,12 @@ def type_of(url: str) -> str:
     return next((kind for kind, pattern in _WELL_KNOWN.items() if re.fullmatch(pattern, place)), "webhook")
 
 
+def is_at_discord(url: str) -> bool:
+    """Return whether a URL is a webhook of Discord, in any of the formats that Discord takes."""
+    parts = urlsplit(url)
+    return re.match(_DISCORD, (parts.hostname or "").rstrip(".") + parts.path) is not None
+
+
 def check_url(kind: str, text: str) -> None:
     """Raise InvalidArgument, whose text holds no part of the URL, if it can't be an HTTP channel's."""
     wrong = InvalidArgument(f"a {kind} channel needs an http:// or https:// URL")

@@ -13,14 +13,20 @@ from cluster.pki.tls_files import CERTIFICATES, host_context
 from cluster.protocol.connection_errors import reason
 from cluster.protocol.proxies import proxy_for
 from cluster.protocol.urls import as_typed
+from cluster.values.version import VERSION
+from manager.notifications.addresses import is_at_discord
 from manager.notifications.formats import Request
 from manager.notifications.outcome import MAX_ANSWER, Answer, Outcome, of_answer, with_reason
 
 _TIMEOUT = aiohttp.ClientTimeout(total=5)
+_DISCORD_AGENT = f"DiscordBot (shoal, {VERSION})"
+"""Discord may block a request whose User-Agent has another form."""
 
 
 async def post(channel: Channel, request: Request) -> Outcome:
     """Send the request. A channel from before proxies were used tries without one that fails."""
+    if channel.type == "discord" or is_at_discord(request.url):
+        request = request._replace(headers={**request.headers, "User-Agent": _DISCORD_AGENT})
     if (proxy := proxy_for(request.url, os.environ)) is None:
         return await _attempt(channel, request, None)
     outcome = (await _attempt(channel, request, proxy)).through_proxy()

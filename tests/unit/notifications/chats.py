@@ -83,6 +83,7 @@ class Chats:
         try:
             assert sum(at > self.time - seconds * SECOND for at, *_ in self.requests) <= count, "too often"
             assert request.content_type == ("text/plain" if kind == "ntfy" else "application/json")
+            assert kind != "discord" or re.match(r"DiscordBot \(\S+, \S+\)", request.headers["User-Agent"])
             text = accepted_text(kind, raw, request.query)
         except (AssertionError, KeyError, ValueError) as error:
             self.faults.append(error)
