@@ -27,6 +27,9 @@ class AcmeName(Record, frozen=True):
     validations: int = 0
     certificates: int = 0
     orders: int = 0
+    # While the name fails: a digest of its addresses in the DNS, and when the leader saw them change.
+    dns_digest: str = ""
+    dns_changed_at: int = 0
 
 
 class TxtRecord(Record, frozen=True):
@@ -45,3 +48,4 @@ class AcmeState(Record, frozen=True):
     names: tuple[AcmeName, ...] = ()
     first_directory: str = ""  # the issuer of the certificates whose secrets name none
     txt_records: tuple[TxtRecord, ...] = ()  # of any authority
+    leftover_ages: dict[str, int] = {}  # by a secret's id: for how many ns it has been expired and unused

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import importlib
+import socket
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -78,6 +79,16 @@ class Acme(NamedTuple):
             from manager.acme import orders
 
             return await orders.renewal_info(session, certificate)
+
+    async def addresses(self, host: str) -> set[str] | None:
+        """Return the addresses at which the authority would check a name; None if the DNS does not answer."""
+        try:
+            answers = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        except socket.gaierror as error:
+            return set() if error.errno in (socket.EAI_NONAME, socket.EAI_NODATA) else None
+        except (OSError, UnicodeError):
+            return None
+        return {str(address[0]) for *_, address in answers}
 
     @contextlib.asynccontextmanager
     async def _session(self, key: bytes) -> AsyncIterator["Session"]:

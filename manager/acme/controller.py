@@ -42,7 +42,9 @@ from manager.acme.decide import (
     team_of,
 )
 from manager.acme.dns import Dns
+from manager.acme.early_retries import DnsWatch
 from manager.acme.errors import NotPublished, OrderLost, Refused
+from manager.acme.leftovers import LeftoverCollector
 from manager.acme.renewals import Suggestions
 from manager.acme.web_port import wanted_hosts
 from manager.certificate_status import ACCOUNT, is_for_another, public_part
@@ -67,6 +69,8 @@ _QUESTIONS = 4
 """The authority is asked for the renewal information of so many certificates in a period."""
 _ASKING = "?"
 """The key of the task that does so, beside host names."""
+_RESOLVING = "?dns"
+"""The key of the task that looks up failed names."""
 
 
 class Authority(Protocol):
@@ -95,6 +99,9 @@ class Authority(Protocol):
     async def renewal_info(self, certificate: bytes) -> RenewalInfo | None:
         """Return when the authority wants a certificate renewed; None if it does not say."""
 
+    async def addresses(self, host: str) -> set[str] | None:
+        """Return the addresses at which the authority would check a name; None if the DNS does not answer."""
+
 
 class CertificateController(PeriodicController):
     """This controller gets and renews certificates, several at a time and at a bounded pace."""
@@ -112,6 +119,8 @@ class CertificateController(PeriodicController):
         self._handed_over: set[str] = set()
         self._suggestions = Suggestions(clock)
         self._cleanups = Cleanups(clock, self._write_any)
+        self._dns_watch = DnsWatch(clock, self._write_any)
+        self._leftovers = LeftoverCollector(store, clock, CALLER)
         self._pauses: dict[str, tuple[int, int]] = {}
         """A name's next attempt as it is stored, and on the monotonic clock."""
         self._unstored: dict[str, tuple[AcmeName, AcmeName]] = {}
@@ -153,7 +162,18 @@ class CertificateController(PeriodicController):
         left = cluster.acme_state.txt_records
         for each in self._cleanups.due(left, self._tasks):  # as the name's task: an attempt may set it again
             self._tasks[each.host] = asyncio.create_task(self._cleanups.delete(each, authority.dns))
-        return self.clock.monotonic() + PERIOD if self._hosts or authority.directory or left else None
+        await self._collect_leftovers()
+        has_work = self._hosts or authority.directory or left or self._leftovers.has_work(cluster)
+        return self.clock.monotonic() + PERIOD if has_work else None
+
+    async def _collect_leftovers(self) -> None:
+        if not self._leftovers.is_due():
+            return
+        try:
+            async with self._writing:
+                await self._leftovers.collect(self._hosts)
+        except ShoalError as error:
+            log.debug("unused certificates stay for now", extra={"reason": str(error)})
 
     def _look(self, view: View) -> dict[str, Secret]:
         """Note the names that want a certificate, and return the secrets of those that have one."""
@@ -207,6 +227,8 @@ class CertificateController(PeriodicController):
         ours = (each for each in secrets.values() if issuer_of(each, cluster) == authority.directory)
         if (unasked := self._suggestions.due(ours)) and _ASKING not in self._tasks:
             self._tasks[_ASKING] = asyncio.create_task(self._ask(authority, unasked[:_QUESTIONS]))
+        if _RESOLVING not in self._tasks and (failed := self._dns_watch.due(state.names)):
+            self._tasks[_RESOLVING] = asyncio.create_task(self._dns_watch.check(failed, authority.addresses))
         if self._tidied(state) != cluster.acme_state and cluster.acme_state.names:
             try:
                 await self._write(authority, self._tidied)
@@ -355,7 +377,7 @@ def _state(cluster: Cluster, directory: str) -> AcmeState:
     if state.directory == directory:
         return state
     first = state.first_directory or cluster.acme.directory
-    return AcmeState(directory=directory, first_directory=first, txt_records=state.txt_records)
+    return replace(state, directory=directory, first_directory=first, names=())
 
 
 def _change(tx: Transaction, directory: str, change: Callable[[AcmeState], AcmeState]) -> None:

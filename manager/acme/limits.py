@@ -37,6 +37,9 @@ VALIDATIONS = Limit(5, 12 * 60 * SECOND)
 """This limit counts the failed validations of a name."""
 CERTIFICATES = Limit(5, 34 * 3600 * SECOND)
 """This limit counts the certificates for a name."""
+MAX_FAILURES, PAUSE_AT_MAX_FAILURES = 1000, 24 * 3600 * SECOND
+"""Let's Encrypt suspends a name after 1,152 failed validations in a row, and forgives one a day."""
+EARLY_RETRY_STEP = 60 * SECOND
 
 
 def is_limited(directory: str) -> bool:
@@ -49,6 +52,17 @@ def allowed_at(name: AcmeName) -> int:
     return max(
         name.retry_after, VALIDATIONS.allowed_at(name.validations), CERTIFICATES.allowed_at(name.certificates)
     )
+
+
+def early_retry_at(name: AcmeName) -> int:
+    """Return when a name's back-off ends if there is a sign that its cause is gone.
+
+    The pause still grows with each failure, so that neither a busy CI nor a DNS server that rotates its
+    answers uses up the failures that an authority allows in a row.
+    """
+    if not 0 < name.failures < MAX_FAILURES:
+        return name.retry_at
+    return min(name.retry_at, name.failed_at + (name.failures - 1) * EARLY_RETRY_STEP)
 
 
 def next_attempt(name: AcmeName) -> int:

@@ -1,15 +1,19 @@
 """These functions say how an attempt changes the records of the cluster object. Pure."""
 
-from collections.abc import Container, Iterable
+from collections.abc import Collection, Container, Iterable, Mapping
+from hashlib import sha256
 
 from msgspec.structs import replace
 
 from cluster.objects.acme import AcmeName, AcmeOrder, AcmeState
+from cluster.seams import SECOND
 from manager.acme import limits
 from manager.acme.decide import Failure
 from manager.acme.errors import NotPublished, Refused, Unanswered
 from manager.certificate_status import ACCOUNT
 
+DNS_PROPAGATION = 3600 * SECOND
+"""For so long after the leader saw a record change, the authority may still get the old one."""
 _MAX_REASON, _MAX_REASONS = 500, 200_000
 """A reason has at most so many characters, and all of them together so many: they are in one object."""
 
@@ -41,6 +45,10 @@ def failed(state: AcmeState, host: str, error: Exception, reason: str, now: int)
     name = record_of(state, host)
     pause = Failure(name.failures + 1, now, reason, answered=not isinstance(error, Unanswered))
     name = replace(name, failures=pause.times, failed_at=now, reason=reason, retry_at=pause.over)
+    if name.failures >= limits.MAX_FAILURES and limits.is_limited(state.directory):
+        name = replace(name, retry_at=now + limits.PAUSE_AT_MAX_FAILURES)
+    elif name.dns_changed_at and now < name.dns_changed_at + DNS_PROPAGATION:
+        name = _with_early_retry(name)
     if not isinstance(error, Refused):
         return _with(state, name)
     if error.retry_after:
@@ -67,6 +75,27 @@ def retried(state: AcmeState, hosts: Container[str], now: int) -> AcmeState:
     return _with(state, *(replace(each, retry_at=now) for each in waiting))
 
 
+def retried_early(state: AcmeState, hosts: Container[str]) -> AcmeState:
+    """Shorten Shoal's own back-off for these names."""
+    return _with(state, *(_with_early_retry(each) for each in state.names if each.host in hosts))
+
+
+def dns_digest(addresses: Collection[str]) -> str:
+    """Return a short text that stands for a name's addresses, in any order."""
+    return sha256(" ".join(sorted(addresses)).encode()).hexdigest()[:12]
+
+
+def resolved(state: AcmeState, answers: Mapping[str, Collection[str]], now: int) -> AcmeState:
+    """Note the addresses of failed names, and shorten the back-off of those that now lead somewhere else."""
+    noted = []
+    for name in (each for each in state.names if each.failures and each.host in answers):
+        digest = dns_digest(answers[name.host])
+        has_moved = bool(answers[name.host]) and name.dns_digest not in ("", digest)
+        after = replace(_with_early_retry(name), dns_changed_at=now) if has_moved else name
+        noted.append(replace(after, dns_digest=digest))
+    return _with(state, *noted)
+
+
 def tidied(state: AcmeState, hosts: Container[str], now: int) -> AcmeState:
     """Drop what no longer matters. Of a name that no service has, the limits stay for their time."""
     names = (
@@ -75,13 +104,19 @@ def tidied(state: AcmeState, hosts: Container[str], now: int) -> AcmeState:
     return replace(state, names=tuple(each for each in names if _matters(each, now)))
 
 
+def _with_early_retry(name: AcmeName) -> AcmeName:
+    return replace(name, retry_at=limits.early_retry_at(name))
+
+
 def _matters(name: AcmeName, now: int) -> bool:
     until = max(name.retry_after, name.validations, name.certificates, name.orders)
     return name.order is not None or name.failures > 0 or until > now
 
 
 def _only_limits(name: AcmeName) -> AcmeName:
-    return replace(name, order=None, failures=0, failed_at=0, reason="", retry_at=0)
+    return replace(
+        name, order=None, failures=0, failed_at=0, reason="", retry_at=0, dns_digest="", dns_changed_at=0
+    )
 
 
 def _with(state: AcmeState, *changed: AcmeName) -> AcmeState:

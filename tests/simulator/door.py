@@ -79,6 +79,9 @@ class Authority:
     def within(self, ingress: object) -> "Authority":
         return self
 
+    async def addresses(self, host: str) -> None:
+        return None
+
     async def renewal_info(self, certificate: bytes) -> None:
         return None
 

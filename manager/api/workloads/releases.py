@@ -15,6 +15,7 @@ from cluster.objects.deployment import StepAction, StepKind, StepState
 from cluster.objects.formats import DEPLOYMENTS, STORED_STACKS
 from cluster.rbac import UserRole
 from cluster.values.quantities import whole
+from manager.acme.early_retries import retry_for_stack
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import caller, check_lease
@@ -92,6 +93,7 @@ async def _deploy(
         preview = replace(preview, corrects=corrects_checks(view, newest(view, stack), wanted))
         return answer(replace(preview, running=started.number if started else 0, expiry=line))
     submission.check(planned)
+    await retry_for_stack(access.store, stack)
     now = access.clock.now()
     if same := await computed(request, view, partial(_unchanged, planned, now)):
         await submission.renew(access.store, planned, wanted, now)

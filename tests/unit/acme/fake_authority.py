@@ -46,6 +46,7 @@ class Authority:
         self.orders: Counter[str] = Counter()
         self.replaced: list[bytes] = []
         self.by_dns: set[str] = set()
+        self.records: dict[str, set[str] | None] = {}
         self.accounts = 0
         self._clock = clock
 
@@ -79,6 +80,9 @@ class Authority:
         if self.trouble is not None:
             raise self.trouble
         return certificate(host, self._clock.now(), timedelta(hours=3))
+
+    async def addresses(self, host: str) -> set[str] | None:
+        return self.records.get(host, set())
 
     async def renewal_info(self, certificate: bytes) -> RenewalInfo | None:
         return self.info.get(certificate)
