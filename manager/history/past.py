@@ -11,12 +11,13 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, NotFound
-from cluster.objects import AuditRecord, Config, Node, StoreObject
+from cluster.objects import AuditRecord, Config, Node, Stack, StoreObject
 from cluster.values.timestamps import rfc3339
 from manager.audit.previous_specs import VERSIONED, specified
 from manager.audit.records import KEPT, describe_change
+from manager.stacks.earlier_records import is_record
 from manager.store import View
-from manager.store.tables import KINDS, Table, name_of
+from manager.store.tables import KINDS, Table, name_of, stack_of
 
 
 class Change(NamedTuple):
@@ -76,6 +77,9 @@ def past(view: View, version: int) -> View:
     for id, config in changes[Config.kind].items():
         if isinstance(config, Config):
             present = view.get(Config, id)
+            if present is None and is_record(config) and view.get(Stack, stack_of(config)):
+                changes[Config.kind][id] = None  # it was migrated, and no rollback should bring it back
+                continue
             data = present.spec.data if present else contents[id]
             changes[Config.kind][id] = replace(config, spec=replace(config.spec, data=data))
     tables = {kind: view.table(kind).with_changes(changed) for kind, changed in changes.items()}

@@ -9,6 +9,7 @@ from cluster.extensions.depends_on import depends_on, whole_name
 from cluster.objects import (
     ClusterImage,
     Config,
+    DataClaim,
     Deployment,
     Network,
     Node,
@@ -131,6 +132,18 @@ def volumes(view: View, removal: StackRemoval) -> list[Removable]:
         *(each for each in view.all(Volume) if stack_of(each) == stack and not each.pending_delete),
     ]
     return [each for each in own if name(each) not in removal.external and _to_remove(removal, each)]
+
+
+def borrowed_data(view: View, removal: StackRemoval) -> list[DataClaim]:
+    """Return the claims on bound folders and external volumes that it has yet to remove.
+
+    That data stays, and a stack that comes back must find its node. So only a stack that goes for good gives
+    them up: one that has expired, or a preview, whose variables go too.
+    """
+    if not (removal.expired or removal.variables):
+        return []
+    own = (each for each in view.all(DataClaim) if each.stack == removal.id)
+    return [each for each in own if each.is_folder or each.source in removal.external]
 
 
 def releases(view: View, removal: StackRemoval) -> list[Deployment]:

@@ -8,6 +8,7 @@ from cluster.errors import Forbidden, ShoalError
 from cluster.objects import (
     ClusterImage,
     Config,
+    DataClaim,
     Network,
     Node,
     ReplicatedVolume,
@@ -152,6 +153,18 @@ class _DropVariables(_OfRemoval):
 
 
 @dataclass(frozen=True)
+class _DropClaim(_OfRemoval):
+    """This change deletes a claim, and leaves its data alone."""
+
+    claim_id: str
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change."""
+        if tx.get(DataClaim, self.claim_id) is not None:
+            tx.delete(DataClaim, self.claim_id)
+
+
+@dataclass(frozen=True)
 class _Skip(_OfRemoval):
     """This change takes a node off the list of those that have to report."""
 
@@ -249,6 +262,8 @@ def _remove_data(plan: Plan, view: View, removal: StackRemoval, now: int, rng: R
                 plan.do(Delete(task))
             plan.do(Trim(step))
         plan.do(Trim(release))
+    for claim in start.borrowed_data(view, removal):
+        plan.do(_DropClaim(removal, claim.id))
     if removal.variables:
         plan.do(_DropVariables(removal, rng))
     if plan.steps:

@@ -7,6 +7,7 @@ from cluster.objects import (
     EngineDescription,
     Node,
     NodeDescription,
+    Stack,
 )
 from cluster.objects.formats import Format
 from cluster.spec import NodeSpec
@@ -18,6 +19,7 @@ from worker.node import Machine
 FIRST = EngineDescription(version="0.1.0")
 SECOND = EngineDescription(version="0.1.0", knows=("audit", "volume", "following_volume"))
 THIRD = EngineDescription(version="0.2.0", knows=(*SECOND.knows, "volume_leases", "cluster_image"))
+FOURTH = EngineDescription(version="0.3.0", knows=(*THIRD.knows, "deployment"))
 TODAY = Machine.read().describe({}).engine
 
 
@@ -31,6 +33,11 @@ async def upgraded(api: Api, release: EngineDescription) -> None:
             tx.create(AuditRecord(id="earlier"))
 
     await api.manager.store.update(write)
+
+
+def unstamped(stack: Stack) -> Stack:
+    """Return a stored stack as it compares with a derived one."""
+    return replace(stack, version=0, created_version=0, created_at=0, updated_at=0)
 
 
 async def add_node(api: Api, name: str, engine: EngineDescription, role: Role = Role.WORKER) -> None:

@@ -20,12 +20,13 @@ from cluster.objects import (
     ReplicatedVolume,
     Secret,
     Service,
-    StackExpiry,
+    Stack,
     StackRemoval,
     StoreObject,
     UpdateStatus,
     Volume,
 )
+from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.spec import (
     ContainerSpec,
     NetworkSpec,
@@ -148,7 +149,12 @@ CASES = [
     Case("images", "images.controller:settled", lambda id: ClusterImage(id=id, published_at=1 << 62)),
     Case("deployments", "deployments.controller:history", lambda id: Deployment(id=id, stack=id, number=1)),
     Case("removals", "removals.controller:decide", lambda id: StackRemoval(id=id)),
-    Case("expiry", "removals.expiry:decide", lambda id: StackExpiry(id=id, at=1 << 62, after=1 << 50)),
+    Case(
+        "expiry",
+        "removals.expiry:decide",
+        lambda id: Stack(id=id, expiry=ScheduledExpiry(at=1 << 62, after=1 << 50)),
+    ),
+    Case("stacks", "removals.keeper:remembered", lambda id: Stack(id=id, variables={"A": "1"})),
     Case("rebalance", "orchestrator.rebalancer:is_rebalanced", lambda id: service(id, REBALANCED)),
     Case("task metrics", "metrics.measured:TaskLives.note", seconds=0.5),
     Case("dispatcher", "dispatcher.dataplane:service_records"),

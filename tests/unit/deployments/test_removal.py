@@ -15,9 +15,9 @@ from cluster.objects import (
     Node,
     ReplicatedVolume,
     Service,
+    Stack,
     StackRemoval,
     Task,
-    Variables,
 )
 from cluster.rbac import CALLER, STACK, Caller, UserRole
 from cluster.states import NodeState
@@ -74,7 +74,7 @@ async def test_a_deployer_leaves_nothing_of_its_stack(live: Live) -> None:
     assert (fates(removal), removal["Nodes"]) == ({"shop_data": "deleted", "shop_copied": "deleted"}, {})
     assert [each.name for volumes in live.volumes.values() for each in volumes] == ["bank_data"]
     view = live.view
-    assert not any(map(view.count, (Service, Task, DataClaim, Deployment, DeploymentStep, Variables)))
+    assert not any(map(view.count, (Service, Task, DataClaim, Deployment, DeploymentStep, Stack)))
     assert not view.of_stack(Network, "shop")
     assert [each.id for each in view.all(ClusterImage)] == ["theirs"]
     assert all(each.removed for each in view.all(ReplicatedVolume))

@@ -7,6 +7,7 @@ from base64 import b64decode
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from cluster.objects import (
     ClusterImage,
@@ -17,14 +18,19 @@ from cluster.objects import (
     ReplicatedVolume,
     Secret,
     Service,
+    Stack,
     Variables,
 )
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.seams import SECOND, SystemClock
 from manager.backup.file import read_backup
 from manager.backup.restore import ManagerAddresses, restore
 from manager.raft import Raft, TlsMaterial
 from manager.raft.storage.disk import SystemDisk
-from manager.store import Store, View
+from manager.stacks.earlier_records import is_record
+from manager.stacks.migration import migrate
+from manager.stacks.records import all_stacks
+from manager.store import Store, Transaction, View
 from manager.store.format import cluster_format
 from shoal.deploy.identity import RECORD
 from tests.support.released_state import PAGE, PASSPHRASE, PASSWORDS, SECRET, WORDS, WORKING
@@ -87,6 +93,23 @@ async def test_state_and_backup_of_a_release_open_whole(release: str, tmp_path: 
             check_what_the_third_brought(view)
         if release in since(FOURTH):
             check_what_the_fourth_brought(view)
+        check_finalizing(view, release)
+
+
+def check_finalizing(view: View, release: str) -> None:
+    tx, before = Transaction(view), all_stacks(view)
+    tx.update(replace(tx.cluster(), format=NEWEST_FORMAT.value))
+    for stack in before:
+        migrate(tx, stack.id)
+    assert all_stacks(tx) == before
+    assert not any(map(is_record, (*tx.all(Config), *tx.all(Variables))))
+    assert list(tx.all(Service)) == list(view.all(Service))
+    expected = {
+        THIRD: {"shop": ("plain", {})},
+        FOURTH: {"shop": ("safe", {}), "blog": ("safe", {"WORD": WORDS[-1]})},
+    }
+    assert {each.id: (each.defaults, each.variables) for each in tx.all(Stack)} == expected.get(release, {})
+    assert all(each.project.marks and each.project.origin for each in tx.all(Stack))
 
 
 def check_what_the_fourth_brought(view: View) -> None:

@@ -32,6 +32,7 @@ from cluster.objects import (
     RootCA,
     Secret,
     Service,
+    Stack,
     StackExpiry,
     StackRemoval,
     Subnet,
@@ -44,6 +45,7 @@ from cluster.objects import (
     VolumeInfo,
 )
 from cluster.objects.base import Record
+from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.protocol import codec
 from cluster.protocol.codec import Codec, carried, type_info
 from cluster.protocol.messages import (
@@ -159,6 +161,7 @@ SAMPLES = [
     DataClaim(id="db.1:data", service_name="db", slot=1, source="data", node_id="n1"),
     DataMove(id="n1:data", source_id="n1", sources=("data",), slots=(("db", 1),)),
     StackExpiry(id="shop", at=2, after=1, volumes=True),
+    Stack(id="shop", variables={"A": "b"}, expiry=ScheduledExpiry(at=2, after=1)),
     StackRemoval(id="shop", nodes=("n1",)),
     Deployment(id="d1", stack="shop", number=2, warnings=("a",)),
     DeploymentStep(id="p1", service=_SERVICE_SPEC, before=Service(id="s1", spec=_SERVICE_SPEC)),
