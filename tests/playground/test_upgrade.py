@@ -6,6 +6,7 @@ The test with `operator` goes on where that needs workers: a replicated volume, 
 
 import re
 from collections.abc import Iterator
+from contextlib import chdir
 from pathlib import Path
 from unittest import mock
 
@@ -201,10 +202,33 @@ def check_the_release_beside_deployments(old: MixedCluster, folder: Path) -> Non
     assert not old.curl("host1", "GET", DEPLOYMENTS)[1]["Safe"], "that client writes no defaults"
 
 
+def deploy_staging(old: MixedCluster, folder: Path) -> list[Json]:
+    """Have the release deploy an environment with a kept value and an expiry; return the expiries."""
+    folder.mkdir()
+    (folder / ".env.staging").touch()
+    (folder / "compose.yml").write_text("services: {one: {image: busybox, init: true, command: sleep 1d}}")
+    with chdir(folder):
+        old.old_shoal("env", "set", "-e", "staging", "COLOUR=red")
+        old.old_shoal("deploy", "-e", "staging", "--expires", "7d", "--yes", "--resolve-image", "never")
+    (expiry,) = old.curl("host1", "GET", "/shoal/expiries")[1]
+    return [expiry]
+
+
+def check_staging(old: MixedCluster, expiries: list[Json]) -> None:
+    """Check that today's managers remember all that the release knew of that stack."""
+    path = "/shoal/stacks/wiki-staging"
+    stack = old.curl("host1", "GET", path)[1]
+    assert (stack["Defaults"], stack["Environment"]) == ("safe", "staging")
+    assert stack["Origin"].endswith("/wiki")
+    assert old.curl("host1", "GET", f"{path}/variables/values")[1]["Values"] == {"COLOUR": "red"}
+    assert old.curl("host1", "GET", "/shoal/expiries")[1] == expiries
+
+
 def test_an_upgrade_from_a_release(
     old: MixedCluster, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     token = released_state.fill(old)
+    expiries = deploy_staging(old, tmp_path / "wiki") if old.release in since(FOURTH) else []
     released_state.back_up(old, backup := tmp_path / "backup")
     stored, had_images, had_tasks, running = state(old), images(old), tasks(old), containers(old)
     versions = {node["Description"]["Engine"]["EngineVersion"] for node in old.nodes().values()}
@@ -229,11 +253,16 @@ def test_an_upgrade_from_a_release(
         if old.release == THIRD:
             check_reminders(old, capfd)
             check_the_client_deploys(old, capfd, tmp_path)
+        if expiries:
+            check_staging(old, expiries)
         follower = next(each for each in MANAGERS if each != leader(old, "host1"))
         restart(old.downgrade, follower)
         restart(old.upgrade, follower)
         assert typed(old, capfd, "cluster", "finalize", "--allow-privileges")[0] == 0
         write(old, "host1", "none")
+    eventually("the stacks are migrated", lambda: "shoal.project" not in old.docker("config", "ls"))
+    if expiries:
+        check_staging(old, expiries)
     assert containers(old) == running
     assert tasks(old) == had_tasks
     for host in MANAGERS:

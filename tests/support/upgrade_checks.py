@@ -77,7 +77,12 @@ def state(cluster: Cluster, host: str = "host1") -> Json:
     return {
         "cluster": [swarm["ID"], swarm["JoinTokens"], swarm["TLSInfo"]],
         "services": services,
-        **{kind: {each["ID"]: each["Spec"] for each in get(f"/{kind}")} for kind in ("secrets", "configs")},
+        "secrets": {each["ID"]: each["Spec"] for each in get("/secrets")},
+        "configs": {  # finalizing moves the project configs into their stacks
+            each["ID"]: each["Spec"]
+            for each in get("/configs")
+            if not each["Spec"]["Name"].endswith("_shoal.project")
+        },
         "networks": {
             each["Id"]: [each["Name"], each["Labels"]]
             for each in get("/networks")

@@ -6,6 +6,7 @@ import click
 
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.objects import EVERYBODY
+from cluster.objects.formats import Format
 from cluster.rbac import RIGHTS, ROLES, WILDCARD, UserRole, rights_named
 from cluster.template import Record
 from cluster.validation.user import WITH_STACKS
@@ -18,7 +19,7 @@ from shoal.cli.output import eprint
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
-from shoal.commands.access.patterns import check_patterns
+from shoal.commands.access.patterns import check_patterns, managers_before
 
 _COLUMNS = Columns.of("Name Role Stacks Token Expires LastUsed Allow", CreatedAt="CREATED")
 _role = one("--role", "The user's RBAC role", click.Choice(ROLES, case_sensitive=False))
@@ -66,7 +67,7 @@ def _rights(session: Session, allow: tuple[str, ...]) -> Json:
         return {}
     names = [word for each in allow for word in each.replace(",", " ").split()]
     rights = () if [word.lower() for word in names] == ["none"] else rights_named(names)
-    if rights and (older := session.engine.get("/shoal/cluster/format")["OlderManagers"]):
+    if rights and (older := managers_before(session.engine.get("/shoal/cluster/format"), Format.THIRD)):
         raise Unavailable(
             f"manager {', '.join(older)} is an older Shoal and knows no rights: upgrade it first"
         )

@@ -61,7 +61,8 @@ def test_a_pattern_is_sent_only_to_managers_that_know_patterns(engine: FakeEngin
     commands = [("quota", "set", "pr-*", "--stacks", "3"), ("user", "create", "ci", "--stack", "pr-*")]
     engine.on("GET", "/shoal/cluster/format", {"Newest": 3, "OlderManagers": []})
     assert ["knows no patterns" in run(*each).err for each in commands] == [True, True]
-    engine.on("GET", "/shoal/cluster/format", {"Newest": 4, "OlderManagers": []})
+    nodes = [{"Hostname": "m2", "Format": 4}]  # older, but it knows patterns
+    engine.on("GET", "/shoal/cluster/format", {"Newest": 5, "OlderManagers": ["m2"], "Nodes": nodes})
     engine.on("GET", "/shoal/quotas", [SHOP | {"Stack": "old-*"}])
     engine.on("POST", "/shoal/quotas/pr-%2A", SHOP)
     engine.on("POST", "/shoal/users/create", {"Token": "shoal-1", "Warnings": ["pr-1 exists"]})
