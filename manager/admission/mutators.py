@@ -3,12 +3,28 @@
 from msgspec.structs import replace
 
 from cluster.extensions.autoscaling import with_scaled_replicas
+from cluster.objects import Service
 from cluster.protocol.codec import carried
 from cluster.spec import Placement, ServiceSpec
 from cluster.spec.stored_form import stored_service
+from cluster.validation.specs import check_service, check_service_update
 from manager.admission.images import with_platform
 from manager.admission.references import resolve
 from manager.store import View
+
+
+def check_spec(old: Service | None, spec: ServiceSpec) -> None:
+    """Raise ShoalError if a spec is not valid, or can't follow the stored one."""
+    if old is None:
+        check_service(spec)
+    else:
+        check_service_update(old, spec)
+
+
+def checked_and_mutated(view: View, old: Service | None, spec: ServiceSpec) -> ServiceSpec:
+    """Return a user's spec as it is stored for `old`. Raises ShoalError."""
+    check_spec(old, spec)
+    return mutated(view, spec, old.spec if old else None)
 
 
 def mutated(view: View, spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:

@@ -23,15 +23,15 @@ from cluster.spec import EndpointSpec, ServiceSpec
 from cluster.validation.combinations import precedence_warnings
 from cluster.validation.handover import claims
 from cluster.validation.network_options import check_endpoint_options
-from cluster.validation.specs import check_service, check_service_update
 from cluster.values.logins import bound
 from cluster.volumes.replicated import follows
 from manager.admission.data_loss import check_data
 from manager.admission.host_names import named
 from manager.admission.images import check_images
-from manager.admission.mutators import mutated
+from manager.admission.mutators import check_spec, checked_and_mutated
 from manager.admission.references import check_secret_variables, resolve
 from manager.admission.revisions import picked_up, respecified, rolled_back, scaled, unchanged
+from manager.admission.stack_policy import safe_stack_of, with_policy, with_safe_previous_spec
 from manager.admission.trials import check_trial, share_warnings, trial_warnings
 from manager.admission.writers import check_one_server, check_writers
 from manager.allocator import check_conflicts, check_routes
@@ -79,7 +79,7 @@ Validator = Callable[[Transaction, Service | None, Service], object]
 _MANUAL = Origin.USER | Origin.ROLLBACK
 _VALIDATORS: tuple[tuple[Origin, Validator], ...] = (
     # A user's spec has passed these two on its way through the mutators.
-    (~Origin.USER, lambda _, old, new: _check_spec(old, new.spec)),
+    (~Origin.USER, lambda _, old, new: check_spec(old, new.spec)),
     (Origin.ROLLBACK | Origin.ROTATION, lambda tx, _, new: resolve(unscoped(tx), new.spec)),
     (~Origin.AUTOSCALER, lambda tx, _, new: check_secret_variables(unscoped(tx), new.spec)),
     (~Origin.ROTATION, check_one_server),
@@ -117,27 +117,31 @@ def admit(
     with_stack: bool = False,
     refuse_empty_volumes: bool = False,
     planned: bool = False,
+    from_shoal: bool = False,
 ) -> Admitted:
     """Return the service that a write of `spec` makes of `old`, or creates with `new_id`. `now` in ns.
 
-    A deployment writes it `with_stack`, and has judged that stack's data as a whole. A write that is only
-    `planned` loses no data: its plan says what would be lost.
+    A deployment writes it `with_stack`: its plan has applied the stack's defaults, and judged its data as a
+    whole. A write that is only `planned` loses no data: its plan says what would be lost. A spec `from_shoal`
+    has all the options that its user wants, which docker's client can't know.
     The caller stores it. Raises ShoalError, but not to a controller for a fault that `old` had.
     """
     if old is not None:
         tx = with_references(tx, old)
-    warnings = []
+    warnings: list[str] = []
     if origin is Origin.USER:
-        spec = named(tx, spec, old)
-        _check_spec(old, spec)
-        given, spec = spec, mutated(tx, spec, old.spec if old else None)
-        warnings = _replica_warnings(given, spec) if old else []
+        if not with_stack and (stack := safe_stack_of(tx, spec, old)):
+            spec, warnings = with_policy(tx, stack, spec, old, from_shoal=from_shoal or planned)
+        else:
+            spec = named(tx, spec, old)
+        given, spec = spec, checked_and_mutated(tx, old, spec)
+        warnings += _replica_warnings(given, spec) if old else []
     if old is None:
         new = executed(
             Service(id=new_id, spec=spec, endpoint=_ready_endpoint(spec), rollout=ended(spec)), now
         )
     elif origin is Origin.ROLLBACK:
-        new = rolled_back(picked_up(tx, old), tx.index, now)
+        new = rolled_back(with_safe_previous_spec(tx, picked_up(tx, old)), tx.index, now)
         if lost := ", ".join(sorted(claims(old.spec) - claims(new.spec))):
             warnings = [f"service {old.spec.name} no longer gets {lost}: its previous spec lacks that"]
     elif origin is Origin.AUTOSCALER:
@@ -199,13 +203,6 @@ def _passes(validator: Validator, tx: Transaction, stored: Service) -> bool:
 def _check_replicated_volumes(tx: Transaction, old: Service | None, spec: ServiceSpec) -> None:
     if follows(spec) and not (old is not None and follows(old.spec)):
         check_allows(tx, REPLICATED_VOLUMES)
-
-
-def _check_spec(old: Service | None, spec: ServiceSpec) -> None:
-    if old is None:
-        check_service(spec)
-    else:
-        check_service_update(old, spec)
 
 
 def _endpoint_warnings(old: Service | None, new: Service) -> list[str]:

@@ -37,6 +37,11 @@ class Member:
         return bool(self._awaiting) and not any(each.required for each in self._awaiting)
 
     @property
+    def is_called(self) -> bool:
+        """Return whether another service depends on it while it runs."""
+        return any(each.condition != COMPLETED for each in self.dependents)
+
+    @property
     def _awaiting(self) -> list[Dependency]:
         return [each for each in self.dependents if each.condition == COMPLETED]
 

@@ -16,6 +16,8 @@ from cluster.spec import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec, Ser
 from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
 from manager.admission.host_names import named
+from manager.admission.kept_settings import with_project_settings
+from manager.admission.safe_defaults import answering
 from manager.deployments import service_drafts
 from manager.deployments.changes import service_changes
 from manager.deployments.context import Context
@@ -23,13 +25,13 @@ from manager.deployments.kinds import networks, payloads, pulls, volumes
 from manager.deployments.members import Member, first_members, members, needed_by, runs_once
 from manager.deployments.plan_text import by_hand_warning, cron_warning, restart_warning
 from manager.deployments.releases import released_steps, services_of
-from manager.deployments.safe_defaults import answering
 from manager.deployments.steps import kind_of
 from manager.deployments.writers import kept_sharing, second_writers, with_shares, written_sources
 from manager.orchestrator.readiness import CRASH, readiness
 from manager.orchestrator.start_first import NoRoom
 from manager.rbac import check_changes
 from manager.rbac.scoped import scoped
+from manager.stacks.defaults import has_defaults
 from manager.store import Transaction, View
 from manager.store.service_keys import awaited_key
 from manager.versions.payloads import behind
@@ -59,7 +61,10 @@ class Planner:
         self._present = {each.spec.name: each for each in services_of(view, self._stack)}
         self._released = released_steps(view, self._stack)
         own = [replace(each, spec=self._named(self._own(each.spec))) for each in wanted.services]
-        if not wanted.backup:
+        if wanted.as_docker and context.deployment.safe:
+            own = [replace(each, spec=self._with_project_settings(each.spec)) for each in own]
+        gains_defaults = context.deployment.safe and not any(has_defaults(each.spec) for each in own)
+        if not wanted.backup or gains_defaults:
             spared = [old.spec for name in wanted.spare if (old := self._present.get(name))]
             own = with_shares(own, spared, safe=context.deployment.safe)
         others = self._present.keys() - {each.spec.name for each in own} if wanted.partial else set()
@@ -148,6 +153,13 @@ class Planner:
                 f"{spec.name or 'an object without a name'} can't be of stack {self._stack}"
             )
         return spec if STACK in labels else replace(spec, labels={**labels, STACK: self._stack})
+
+    def _with_project_settings(self, spec: ServiceSpec) -> ServiceSpec:
+        """Return a spec of `stack deploy` with what `shoal deploy` has made of the same file."""
+        if (old := self._present.get(spec.name)) is not None:
+            spec, warnings = with_project_settings(self.view, spec, old.spec)
+            self.warnings += warnings
+        return spec
 
     def _named(self, spec: ServiceSpec) -> ServiceSpec:
         """Return the spec with its host name, which claims and defaults need. A backup's stays as it was."""

@@ -9,6 +9,7 @@ from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState, StepState
 from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
+from manager.admission.safe_defaults import takes_traffic
 from manager.data.overlap import finishing_notes
 from manager.data.upgrades import steps_setting_up
 from manager.deployments.context import Standing
@@ -17,7 +18,6 @@ from manager.deployments.judging.survey import backward, final_standing, forward
 from manager.deployments.judging.way_out import way_out
 from manager.deployments.releases import inherited_steps, newest, services_of
 from manager.deployments.restore_points.reporting import message_of, with_backup_step
-from manager.deployments.safe_defaults import takes_traffic
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import is_well, readiness

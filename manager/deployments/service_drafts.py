@@ -15,9 +15,10 @@ from cluster.spec import ServiceSpec
 from cluster.spec.sent_objects import sent_objects
 from cluster.spec.stored_form import with_defaults
 from cluster.states import UpdateState
-from cluster.validation.specs import check_service, check_service_update, mode_word
-from manager.admission.mutators import mutated
+from cluster.validation.specs import mode_word
+from manager.admission.mutators import checked_and_mutated
 from manager.admission.revisions import with_credential
+from manager.admission.safe_defaults import takes_traffic, with_safe_defaults
 from manager.data.inner_volumes import without_inner_volumes
 from manager.data.overlap import may_overlap, with_overlap
 from manager.deployments import restarts
@@ -25,12 +26,12 @@ from manager.deployments.context import Context
 from manager.deployments.local_volumes import with_volume_marks
 from manager.deployments.members import Member, runs_once
 from manager.deployments.releases import needs_of
-from manager.deployments.safe_defaults import takes_traffic, with_safe_defaults
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.jobs.job_outcome import silent_hosts
 from manager.orchestrator.readiness import CRASH, readiness
 from manager.orchestrator.snapshot import update_paused
 from manager.rbac.scoped import unscoped, with_references
+from manager.stacks.defaults import has_defaults
 from manager.store import Transaction, View
 
 
@@ -45,9 +46,11 @@ def draft(
     keeps_scale = deployment.safe and mode_word(spec) == "replicated" and _names_no_scale(spec)
     if keeps_scale and old is not None and old.spec.mode.replicated is not None:
         spec = replace(spec, mode=old.spec.mode)
-    spec = _stored(
-        tx, old, spec if deployment.backup else _completed(tx, context, member, spec, old, answered)
-    )
+    if not deployment.backup:
+        spec = _completed(tx, context, member, spec, old, answered)
+    elif deployment.safe and not has_defaults(spec):  # the backup is from before the stack became safe
+        spec = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=member.is_called)
+    spec = _stored(tx, old, spec)
     from_files = not (deployment.backup or deployment.restores)
     needs_limit = deployment.safe and from_files and restarts.retries_for_ever(wanted.spec)
     if needs_limit and (old is None or not _is_same(spec, old.spec)):  # the limit alone makes no release
@@ -93,11 +96,13 @@ def _completed(
     spec = restarts.continued(spec, old.spec if old else None)
     overlaps = False
     if context.deployment.safe:
-        called = any(each.condition != COMPLETED for each in member.dependents)
+        called = member.is_called
         overlaps = may_overlap(spec, has_clients=called or takes_traffic(spec))
         safe = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=called, answered=answered)
-        # A release has its defaults already, but for the ports that have answered since.
-        spec = replace(spec, labels=safe.labels) if context.deployment.restores else safe
+        # A safe release has its defaults already, but for the ports that have answered since.
+        spec = (
+            replace(spec, labels=safe.labels) if context.deployment.restores and has_defaults(spec) else safe
+        )
     spec = _restarted(tx, context, member, spec, old)
     return with_overlap(tx, spec, _stored(tx, old, spec), old) if overlaps else spec
 
@@ -168,15 +173,13 @@ def _before(old: Service) -> Service:
 
 def _stored(tx: Transaction, old: Service | None, spec: ServiceSpec) -> ServiceSpec:
     if old is None:
-        check_service(spec)
-        return mutated(tx, spec, None)
+        return checked_and_mutated(tx, None, spec)
     if mode_word(spec) != mode_word(old.spec):
         raise NotImplementedHere(
             f"service mode change is not allowed: {spec.name} is {mode_word(old.spec)}, and would be "
             f"{mode_word(spec)}. Remove it first with `shoal service rm {spec.name}`, or give it another name"
         )
-    check_service_update(old, spec)
-    return mutated(with_references(tx, old), spec, old.spec)
+    return checked_and_mutated(with_references(tx, old), old, spec)
 
 
 def _is_same(one: ServiceSpec, other: ServiceSpec) -> bool:

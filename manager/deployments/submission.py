@@ -8,7 +8,7 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
-from cluster.api.deployments import MAX_OBJECTS, PLAIN, SAFE, Progress, Refusal, WantedStack
+from cluster.api.deployments import MAX_OBJECTS, Progress, Refusal, WantedStack
 from cluster.cancellation import whole
 from cluster.errors import Conflict, ErrorCode, InvalidArgument, NotFound, ShoalError, Unavailable, together
 from cluster.ids import new_id
@@ -39,9 +39,9 @@ from manager.deployments.releases import (
 )
 from manager.deployments.restarts import is_only_restarted
 from manager.deployments.restore_points.planning import plan_restore_point
-from manager.deployments.safe_defaults import is_safe
 from manager.deployments.steps import kind_of
 from manager.planning.volumes import planned_losses, unmounted
+from manager.stacks.defaults import begin_defaults, deploys_safely, opt_out_warnings, settle_defaults
 from manager.store import Store, Transaction, View
 from manager.store.format import check_allows
 
@@ -94,7 +94,7 @@ async def plan(
         subject=wanted.subject,
         request=wanted.id,
         digest=await pace.compute(partial(_digest, wanted), size),
-        safe=wanted.defaults == SAFE or (wanted.defaults != PLAIN and (not present or is_safe(present))),
+        safe=deploys_safely(view, stack, wanted, is_rollback=bool(restores)),
         first=not present,
         restores=restores,
         backup=wanted.backup,
@@ -128,7 +128,7 @@ def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: P
     told += downgrade_warnings(view, deployment, steps)
     told += [] if wanted.backup else interruption_warnings(view, steps)
     releases = history(view, stack) if present and not (restores or wanted.backup) else []
-    warnings = (*_crash_warning(view, releases), *told[:_MAX_TOLD])
+    warnings = (*_crash_warning(view, releases), *opt_out_warnings(view, deployment), *told[:_MAX_TOLD])
     if last is not None and is_unfinished(last) and deployment.rolls_back:
         steps = _with_first_versions(steps, [*view.steps_of(last.id), *inherited_steps(view, last)])
         refusals = refusals or ([] if restores else _left_on_trial(present, steps, last))
@@ -313,6 +313,7 @@ def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transactio
         # A superseded release would go back with its successor, to the old image.
         message = f"its checks did not pass, and release {last.number + 1} corrects them"
         tx.update(replace(last, status=DeploymentStatus.FAILED, message=message, ended_at=now, digest=""))
+    begin_defaults(tx, deployment)
     _append(tx, deployment, now)
     expiry.renew(tx, deployment, wanted.expires, now)
 
@@ -322,6 +323,7 @@ async def renew(store: Store, planned: Planned, wanted: WantedStack, now: int) -
 
     def write(tx: Transaction) -> None:
         check_free(tx, planned.deployment.stack, wanted)
+        settle_defaults(tx, planned.deployment, DeploymentStatus.DEPLOYED)
         expiry.renew(tx, planned.deployment, wanted.expires, now)
 
     await store.batch([write])

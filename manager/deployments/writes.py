@@ -16,6 +16,7 @@ from manager.deployments.steps import kind_of
 from manager.rbac import check_changes, record_changes
 from manager.rbac.scoped import scoped
 from manager.rbac.task_secrets import shown_to, team_of
+from manager.stacks.defaults import settle_defaults
 from manager.store import Transaction
 from manager.store.entry import MAX_BYTES
 
@@ -130,6 +131,8 @@ class SetStatus(Change):
         """Write the change."""
         new = replace(self.deployment, status=self.status, message=self.message[: 4 * _MAX_TEXT])
         tx.update(new if self.status.active else replace(new, ended_at=new.ended_at or self.now, digest=""))
+        if not self.status.active:
+            settle_defaults(tx, new, self.status)
 
     def __str__(self) -> str:
         return f"release {self.deployment.number}: {self.status}"

@@ -9,13 +9,13 @@ from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.objects.notifications import Told
 from cluster.seams import SECOND
 from cluster.values.problem import Area, Kind, Level, Problem
+from manager.admission.safe_defaults import takes_traffic
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
 from manager.deployments.judging.routes import suspects
 from manager.deployments.judging.way_out import rollback_risk, way_out
 from manager.deployments.kinds.services import interference
 from manager.deployments.releases import history, in_force, last_good, newest
 from manager.deployments.report import serving
-from manager.deployments.safe_defaults import takes_traffic
 from manager.explain.formatting import many
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.snapshot import group

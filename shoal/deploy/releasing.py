@@ -39,8 +39,8 @@ from shoal.deploy.wanted import check_preview, timeout_of, wanted_stack
 from shoal.stack.live_runs import is_in_progress, live_tasks
 
 _OPT_IN = (
-    "this stack keeps its earlier defaults: for updates without an outage and a rollback of the whole stack, "
-    "write `x-shoal: {defaults: safe}` at the top of the file"
+    "this stack keeps its earlier defaults: for the data guard, updates without an outage and a rollback of "
+    "the whole stack, write `x-shoal: {defaults: safe}` at the top of the file"
 )
 _MAX_UNPLACED = 10
 
@@ -137,7 +137,7 @@ class Releasing(Preparation):
             prune=self._prunes,
             spare=list(map(self._namespace.scope, self._in_files)),
             partial=bool(choices.services),
-            defaults=SAFE if self._safe else PLAIN,
+            defaults=project.defaults,
             commit=self._commit.name,
             subject=self._commit.subject,
             timeout=timeout_of(choices.timeout if choices.has_timeout else None),

@@ -199,7 +199,8 @@ def check_the_release_beside_deployments(old: MixedCluster, folder: Path) -> Non
     await_status(waiting, "cancelled")
     old.old_shoal(*deploy)
     assert old.running("late_one", 1)[0]["Spec"]["ContainerSpec"]["Args"] == ["sleep", "2d"]
-    assert not old.curl("host1", "GET", DEPLOYMENTS)[1]["Safe"], "that client writes no defaults"
+    assert old.curl("host1", "GET", DEPLOYMENTS)[1]["Safe"]
+    assert old.curl("host1", "GET", "/services/late_one")[1]["Spec"]["Labels"]["shoal.data.guard"] == "true"
 
 
 def deploy_staging(old: MixedCluster, folder: Path) -> list[Json]:

@@ -31,10 +31,10 @@ from manager.deployments.plan_text import plan_lines
 from manager.deployments.releases import history, is_unfinished, last_good, newest, revision, services_of
 from manager.deployments.report import report, row, step_report, within
 from manager.deployments.rollback import Rollback, rollback
-from manager.deployments.safe_defaults import is_safe
 from manager.deployments.steps import kind_of
 from manager.planning.comparison import printable
 from manager.planning.proposal import Applied
+from manager.stacks.defaults import is_safe
 from manager.stacks.records import read_expiry
 from manager.store import Transaction, View
 from manager.store.format import check_allows, managers_know
@@ -177,7 +177,7 @@ async def list_releases(request: web.Request) -> web.Response:
     return answer(
         Releases(
             exists=bool(services),
-            safe=is_safe(services),
+            safe=is_safe(view, stack),
             releases=rows,
             knows_stacks=managers_know(view, STORED_STACKS),
             rollback_to=good.number if good else 0,

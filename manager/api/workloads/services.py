@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from cluster.api.filters import Filters
 from cluster.api.request import api_version, body, object_version, parse_filters, strict_flag
+from cluster.api.stack_lease import HEADER as LEASE
 from cluster.engine_json import service_json
 from cluster.errors import InvalidArgument
 from cluster.ids import new_id
@@ -147,6 +148,7 @@ def admitted(
             new_id=new_id,
             allow_empty_volumes=allow,
             refuse_empty_volumes=refuse,
+            from_shoal=HEADER in request.headers or LEASE in request.headers,
         )
     except DataLoss as refusal:  # who may not make the change learns nothing of the volumes
         (tx.create if old is None else tx.update)(refusal.service)

@@ -19,13 +19,13 @@ from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState,
 from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, RequestUsage
 from cluster.seams import MILLISECOND, SECOND
 from cluster.volumes.task_data import data_of_spec
+from manager.admission.safe_defaults import takes_traffic
 from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_while_listening
 from manager.deployments.judging.deadlines import START_TIMEOUT, TIMEOUT, stopping_tasks
 from manager.deployments.judging.ports import port_change
 from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey
 from manager.deployments.releases import history, services_of
-from manager.deployments.safe_defaults import takes_traffic
 from manager.dispatcher.queries.answers import Answers, Heard
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job

@@ -10,11 +10,11 @@ from cluster.extensions.depends_on import HEALTHY, STARTED
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import Stage, StepAction, StepKind, StepState, Wait
 from cluster.values.stack_label import DEFAULTS
+from manager.admission.safe_defaults import takes_traffic
 from manager.data.upgrades import upgrading_task
 from manager.deployments.context import DONE, Standing
 from manager.deployments.judging.keeping import keeping
 from manager.deployments.releases import history, inherited
-from manager.deployments.safe_defaults import takes_traffic
 from manager.deployments.steps import kind_of
 from manager.orchestrator.readiness import readiness
 from manager.store import View

@@ -17,8 +17,8 @@ from cluster.spec import ServiceSpec
 from cluster.values.logins import bound
 from cluster.values.timestamps import rfc3339
 from manager.deployments.releases import history, services_of
-from manager.deployments.safe_defaults import is_safe
 from manager.orchestrator.rollout import as_good
+from manager.stacks.defaults import is_safe
 from manager.stacks.records import read_stack
 from manager.store import View
 from manager.store.tables import references, stack_of
@@ -46,7 +46,7 @@ async def restore_stack(
     present = {each["Spec"]["Name"]: each for each in await proxy.call("GET", "/services")}
     wanted = WantedStack(
         services=[_wanted(each, present.get(each.spec.name), ids) for each in services],
-        defaults="safe" if is_safe(services) else "plain",
+        defaults="safe" if is_safe(state, stack) else "plain",
         subject=f"restored from backup {backup}",
         backup=backup,
     )

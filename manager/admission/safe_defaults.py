@@ -1,4 +1,7 @@
-"""A safe stack's services get these settings wherever their specs leave them open. Pure."""
+"""A safe stack's services get these settings wherever their specs leave them open. Pure.
+
+The planner applies them to a deployment's services, and `stack_policy` to every other write.
+"""
 
 from collections.abc import Callable, Collection, Iterable
 
@@ -6,6 +9,7 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import SAFE
 from cluster.extensions import discovery
+from cluster.extensions.cron import LABEL as SCHEDULE
 from cluster.extensions.http import http_routes
 from cluster.extensions.readiness import OBSERVES_PORTS, PORTS, published_targets, ready_ports, routed_ports
 from cluster.extensions.registry import OPTIONS
@@ -18,7 +22,7 @@ from cluster.states import NodeState
 from cluster.validation.handover import port_claim
 from cluster.values.stack_label import DEFAULTS, EXPOSE
 from manager.data.overlap import needs_node_alone
-from manager.deployments.members import runs_once
+from manager.stacks.defaults import has_defaults
 from manager.store import View
 from manager.task_versions import same_version
 
@@ -26,11 +30,20 @@ _AT_ONCE = 3
 """So many new tasks start beside the old ones."""
 _OF_TASKS = (PORTS, HEALTH_ACTION)
 """A change of these labels replaces tasks."""
+_JOB_LABELS = {DEFAULTS: SAFE, discovery.LABEL: "true", GUARD.label: "true"}
+_SERVICE_LABELS = {**_JOB_LABELS, RESTART_LOST: "always"}
+DEFAULT_LABELS = {**_SERVICE_LABELS, HEALTH_ACTION: "unready"}
 
 
-def is_safe(services: Iterable[Service]) -> bool:
-    """Return whether the stack of these services has the safe defaults."""
-    return any((each.spec.labels or {}).get(DEFAULTS) == SAFE for each in services)
+def with_service_defaults(view: View, spec: ServiceSpec, *, called: bool) -> ServiceSpec:
+    """Return the spec with those of the defaults that replace no task."""
+    if _is_job(spec):
+        return with_open_labels(spec, _supported(view, _JOB_LABELS))
+    return _with_updates(with_open_labels(spec, _supported(view, _SERVICE_LABELS)), called)
+
+
+def _is_job(spec: ServiceSpec) -> bool:
+    return spec.mode.replicated_job is not None or spec.mode.global_job is not None
 
 
 def with_safe_defaults(
@@ -48,29 +61,28 @@ def with_safe_defaults(
         called: other services depend on it, so it takes traffic even without a port.
         answered: the stack is `answering` at these ports, so whatever they lead to now must listen.
     """
-    labels = {DEFAULTS: SAFE, discovery.LABEL: "true", GUARD.label: "true"}
-    if spec.mode.replicated_job is not None or spec.mode.global_job is not None:
-        if old is not None and runs_once(spec):  # a label is no reason to run it again
-            same = _labelled(
-                spec, {key: value for key, value in (old.spec.labels or {}).items() if key in labels}
-            )
-            if with_defaults(stored(same)) == with_defaults(old.spec):
-                return same
-        return _labelled(spec, _supported(view, labels))
-    spec = _with_updates(_labelled(spec, _supported(view, {**labels, RESTART_LOST: "always"})), called)
+    runs_once = _is_job(spec) and SCHEDULE not in (spec.labels or ())
+    if old is not None and runs_once:  # a label is no reason to run it again
+        had = {label: value for label, value in (old.spec.labels or {}).items() if label in _JOB_LABELS}
+        same = with_open_labels(spec, had)
+        if with_defaults(stored(same)) == with_defaults(old.spec):
+            return same
+    spec = with_service_defaults(view, spec, called=called)
+    if _is_job(spec):
+        return spec
     needed = routed_ports(spec) | {port for claim, port in _targets(spec).items() if claim in answered}
     needed |= _replacing_targets(view, old, spec) if old else set()
     proven = _listening(view, old) | routed_ports(old.spec) if old else routed_ports(spec)
-    if old is not None and is_safe([old]) and needed <= proven:
+    if old is not None and has_defaults(old.spec) and needed <= proven:
         same = _labelled_as(spec, old.spec)
         if same_version(old.spec, stored(same)):
             return same
-    labels = {HEALTH_ACTION: "unready"}
+    labels = {HEALTH_ACTION: DEFAULT_LABELS[HEALTH_ACTION]}
     # Nodes see for themselves where a task must listen, unless traffic that works is led to a new port.
     # The label also replaces the tasks, which are not known to listen there.
     if needed and not (needed <= proven and _all_nodes_know(view, OBSERVES_PORTS)):
         labels[PORTS] = ",".join(map(str, sorted(needed)))
-    return _labelled(spec, _supported(view, labels))
+    return with_open_labels(spec, _supported(view, labels))
 
 
 def _labelled_as(spec: ServiceSpec, old: ServiceSpec) -> ServiceSpec:
@@ -86,7 +98,8 @@ def takes_traffic(spec: ServiceSpec) -> bool:
     return bool(spec.ports or http_routes(spec))
 
 
-def _labelled(spec: ServiceSpec, labels: dict[str, str]) -> ServiceSpec:
+def with_open_labels(spec: ServiceSpec, labels: dict[str, str]) -> ServiceSpec:
+    """Return the spec with those of these labels that it does not set itself."""
     return replace(spec, labels={**labels, **(spec.labels or {})})
 
 

@@ -1,0 +1,139 @@
+"""A write of a single service leaves a safe stack safe, whichever client sends it. Pure.
+
+A spec that `has_defaults` is an edit of a stored one, as from `service update`: what it lacks was removed on
+purpose. Any other was made anew from a file, perhaps by a client that reads only a part of that file.
+"""
+
+from functools import partial
+
+from msgspec.structs import replace
+
+from cluster.errors import InvalidArgument
+from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
+from cluster.extensions.registry import faults
+from cluster.extensions.storage.data import GUARD
+from cluster.extensions.task_ends import HEALTH_ACTION
+from cluster.objects import Service
+from cluster.spec import ServiceSpec
+from cluster.spec.stored_form import stored_service
+from cluster.values.stack_label import OVERLAPS, STACK
+from manager.admission.host_names import named
+from manager.admission.kept_settings import with_bookkeeping, with_options, with_project_settings
+from manager.admission.mutators import checked_and_mutated
+from manager.admission.safe_defaults import (
+    DEFAULT_LABELS,
+    answering,
+    takes_traffic,
+    with_open_labels,
+    with_safe_defaults,
+    with_service_defaults,
+)
+from manager.data.overlap import may_overlap, with_overlap
+from manager.orchestrator.jobs.job import is_job
+from manager.stacks.defaults import has_defaults, is_safe
+from manager.store import View
+from manager.store.service_keys import awaited_key
+from manager.store.tables import stack_of
+from manager.task_versions import same_version
+
+
+def safe_stack_of(view: View, spec: ServiceSpec, old: Service | None) -> str:
+    """Return the safe stack that a write belongs to, or "". A service can't leave by dropping its label."""
+    stack = (spec.labels or {}).get(STACK) or (stack_of(old) if old else "")
+    return stack if stack and is_safe(view, stack) else ""
+
+
+def with_policy(
+    view: View, stack: str, sent: ServiceSpec, old: Service | None, *, from_shoal: bool
+) -> tuple[ServiceSpec, list[str]]:
+    """Return the spec that a safe stack makes of a user's, and the warnings. Raises ShoalError."""
+    spec, warnings = _in_stack(sent, stack), []
+    if old is not None and has_defaults(sent):
+        warnings = _removal_warnings(stack, sent, old.spec)
+    elif old is not None and has_defaults(old.spec):
+        spec = with_bookkeeping(spec, old.spec)
+        if not from_shoal:
+            spec, warnings = _with_unread_settings(view, spec, old.spec)
+    return _with_defaults(view, named(view, spec, old), old), warnings
+
+
+def with_safe_previous_spec(view: View, service: Service) -> Service:
+    """Return a service whose rollback keeps the defaults, even if its previous spec is from before them."""
+    previous, stack = service.previous_spec, stack_of(service)
+    is_abort = service.last_good is not None  # the canary's release goes back, and takes its opt-in along
+    if previous is None or has_defaults(previous) or is_abort or not is_safe(view, stack):
+        return service
+    spec = with_bookkeeping(_in_stack(previous, stack), service.spec)
+    spec = with_service_defaults(view, spec, called=_is_called(view, spec))
+    return replace(service, previous_spec=stored_service(spec))
+
+
+def _with_defaults(view: View, spec: ServiceSpec, old: Service | None) -> ServiceSpec:
+    stored, called = partial(checked_and_mutated, view, old), _is_called(view, spec)
+    old_labels = (old.spec.labels if old else None) or {}
+    if old is not None and has_defaults(spec):
+        if HEALTH_ACTION in old_labels:
+            spec = with_open_labels(spec, {HEALTH_ACTION: DEFAULT_LABELS[HEALTH_ACTION]})
+        return with_service_defaults(view, spec, called=called)
+    stored_spec = stored(spec)  # the defaults are computed only for a valid spec
+    if (
+        old is not None
+        and not is_job(old)
+        and not has_defaults(old.spec)
+        and same_version(old.spec, stored_spec)
+    ):
+        return with_service_defaults(view, spec, called=called)  # scaling must not replace tasks
+    answered = answering(view, [old] if old else [])
+    safe = with_safe_defaults(view, spec, old, stored, called=called, answered=answered)
+    # Only a deployment sees all of a service's clients, so a single write never begins an overlap.
+    if OVERLAPS in old_labels and may_overlap(spec, has_clients=called or takes_traffic(spec)):
+        return with_overlap(view, safe, stored(safe), old)
+    return safe
+
+
+def _with_unread_settings(
+    view: View, spec: ServiceSpec, stored: ServiceSpec
+) -> tuple[ServiceSpec, list[str]]:
+    """Raises InvalidArgument if an option that would be kept does not fit the new spec."""
+    spec, warnings = with_project_settings(view, spec, stored)
+    spec, labels = with_options(spec, stored)
+    known_faults = {fault.label for fault in faults(stored)}
+    if unfit := {
+        fault.label: fault.message for fault in faults(spec) if fault.label in set(labels) - known_faults
+    }:
+        flags = " ".join(f"--label-rm {label}" for label in unfit)
+        raise InvalidArgument(
+            f"service {spec.name} keeps its options of Shoal, but {'; '.join(unfit.values())}. Deploy with "
+            f"`shoal deploy`, or first run `docker service update {flags} {spec.name}`"
+        )
+    if labels:
+        warnings.append(
+            f"service {spec.name} keeps {', '.join(labels)}, as its stack is safe. To remove an option, use "
+            f"`shoal deploy`, or for example `docker service update --label-rm {labels[0]} {spec.name}`"
+        )
+    return spec, warnings
+
+
+def _removal_warnings(stack: str, sent: ServiceSpec, stored: ServiceSpec) -> list[str]:
+    """Return a warning for each label that an edit removes, and that the stack puts back."""
+    warnings = []
+    for label, value in {STACK: stack, **DEFAULT_LABELS}.items():
+        if (stored.labels or {}).get(label) == value and not (sent.labels or {}).get(label):
+            warning = f"service {sent.name} keeps the label {label}, as stack {stack} is safe"
+            if label == GUARD.label:
+                warning += f". To turn the guard off, run `docker service update --label-add {label}=false {sent.name}`"
+            warnings.append(warning)
+    return warnings
+
+
+def _in_stack(spec: ServiceSpec, stack: str) -> ServiceSpec:
+    return replace(spec, labels={**(spec.labels or {}), STACK: stack})
+
+
+def _is_called(view: View, spec: ServiceSpec) -> bool:
+    """Return whether another service depends on this one while it runs."""
+    return any(
+        dependency.condition != COMPLETED and whole_name(other.spec, dependency.name) == spec.name
+        for other in view.services_with(awaited_key(spec.name))
+        for dependency in depends_on(other.spec.labels)
+    )
