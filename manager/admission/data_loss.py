@@ -24,6 +24,7 @@ from cluster.volumes.task_data import data_of
 from manager.admission.data_nodes import MAX_TOLD, DataNodes, is_local
 from manager.data.location import holds
 from manager.data.writers import stack_in
+from manager.stacks.defaults import is_safe
 from manager.store import View
 from manager.task_versions import dirty
 
@@ -62,7 +63,7 @@ def check_data(view: View, old: Service | None, new: Service, *, allow: bool, re
     """Return the warnings about a write. Raises DataLoss with the data guard, or if asked to `refuse`."""
     every = losses(view, old, new)
     refused = [each.message for each in every if each.level is Level.EMPTY]
-    if refused and not allow and (refuse or _has_guard(old, new)):
+    if refused and not allow and (refuse or _has_guard(old, new) or is_safe(view, stack_in(new.spec.labels))):
         raise DataLoss(new, refused)
     return [each.message for each in every]
 
@@ -96,6 +97,8 @@ def losses(
         every += (*_Paths(view, nodes, old, new).losses(), *_anonymous(view, old, new))
     if _has_guard(old, new):
         every = [each if each.level is Level.NOTED else each._replace(level=Level.EMPTY) for each in every]
+    elif every and is_safe(view, stack_in(new.spec.labels)):  # all clients refuse what `shoal deploy` does
+        every = [each if each.level < Level.DEPLOY else each._replace(level=Level.EMPTY) for each in every]
     told = []
     for level in reversed(Level):
         alike = [each for each in dict.fromkeys(every) if each.level is level]

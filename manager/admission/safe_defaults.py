@@ -20,6 +20,7 @@ from cluster.spec import ServiceSpec, UpdateConfig
 from cluster.spec.stored_form import with_defaults
 from cluster.states import NodeState
 from cluster.validation.handover import port_claim
+from cluster.validation.specs import mode_word
 from cluster.values.stack_label import DEFAULTS, EXPOSE
 from manager.data.overlap import needs_node_alone
 from manager.stacks.defaults import has_defaults
@@ -91,6 +92,12 @@ def _labelled_as(spec: ServiceSpec, old: ServiceSpec) -> ServiceSpec:
     had = old.labels or {}
     own = {label: value for label, value in (spec.labels or {}).items() if label != EXPOSE or label in had}
     return replace(spec, labels={label: had[label] for label in _OF_TASKS if label in had} | own)
+
+
+def names_no_scale(spec: ServiceSpec) -> bool:
+    """Return whether a replicated service leaves its replicas open. In a safe stack it keeps those it has."""
+    replicated = spec.mode.replicated
+    return mode_word(spec) == "replicated" and (replicated is None or replicated.replicas is None)
 
 
 def takes_traffic(spec: ServiceSpec) -> bool:

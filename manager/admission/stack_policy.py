@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
-from cluster.extensions.registry import faults
+from cluster.extensions.registry import extension_of, faults
 from cluster.extensions.storage.data import GUARD
 from cluster.extensions.task_ends import HEALTH_ACTION
 from cluster.objects import Service
@@ -23,6 +23,7 @@ from manager.admission.mutators import checked_and_mutated
 from manager.admission.safe_defaults import (
     DEFAULT_LABELS,
     answering,
+    names_no_scale,
     takes_traffic,
     with_open_labels,
     with_safe_defaults,
@@ -52,6 +53,8 @@ def with_policy(
         warnings = _removal_warnings(stack, sent, old.spec)
     elif old is not None and has_defaults(old.spec):
         spec = with_bookkeeping(spec, old.spec)
+        if names_no_scale(spec) and old.spec.mode.replicated is not None:
+            spec = replace(spec, mode=old.spec.mode)
         if not from_shoal:
             spec, warnings = _with_unread_settings(view, spec, old.spec)
     return _with_defaults(view, named(view, spec, old), old), warnings
@@ -97,13 +100,15 @@ def _with_unread_settings(
     """Raises InvalidArgument if an option that would be kept does not fit the new spec."""
     spec, warnings = with_project_settings(view, spec, stored)
     spec, labels = with_options(spec, stored)
-    known_faults = {fault.label for fault in faults(stored)}
-    if unfit := {
-        fault.label: fault.message for fault in faults(spec) if fault.label in set(labels) - known_faults
-    }:
-        flags = " ".join(f"--label-rm {label}" for label in unfit)
+    known = {fault.message for fault in faults(stored)}
+    reasons = {
+        extension_of(fault.label): fault.message for fault in faults(spec) if fault.message not in known
+    }
+    if unfit := [label for label in labels if extension_of(label) in reasons]:
+        related = (label for label in stored.labels or () if extension_of(label) in reasons)
+        flags = " ".join(f"--label-rm {label}" for label in related)
         raise InvalidArgument(
-            f"service {spec.name} keeps its options of Shoal, but {'; '.join(unfit.values())}. Deploy with "
+            f"service {spec.name} keeps {', '.join(unfit)}, but {'; '.join(reasons.values())}. Deploy with "
             f"`shoal deploy`, or first run `docker service update {flags} {spec.name}`"
         )
     if labels:
@@ -121,7 +126,8 @@ def _removal_warnings(stack: str, sent: ServiceSpec, stored: ServiceSpec) -> lis
         if (stored.labels or {}).get(label) == value and not (sent.labels or {}).get(label):
             warning = f"service {sent.name} keeps the label {label}, as stack {stack} is safe"
             if label == GUARD.label:
-                warning += f". To turn the guard off, run `docker service update --label-add {label}=false {sent.name}`"
+                command = f"docker service update --label-add {label}=false {sent.name}"
+                warning += f". To turn the guard off, run `{command}`"
             warnings.append(warning)
     return warnings
 

@@ -1,5 +1,6 @@
 """A write that would give data a second writer is refused with the data guard, and gets a warning without."""
 
+import json
 from collections.abc import Iterator
 from itertools import islice
 
@@ -7,7 +8,7 @@ from cluster.errors import Conflict, InvalidArgument
 from cluster.extensions.autoscaling import replicas
 from cluster.extensions.min_running import LABEL as MIN_RUNNING
 from cluster.extensions.min_running import min_running
-from cluster.extensions.storage.data import GUARD, is_guarded
+from cluster.extensions.storage.data import GUARD, SHARED, is_guarded
 from cluster.objects import Node, Service
 from cluster.objects.formats import DATA_GUARD
 from cluster.spec import ServiceSpec
@@ -47,7 +48,7 @@ def check_writers(tx: Transaction, old: Service | None, new: Service, *, with_st
         advice = _advice(new, data, same_stack)
         text = f"service {new.spec.name} would write {named(data)} beside {name}. {advice}"
         if guarded or is_guarded(other.spec.labels):
-            raise Conflict(text)
+            raise Conflict(text if with_stack or not same_stack else text + _docker_advice(new.spec, data))
         if not (same_stack and stack_in(labels)) or is_twin(new.spec, other.spec):
             warnings.append(text)
     if guarded and old is not None:
@@ -97,6 +98,17 @@ def _advice(service: Service, data: list[Data], same_stack: bool) -> str:
     if not same_stack and not has_folder and stack_in(service.spec.labels):
         return f"{first}; if both are to write it, declare it `external: true`"
     return f"{first}; if both are to write it, {how_to_share(service.spec, data)}"
+
+
+def _docker_advice(spec: ServiceSpec, data: list[Data]) -> str:
+    """Return how to share data in a file for `docker stack deploy`, which ignores `x-shoal`."""
+    if not (stack := stack_in(spec.labels)):
+        return ""
+    targets = {*(SHARED.get(spec.labels) or ()), *(each.mount.target for each in data if each.mount)}
+    line = f"{SHARED.label}: {json.dumps(','.join(sorted(targets)))}"
+    return (
+        f". With docker, write `{line}` under `services.{spec.name.removeprefix(f'{stack}_')}.deploy.labels`"
+    )
 
 
 def _rivals(

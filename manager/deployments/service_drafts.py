@@ -18,7 +18,7 @@ from cluster.states import UpdateState
 from cluster.validation.specs import mode_word
 from manager.admission.mutators import checked_and_mutated
 from manager.admission.revisions import with_credential
-from manager.admission.safe_defaults import takes_traffic, with_safe_defaults
+from manager.admission.safe_defaults import names_no_scale, takes_traffic, with_safe_defaults
 from manager.data.inner_volumes import without_inner_volumes
 from manager.data.overlap import may_overlap, with_overlap
 from manager.deployments import restarts
@@ -43,7 +43,7 @@ def draft(
     spec = with_volume_marks(tx, _form(tx, member, old), old)
     if gets_guard(spec.labels, safe=deployment.safe) and not (deployment.backup or deployment.restores):
         spec = without_inner_volumes(unscoped(tx), spec, old)
-    keeps_scale = deployment.safe and mode_word(spec) == "replicated" and _names_no_scale(spec)
+    keeps_scale = deployment.safe and names_no_scale(spec)
     if keeps_scale and old is not None and old.spec.mode.replicated is not None:
         spec = replace(spec, mode=old.spec.mode)
     if not deployment.backup:
@@ -184,10 +184,6 @@ def _stored(tx: Transaction, old: Service | None, spec: ServiceSpec) -> ServiceS
 
 def _is_same(one: ServiceSpec, other: ServiceSpec) -> bool:
     return one == other or with_defaults(one) == with_defaults(other)
-
-
-def _names_no_scale(spec: ServiceSpec) -> bool:
-    return spec.mode.replicated is None or spec.mode.replicated.replicas is None
 
 
 def keeps_form(tx: Transaction, member: Member, old: Service) -> bool:

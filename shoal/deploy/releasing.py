@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
-from typing import cast
+from typing import Literal, cast
 
 from msgspec.structs import replace
 
@@ -137,7 +137,7 @@ class Releasing(Preparation):
             prune=self._prunes,
             spare=list(map(self._namespace.scope, self._in_files)),
             partial=bool(choices.services),
-            defaults=project.defaults,
+            defaults=cast("Literal['', 'safe', 'plain']", project.defaults),
             commit=self._commit.name,
             subject=self._commit.subject,
             timeout=timeout_of(choices.timeout if choices.has_timeout else None),

@@ -1,6 +1,6 @@
 """/shoal/rollback returns to the state at an earlier version, by ordinary updates."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 
 import msgspec
@@ -11,11 +11,12 @@ from cluster.api.documented import documented
 from cluster.api.request import body
 from cluster.cancellation import whole
 from cluster.engine_json import Json
-from cluster.errors import FailedPrecondition, InvalidArgument, NotFound
+from cluster.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 from cluster.ids import new_id
 from cluster.objects import Node, Service, StoreObject
 from cluster.rbac import Caller, UserRole
 from cluster.values.timestamps import rfc3339
+from cluster.volumes.empty_volumes import ALLOW, FLAG, HEADER
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
@@ -29,8 +30,10 @@ from manager.history.rollback import Subject, go, rollback_plan, route_notes, su
 from manager.history.steps import check_lost_runs, step_notes
 from manager.planning.proposal import Applied
 from manager.planning.sentences import sentences, warning_sentences
+from manager.planning.volumes import emptied
 from manager.rbac import check_changes
 from manager.rbac.scoped import scoped
+from manager.stacks.defaults import is_safe
 from manager.store import Transaction, View
 from manager.store.tables import stack_of
 
@@ -60,6 +63,9 @@ class _Rollback:
         }
         self.stacks = {stack for stack in stacks if now.deployments_of(stack)}
         """These stacks have releases, and go back as a whole."""
+        earlier = (then.by_name(Service, name) for kind, name in chosen if kind == Service.kind)
+        touched = {stack_of(service) for service in earlier if service is not None}
+        self.safe_stacks = {stack for stack in touched if is_safe(now, stack)}
         self.covers = covers
         self.now = now
         self.then = then
@@ -129,6 +135,8 @@ async def roll_back(request: web.Request) -> web.Response:
     """
     access = request.app[ACCESS]
     asked = await _asked(request)
+    if asked.safe_stacks and request.headers.get(HEADER) != ALLOW:
+        await pace(request).run(_check_data(request, asked))
 
     def write(part: list[Subject], tx: Transaction) -> tuple[tuple[str, ...], Applied]:
         for stack in asked.stacks:
@@ -156,6 +164,26 @@ async def roll_back(request: web.Request) -> web.Response:
             "Warnings": asked.applied.warnings,
         }
     )
+
+
+def _check_data(request: web.Request, asked: _Rollback) -> Iterator[None]:
+    """Try the rollback on a copy, in steps. Raises Conflict if a safe stack would leave data behind."""
+    access, who = request.app[ACCESS], caller(request)
+    view, now = asked.now, access.clock.now()
+    messages: list[str] = []
+    for part in asked.parts:
+        yield
+        tx = Transaction(view)
+        seen = scoped(tx, who)
+        applied = go(seen, rollback_plan(seen, asked.then, part, who.stacks), now, access.rng)
+        check_changes(tx, who)
+        if tx.touched:
+            view, _ = tx.commit(view.index + 1, now)
+        written = (view.get(Service, id) for id, action in applied.services.items() if action != "keep")
+        ids = [service.id for service in written if service and stack_of(service) in asked.safe_stacks]
+        messages += (loss.message for loss in emptied(asked.now, view, ids))
+    if messages:
+        raise Conflict("\n".join(messages)).unless(FLAG)
 
 
 async def _record(request: web.Request, asked: _Rollback) -> None:

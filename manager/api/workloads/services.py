@@ -23,6 +23,7 @@ from cluster.spec.sent_objects import sent_objects
 from cluster.states import TaskState
 from cluster.validation.specs import mode_word
 from cluster.volumes.empty_volumes import ALLOW, HEADER, REFUSE
+from manager.admission.consent import add_docker_advice, consent_to, split_consent
 from manager.admission.data_loss import DataLoss
 from manager.admission.lookup import find_service
 from manager.admission.references import named
@@ -135,24 +136,21 @@ def admitted(
     origin: Origin = Origin.USER,
     new_id: str = "",
 ) -> Admitted:
-    """Admit a request's write, with what its header says about empty volumes. Raises ShoalError."""
+    """Admit a request's write, with what its header or label says about empty volumes. Raises ShoalError."""
     now, asked = request.app[ACCESS].clock.now(), request.headers.get(HEADER)
-    allow, refuse = asked == ALLOW, asked == REFUSE
+    from_shoal = asked is not None or LEASE in request.headers
+    spec, consent = split_consent(spec)
+    attempt = partial(admit, tx, spec, old, now, origin=origin, new_id=new_id, from_shoal=from_shoal)
     try:
-        return admit(
-            tx,
-            spec,
-            old,
-            now,
-            origin=origin,
-            new_id=new_id,
-            allow_empty_volumes=allow,
-            refuse_empty_volumes=refuse,
-            from_shoal=HEADER in request.headers or LEASE in request.headers,
-        )
-    except DataLoss as refusal:  # who may not make the change learns nothing of the volumes
+        return attempt(allow_empty_volumes=asked == ALLOW, refuse_empty_volumes=asked == REFUSE)
+    except DataLoss as refusal:
+        if consent == consent_to(refusal):
+            return attempt(allow_empty_volumes=True)
+        # A caller who may not make the change learns nothing of the volumes.
         (tx.create if old is None else tx.update)(refusal.service)
         check_changes(tx, caller(request))
+        if not from_shoal and "/shoal/" not in request.path:
+            add_docker_advice(refusal, is_new=old is None, is_rollback=origin is Origin.ROLLBACK)
         raise
 
 

@@ -3,7 +3,7 @@
 import click
 import msgspec
 
-from cluster.api.deployments import Release
+from cluster.api.deployments import PLAIN, SAFE, Release
 from cluster.errors import NotFound
 from shoal.cli.formats import json_option
 from shoal.cli.forms import Command
@@ -36,12 +36,14 @@ def status(session: Session, as_json: bool) -> None:
     addresses: AddressesJson = engine.get(f"/shoal/stacks/{stack}/addresses")
     problems = _with_causes(overview.get("ProblemDetails", []), stack)
     waits = _waits(engine.get("/tasks", filters=Namespace(stack).filter), services)
+    defaults = SAFE if listed and listed.safe else PLAIN
     if as_json:
         print_json(
             {
                 "Stack": stack,
                 "Release": msgspec.to_builtins(releases[0]) if releases else None,
                 "RollbackTo": listed.rollback_to if listed else 0,
+                "Defaults": defaults,
                 "Expiry": msgspec.to_builtins(listed.expiry) if listed else None,
                 "Addresses": addresses["Addresses"],
                 "Services": [each | {"State": service_state(each)} for each in services],
@@ -51,6 +53,7 @@ def status(session: Session, as_json: bool) -> None:
         )
         return
     print_line(f"Stack {stack}", *map(_release_line, _shown(releases)))
+    print_line(f"Defaults: {defaults}")
     if listed and listed.expiry:
         print_line(expiry_text(listed.expiry))
     if addresses["Addresses"]:

@@ -7,6 +7,7 @@ import click
 
 from cluster.earlier_messages import notable
 from cluster.errors import InvalidArgument, ShoalError
+from cluster.volumes.empty_volumes import ALLOW, HEADER
 from shoal.cli.forms import Count, flag, one
 from shoal.cli.output import eprint, print_line
 from shoal.cli.progress import wait_for_services
@@ -120,6 +121,7 @@ def rollback(
 def _confirmed(session: Session, wanted: dict[str, object], yes: bool) -> dict[str, str]:
     """Ask unless `yes`, roll back, and return the ids of the changed services by name."""
     confirm(yes)
-    done: _Done = session.engine.post("/shoal/rollback", wanted)
+    headers = {HEADER: ALLOW} if session.allow_empty_volumes else None
+    done: _Done = session.engine.request("POST", "/shoal/rollback", body=wanted, headers=headers)
     eprint(f"done; `--to {done['Undo']}` undoes it")
     return done["Services"]

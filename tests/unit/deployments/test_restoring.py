@@ -42,12 +42,24 @@ def specs(view: View) -> dict[str, Any]:
     return {each.spec.name: each.spec for each in view.all(Service)}
 
 
+async def test_a_backup_from_before_the_opt_in_leaves_the_stack_safe(live: Live) -> None:
+    data = {"Mounts": [{"Type": "volume", "Source": "shop_data", "Target": "/d"}]}
+    await live.deploy(service("db", Container=data), service("dump", Container=data), Defaults="plain")
+    backup = live.view
+    await live.deploy(service("db", "v2", Container=data), service("dump", Container=data), Defaults="safe")
+    labels = live.service("db").spec.labels
+    await restore(live, backup)
+    assert (await live.ended({"Number": 3}))["Status"] == "deployed"
+    assert live.images() == {"db": {"v1"}, "dump": {"v1"}}
+    assert live.service("db").spec.labels == labels
+
+
 @pytest.mark.parametrize("defaults", ["safe", "plain"])
 async def test_a_restore_writes_the_backups_specs_while_they_are_held(live: Live, defaults: str) -> None:
     await live.deploy(migration(), service("web", port=80, **AFTER_MIGRATION), Defaults=defaults)
     backup = live.view
     web = service("web", "v2", port=80, **AFTER_MIGRATION)
-    await live.deploy(migration("v2"), web, service("added"), Defaults="safe")
+    await live.deploy(migration("v2"), web, service("added"), Defaults=defaults)
     await hold(live, "migrate", "web", "added")
 
     assert await restore(live, backup) == ["updated service shop_migrate", "updated service shop_web"]

@@ -1,0 +1,171 @@
+"""A safe stack stays safe, whichever client writes its services."""
+
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cluster.api.spec_json import spec_json
+from cluster.extensions.storage.data import GUARD, is_guarded
+from cluster.objects import Service
+from cluster.values.stack_label import ALLOW_EMPTY, DEFAULTS, STACK
+from cluster.volumes.empty_volumes import HEADER, REFUSE
+from cluster.volumes.image_volumes import MARK, anonymous_name
+from manager.stacks.defaults import is_safe
+from tests.unit.deployments.command_line import Shell
+from tests.unit.deployments.live import CI, PATH, Json, Live, service
+
+DATA = {"Type": "volume", "Source": "shop_data", "Target": "/d"}
+
+
+def db(*mounts: Json, name: str = "db", image: str = "v1", labels: Json | None = None, **more: Any) -> Json:
+    spec = {"Labels": {STACK: "shop", **(labels or {})}}
+    return service(name, image, Container={"Mounts": mounts}, Spec=spec, **more)
+
+
+async def write(live: Live, spec: Any, query: str = "", **headers: str) -> tuple[int, Any]:
+    """Create or update a service as docker's client does."""
+    old = live.view.by_name(Service, spec["Name"])
+    path = f"/services/{old.id}/update?version={old.version}{query}" if old else "/services/create"
+    return await live.api("POST", path, spec, **headers)
+
+
+def advised_label(answer: Json) -> Json:
+    return dict(re.findall(r"`(\S+): (\S+)` under `services\.\w+\.deploy\.labels`", answer["message"]))
+
+
+def assert_safe(live: Live, name: str = "db") -> None:
+    spec = live.service(name).spec
+    assert is_safe(live.view, "shop")
+    assert is_guarded(spec.labels)
+    assert spec.update_config.failure_action == "rollback"
+
+
+@pytest.fixture
+def shoal(
+    live: Live, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Shell:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("manager.controller.stack_leases.DURATION", 1 << 60)
+    return Shell(live, monkeypatch, capsys)
+
+
+async def test_dockers_reading_of_the_same_file_changes_nothing(live: Live) -> None:
+    of_image = {"Type": "volume", "Source": anonymous_name("shop_db", "/i"), "Target": "/i"}
+    of_image |= {"VolumeOptions": {"Labels": {MARK: "true"}}}
+    options = {"shoal.depends-on": "cache", "shoal.failover.after": "5s"}
+    await live.deploy(db(DATA, of_image, labels=options), db(DATA, name="dump"), db(name="cache", replicas=2))
+    before = {each.id: each.spec for each in live.view.all(Service)}
+    for wanted in (db(name="cache"), db(DATA, name="dump"), db(DATA)):
+        status, answer = await write(live, wanted["Spec"], **CI)
+        assert status == 200, answer
+    assert {each.id: each.spec for each in live.view.all(Service)} == before
+    assert "keeps shoal.depends-on, shoal.failover.after" in answer["Warnings"][0]
+    await write(live, db(DATA, of_image)["Spec"], **{HEADER: REFUSE})
+    assert "shoal.failover.after" not in live.service("db").spec.labels, "Shoal's clients send all options"
+    assert_safe(live)
+
+
+async def test_stack_deploy_keeps_the_projects_files_and_volumes(shoal: Shell, live: Live) -> None:
+    for name in ("up", "ro"):
+        Path(name).mkdir()
+        Path(name, "a").write_text(name)
+    mounts = '[/anonymous, "./up:/up", "./ro:/ro:ro"]'
+    Path("compose.yml").write_text(f'services: {{db: {{image: "v1:1", hostname: pg, volumes: {mounts}}}}}')
+    await shoal.deploy()
+    before = live.service("db").spec
+    ended = await shoal("stack deploy --wait --resolve-image never compose.yml shop")
+    assert ended.code == 0, ended.err
+    assert live.service("db").spec == before
+    assert "\nDefaults: safe" in (await shoal("status -p shop")).out
+
+
+async def test_an_edit_removes_an_option_but_no_default(live: Live) -> None:
+    await live.deploy(db(DATA, labels={"shoal.failover.after": "5s"}))
+    for label in (GUARD.label, STACK, DEFAULTS, "shoal.health.action", "shoal.failover.after"):
+        spec = spec_json(live.service("db").spec)
+        del spec["Labels"][label]
+        assert (await write(live, spec))[0] == 200
+        assert (label in live.service("db").spec.labels) == (label != "shoal.failover.after")
+    await write(live, db(DATA, labels={GUARD.label: "false"})["Spec"])
+    assert not is_guarded(live.service("db").spec.labels)
+
+
+async def test_an_option_that_no_longer_fits_is_named_with_its_removal(live: Live) -> None:
+    await live.deploy(
+        db(labels={"shoal.autoscale.min": "3", "shoal.autoscale.max": "4", "shoal.autoscale.cpu": "0.5"})
+    )
+    wanted = db(labels={"shoal.autoscale.max": "2"})["Spec"]
+    status, answer = await write(live, wanted)
+    assert status == 400
+    spec = spec_json(live.service("db").spec)
+    for label in re.findall(r"--label-rm (\S+)", answer["message"]):
+        del spec["Labels"][label]
+    assert (await write(live, spec))[0] == 200
+    assert (await write(live, wanted))[0] == 200, answer
+
+
+async def test_a_service_that_replaces_the_pruned_last_one_is_safe(live: Live) -> None:
+    await live.deploy(db(name="old"))
+    await live.api.ok("DELETE", "/services/shop_old")
+    await write(live, db(DATA)["Spec"])
+    assert_safe(live)
+    status, answer = await write(live, db(DATA, name="dump")["Spec"])
+    assert status == 409
+    shared = {label: value.strip('"') for label, value in advised_label(answer).items()}
+    assert (await write(live, db(DATA, name="dump", labels=shared)["Spec"]))[0] == 201
+
+
+@pytest.mark.parametrize("way", ["release", "service", "version"])
+async def test_no_rollback_undoes_an_opt_in(live: Live, way: str) -> None:
+    await live.deploy(db(DATA), db(DATA, name="dump"), Defaults="plain")
+    version = live.view.index
+    await live.deploy(db(DATA, image="v2"), db(DATA, name="dump"), Defaults="safe")
+    if way == "release":
+        assert (await live.roll_back())["Status"] == "deployed"
+    elif way == "service":
+        await write(live, db()["Spec"], "&rollback=previous")
+    else:
+        await live.api.ok("POST", "/shoal/rollback", {"To": str(version), "Stack": "shop"})
+    await live.run(8)
+    assert live.images() == {"db": {"v1"}, "dump": {"v1"}}
+    assert_safe(live)
+
+
+async def test_only_a_file_changes_the_defaults(live: Live) -> None:
+    await live.deploy(db(), Defaults="plain")
+    assert (await live.deploy(db(image="crash"), Defaults="safe"))["Status"] == "rolled-back"
+    assert not is_safe(live.view, "shop")
+    await live.deploy(db(), Defaults="safe")
+    await live.deploy(db(image="v2"), Defaults="plain", AsDocker=True)
+    assert_safe(live)
+    plan = await live.api.ok("POST", f"{PATH}?dry-run=1", {"Services": [db()], "Defaults": "plain"})
+    assert "Without the data guard" in plan["Warnings"][0]
+    await live.deploy(db(), Defaults="plain")
+    await write(live, db(image="v3")["Spec"])
+    assert live.service("db").spec.labels == {STACK: "shop"}
+
+
+@pytest.mark.parametrize("guard", ["true", "false"])
+async def test_docker_confirms_one_loss_with_the_advised_label(live: Live, guard: str) -> None:
+    await live.deploy(db(DATA, labels={GUARD.label: guard}))
+    await live.run(1)
+    hiding = {"Type": "tmpfs", "Target": "/d/a"}
+    status, answer = await write(live, db(DATA, hiding)["Spec"])
+    assert status == 409
+    consent = advised_label(answer)
+    assert (await write(live, db(DATA, hiding | {"Target": "/d/b"}, labels=consent)["Spec"]))[0] == 409
+    assert (await write(live, db(DATA, hiding, labels=consent)["Spec"]))[0] == 200
+    assert ALLOW_EMPTY not in live.service("db").spec.labels
+
+
+async def test_a_rollback_to_a_version_leaves_no_data_behind_unasked(shoal: Shell, live: Live) -> None:
+    await live.deploy(db())
+    version = live.view.index
+    await live.deploy(db(DATA))
+    refused = await shoal(f"rollback --stack shop --to {version} --yes")
+    assert "shop_data" in refused.err
+    assert live.service("db").spec.task_template.mounts
+    await shoal.follow(refused)
+    assert not live.service("db").spec.task_template.mounts
