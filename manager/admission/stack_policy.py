@@ -10,12 +10,13 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
-from cluster.extensions.registry import extension_of, faults
+from cluster.extensions.registry import extension_of
 from cluster.extensions.storage.data import GUARD
 from cluster.extensions.task_ends import HEALTH_ACTION
 from cluster.objects import Service
 from cluster.spec import ServiceSpec
 from cluster.spec.stored_form import stored_service
+from cluster.validation.combinations import stored_faults
 from cluster.values.stack_label import OVERLAPS, STACK
 from manager.admission.host_names import named
 from manager.admission.kept_settings import with_bookkeeping, with_options, with_project_settings
@@ -100,9 +101,11 @@ def _with_unread_settings(
     """Raises InvalidArgument if an option that would be kept does not fit the new spec."""
     spec, warnings = with_project_settings(view, spec, stored)
     spec, labels = with_options(spec, stored)
-    known = {fault.message for fault in faults(stored)}
+    known = {fault.message for fault in stored_faults(stored)}
     reasons = {
-        extension_of(fault.label): fault.message for fault in faults(spec) if fault.message not in known
+        extension_of(fault.label): fault.message
+        for fault in stored_faults(spec)
+        if fault.message not in known
     }
     if unfit := [label for label in labels if extension_of(label) in reasons]:
         related = (label for label in stored.labels or () if extension_of(label) in reasons)

@@ -94,9 +94,9 @@ async def test_an_edit_removes_an_option_but_no_default(live: Live) -> None:
 
 async def test_an_option_that_no_longer_fits_is_named_with_its_removal(live: Live) -> None:
     await live.deploy(
-        db(labels={"shoal.autoscale.min": "3", "shoal.autoscale.max": "4", "shoal.autoscale.cpu": "0.5"})
+        db(labels={"shoal.scale.min": "3", "shoal.scale.max": "4", "shoal.scale.connections": "5"})
     )
-    wanted = db(labels={"shoal.autoscale.max": "2"})["Spec"]
+    wanted = db(labels={"shoal.scale.max": "2", "shoal.scale.connections": "5"})["Spec"]
     status, answer = await write(live, wanted)
     assert status == 400
     spec = spec_json(live.service("db").spec)
