@@ -111,6 +111,7 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     ones, and another keeps what it has. `AsDocker` resumes paused updates, restarts no failed service, and
     waits for a crashing one, as `stack deploy` does. `Backup` is for an admin's restore from the backup of
     that id: it takes the place of any deployment, writes the specs as they are, and is never rolled back.
+    With it, `shoal restore` sends the backup's record of the stack in `Remembered`, which is opaque.
     With `Partial`, the stack's other services stay as they are and belong to the release, so that a rollback
     to it gives the whole stack. Without `Expires`, the stack's expiry ends. With `NoBackup`, no backup
     is taken before a service with data gets another image.
@@ -128,6 +129,7 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     commit: _Short = ""
     subject: _Short = ""
     backup: _Short = ""
+    remembered: str = ""
     partial: bool = False
     expires: WantedExpiry | None = None
     no_backup: bool = False

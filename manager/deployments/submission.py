@@ -42,6 +42,7 @@ from manager.deployments.restore_points.planning import plan_restore_point
 from manager.deployments.steps import kind_of
 from manager.planning.volumes import planned_losses, unmounted
 from manager.stacks.defaults import begin_defaults, deploys_safely, opt_out_warnings, settle_defaults
+from manager.stacks.restoring import restore_remembered
 from manager.store import Store, Transaction, View
 from manager.store.format import check_allows
 
@@ -314,6 +315,7 @@ def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transactio
         message = f"its checks did not pass, and release {last.number + 1} corrects them"
         tx.update(replace(last, status=DeploymentStatus.FAILED, message=message, ended_at=now, digest=""))
     begin_defaults(tx, deployment)
+    restore_remembered(tx, deployment.stack, wanted)
     _append(tx, deployment, now)
     expiry.renew(tx, deployment, wanted.expires, now)
 
@@ -323,6 +325,7 @@ async def renew(store: Store, planned: Planned, wanted: WantedStack, now: int) -
 
     def write(tx: Transaction) -> None:
         check_free(tx, planned.deployment.stack, wanted)
+        restore_remembered(tx, planned.deployment.stack, wanted)
         settle_defaults(tx, planned.deployment, DeploymentStatus.DEPLOYED)
         expiry.renew(tx, planned.deployment, wanted.expires, now)
 

@@ -1,8 +1,10 @@
 """A stack gets its definitions back through the API, which checks and audits them like any others."""
 
 import asyncio
+import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
+from urllib.parse import urlencode
 
 import msgspec
 from msgspec.structs import replace
@@ -11,15 +13,18 @@ from cluster.api.deployments import Progress, Release, Releases, WantedService, 
 from cluster.api.spec_json import spec_json
 from cluster.engine_json import Json
 from cluster.errors import Conflict, ErrorCode, ShoalError
-from cluster.objects import Config, Network, Secret, Service
+from cluster.objects import Config, Network, Secret, Service, Stack
 from cluster.objects.deployment import StepAction
+from cluster.objects.stacks.project_config import config_spec
 from cluster.spec import ServiceSpec
 from cluster.values.logins import bound
 from cluster.values.timestamps import rfc3339
 from manager.deployments.releases import history, services_of
 from manager.orchestrator.rollout import as_good
 from manager.stacks.defaults import is_safe
+from manager.stacks.earlier_records import is_record
 from manager.stacks.records import read_stack
+from manager.stacks.restoring import packed
 from manager.store import View
 from manager.store.tables import references, stack_of
 from manager.versions.payloads import OF
@@ -50,13 +55,19 @@ async def restore_stack(
         subject=f"restored from backup {backup}",
         backup=backup,
     )
-    path = f"/shoal/stacks/{stack}/deployments"
+    path, saved = f"/shoal/stacks/{stack}/deployments", read_stack(state, stack)
+    if knows_stacks := await _knows_stacks(proxy, path):
+        wanted = replace(wanted, remembered=packed(saved))
+    else:
+        await _restore_project_config(proxy, saved)
     try:
         posted = await proxy.call("POST", path, spec_json(wanted), timeout=_PLAN_SECONDS)
     except ShoalError as error:
         if error.error_code != ErrorCode.NOT_FINALIZED and error.status not in _ONE_BY_ONE:
             raise
         await _write_services(proxy, wanted.services, present, report)
+        if knows_stacks:
+            await _restore_project_config(proxy, saved)
         return
     release = msgspec.convert(posted, Release)
     while release.active and any(step.progress is Progress.PENDING for step in release.steps):
@@ -72,6 +83,24 @@ async def restore_stack(
             f"warning: the releases that stack {stack} had at the backup are not restored, so "
             f"`shoal rollback` can't return to them. This restore is release {release.number}"
         )
+
+
+async def _knows_stacks(proxy: Manager, path: str) -> bool:
+    """Return whether a deployment can carry what the backup remembers of its stack."""
+    try:
+        return msgspec.convert(await proxy.call("GET", path), Releases).knows_stacks
+    except ShoalError as error:
+        if error.error_code != ErrorCode.NOT_FINALIZED and error.status not in _ONE_BY_ONE:
+            raise
+        return False
+
+
+async def _restore_project_config(proxy: Manager, saved: Stack) -> None:
+    """Record a stack's project as a client of 0.3.0 does, unless the stack has one."""
+    spec = config_spec(saved.id, saved.project, saved.environment)
+    named = urlencode({"filters": json.dumps({"name": [spec.name]})})
+    if saved.project.origin and not await proxy.call("GET", f"/configs?{named}"):
+        await proxy.call("POST", "/configs/create", spec_json(spec))
 
 
 def _lost_releases(state: View, stack: str, present: Releases) -> bool:
@@ -95,7 +124,7 @@ async def _restore_objects(
     for kind, path in _PATHS.items():
         listed = await proxy.call("GET", path)
         present = {each.get("Spec", each)["Name"]: each.get("ID") or each["Id"] for each in listed}
-        objects: list[Any] = list(state.all(kind))
+        objects: list[Any] = [each for each in state.all(kind) if each.id in used or not is_record(each)]
         for old in objects:
             name, newest = old.spec.name, (old.spec.labels or {}).get(OF)
             # The id alone won't do: a secret that was rotated since keeps it, as an old version.

@@ -16,6 +16,6 @@ class Proxy:
         response = await self._client.request(method, path, json=body, headers=headers)
         if not response.ok:
             raise remote_error(response.status, await response.read(), response.headers.get(ERROR_CODE))
-        return await response.json()
+        return None if response.status == 204 else await response.json()
 
     ask = call

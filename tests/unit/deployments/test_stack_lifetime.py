@@ -5,7 +5,7 @@ import logging
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import AuditRecord, Config, Network, Service, Stack, StackExpiry, Variables
+from cluster.objects import AuditRecord, Config, Deployment, Network, Service, Stack, StackExpiry, Variables
 from cluster.objects.formats import Format
 from cluster.objects.stacks.project import ProjectIdentity
 from cluster.objects.stacks.project_config import config_spec
@@ -20,8 +20,9 @@ from manager.store import View
 from manager.store.entry import MAX_CHANGES
 from manager.store.tables import KINDS
 from tests.unit.api.upgrades import unstamped
-from tests.unit.deployments.live import CI, REMOVAL, Live, remove, service
+from tests.unit.deployments.live import CI, PATH, REMOVAL, Live, remove, service
 from tests.unit.deployments.test_removal import DATA, change, db, mount
+from tests.unit.deployments.test_restoring import restore
 
 VARIABLES = "/shoal/stacks/shop/variables"
 PROJECT = ProjectIdentity(marks=("remote:1", "folder:2"), origin="the repository ann/shop")
@@ -178,3 +179,27 @@ async def test_variables_outlive_a_stack_and_show_nowhere(
     kept = Stack(id="shop", variables={"KEY": "hunter2"}, project=ProjectIdentity(marks=PROJECT.marks))
     assert unstamped(read_stack(live.view, "shop")) == kept
     assert all_stacks(Visible().of(live.view, ("bank",))) == []
+
+
+@pytest.mark.parametrize(("saved_in", "restored_in"), [(4, 4), (4, 5), (5, 3), (5, 4), (5, 5)])
+async def test_a_restore_brings_back_what_was_remembered(live: Live, saved_in: int, restored_in: int) -> None:
+    await set_format(live, Format(saved_in))
+    await live.deploy(service("web"))
+    await identify(live)
+    if restored_in >= Format.FOURTH:
+        await live.api.ok("POST", VARIABLES, {"Set": {"A": "1"}})
+    backup = live.view
+    await remove(live, Volumes=True, Variables=True)
+    await live.run(1)
+    assert all_stacks(live.view) == []
+    await set_format(live, Format(restored_in))
+    await restore(live, backup)
+    assert unstamped(read_stack(live.view, "shop")) == unstamped(read_stack(backup, "shop"))
+    assert live.view.count(Config) == (restored_in < Format.FIFTH)
+
+
+@pytest.mark.parametrize("backup", ["", "b1"])
+async def test_only_a_restore_carries_a_stack_and_only_a_whole_one(live: Live, backup: str) -> None:
+    wanted = {"Services": [service("web")], "Remembered": "é", "Backup": backup}
+    assert (await live.api("POST", PATH, wanted))[0] == 400
+    assert not live.view.count(Deployment)
