@@ -49,6 +49,14 @@ class ProbeTimes(Record, frozen=True):
     sent: tuple[int, ...]
 
 
+class DataPath(Record, frozen=True):
+    """This relative `path` lies in a node's volume or bound folder `source`; "." is all of that."""
+
+    node_id: str
+    source: str
+    path: str = "."
+
+
 class NodeReport(Record, frozen=True, metaclass=Adaptable):
     """A report has a node's results, by node id. Sizes are bytes of IP packets that carried VXLAN."""
 
@@ -75,6 +83,8 @@ class NodeReport(Record, frozen=True, metaclass=Adaptable):
     """This is why the node could not trace the packet, or read its access log."""
     access_log: tuple[str, ...] = ()
     """These are the requested lines of the HTTP ingress's access log, oldest first."""
+    vacant: tuple[DataPath, ...] = ()
+    """These of the requested paths hold no data."""
 
 
 class NodeDiagnosis(Record, frozen=True):

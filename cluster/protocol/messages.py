@@ -16,7 +16,7 @@ from cluster.objects.ingress import NodeIngress
 from cluster.protocol.codec import Codec
 from cluster.protocol.csi import Order, Outcome
 from cluster.protocol.dataplane import DataplaneChanges
-from cluster.protocol.diagnosis import NodeReport, TraceQuery
+from cluster.protocol.diagnosis import DataPath, NodeReport, TraceQuery
 from cluster.protocol.log_search import LogSearch
 from cluster.protocol.tunnels import TunnelRequest
 from cluster.protocol.usage import NodeUsage, Probe, Trial
@@ -265,6 +265,7 @@ class DiagnosisRequest(Message, frozen=True, tag="diagnosis_request"):
     access_log: int = 0  # send so many last lines of the access log, and do nothing else
     brief: bool = False  # send small probes only
     in_steps: bool = False  # send probes once all nodes listen, and listen until all have sent
+    data_paths: tuple[DataPath, ...] = ()  # say which of this node's hold no data, and do nothing else
 
 
 class DiagnosisStep(Message, frozen=True, tag="diagnosis_step"):

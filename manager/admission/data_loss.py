@@ -1,8 +1,10 @@
 """A change must not part a service from its data: what it has at each path, before and after. Pure.
 
 With the data guard every loss is refused, unless a person allows it. Without, its `Level` says by whom.
+The caller may ask the nodes about the paths at stake: nothing is lost where they are all `vacant`.
 """
 
+import json
 from collections.abc import Collection, Iterator, Sequence
 from enum import IntEnum
 from pathlib import PurePosixPath
@@ -15,8 +17,10 @@ from cluster.extensions.autoscaling import replicas
 from cluster.extensions.storage.data import GUARD, is_guarded
 from cluster.extensions.storage.writable_configs import SEED
 from cluster.objects import DataClaim, Node, Service, Task
-from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
+from cluster.protocol.diagnosis import DataPath
+from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec, VolumeOptions
 from cluster.values.cluster_images import is_cluster_image
+from cluster.values.stack_label import STACK
 from cluster.volumes import replicated
 from cluster.volumes.empty_volumes import FLAG
 from cluster.volumes.image_volumes import anonymous_name, slot_volume
@@ -48,23 +52,35 @@ class Loss(NamedTuple):
 
     level: Level
     message: str
+    at_stake: frozenset[DataPath] | None = None
+    """The data can only be at these paths. None: no node can tell."""
 
 
 class DataLoss(Conflict):
     """A write is refused, which would have stored `service`."""
 
-    def __init__(self, service: Service, messages: Sequence[str]) -> None:
+    def __init__(
+        self, service: Service, messages: Sequence[str], at_stake: Collection[DataPath] = ()
+    ) -> None:
         super().__init__("\n".join(messages))
         self.unless(FLAG)
-        self.service = service
+        self.service, self.at_stake = service, at_stake
 
 
-def check_data(view: View, old: Service | None, new: Service, *, allow: bool, refuse: bool) -> list[str]:
+def check_data(
+    view: View,
+    old: Service | None,
+    new: Service,
+    *,
+    allow: bool,
+    refuse: bool,
+    vacant: Collection[DataPath] = (),
+) -> list[str]:
     """Return the warnings about a write. Raises DataLoss with the data guard, or if asked to `refuse`."""
-    every = losses(view, old, new)
+    every = losses(view, old, new, vacant=vacant)
     refused = [each.message for each in every if each.level is Level.EMPTY]
     if refused and not allow and (refuse or _has_guard(old, new) or is_safe(view, stack_in(new.spec.labels))):
-        raise DataLoss(new, refused)
+        raise DataLoss(new, refused, at_stake(every))
     return [each.message for each in every]
 
 
@@ -74,6 +90,7 @@ def losses(
     new: Service,
     placed: Sequence[str] = (),
     left_out: Collection[Service] = (),
+    vacant: Collection[DataPath] = (),
 ) -> list[Loss]:
     """Return what a service would go without, the gravest first. `view` is the state before the change.
 
@@ -90,11 +107,13 @@ def losses(
         (Level.UNREACHED, nodes.elsewhere(set(placed) - {""})),
         (Level.UNREACHED, nodes.left(placed if all(placed) else ())),
         (Level.WARNED, nodes.immovable()),
-        (Level.WARNED, _renamed(view, new, left_out) if old is None else ()),
     )
     every = [Loss(level, start + text) for level, texts in by_node for text in texts]
-    if old is not None and old.spec != new.spec:
+    if old is None:
+        every += _renamed(view, new, left_out)
+    elif old.spec != new.spec:
         every += (*_Paths(view, nodes, old, new).losses(), *_anonymous(view, old, new))
+    every = [each for each in every if each.at_stake is None or not each.at_stake.issubset(vacant)]
     if _has_guard(old, new):
         every = [each if each.level is Level.NOTED else each._replace(level=Level.EMPTY) for each in every]
     elif every and is_safe(view, stack_in(new.spec.labels)):  # all clients refuse what `shoal deploy` does
@@ -102,9 +121,16 @@ def losses(
     told = []
     for level in reversed(Level):
         alike = [each for each in dict.fromkeys(every) if each.level is level]
-        more = Loss(level, f"service {new.spec.name} has {len(alike) - MAX_TOLD} more such mounts")
+        more = Loss(
+            level, f"service {new.spec.name} has {len(alike) - MAX_TOLD} more such mounts", at_stake(alike)
+        )
         told += [*alike[:MAX_TOLD], more] if len(alike) > MAX_TOLD else alike
     return told
+
+
+def at_stake(every: Sequence[Loss]) -> frozenset[DataPath]:
+    """Return the paths about which to ask the nodes before these losses are refused."""
+    return frozenset(path for loss in every for path in loss.at_stake or ())
 
 
 def _has_guard(old: Service | None, new: Service) -> bool:
@@ -142,7 +168,8 @@ class _Paths:
         """Yield the data that is no longer at its path, or hidden there."""
         for path, mount in self._before.items():
             if mount.source:
-                yield from self._displaced(path, mount)
+                for loss in self._displaced(path, mount):
+                    yield loss._replace(at_stake=self._on_nodes(mount, [path]))
                 yield from self._hidden(path, mount)
         known = {name for names in self._sources.values() for name in names}
         for name in () if is_guarded(self._new.labels) else sorted(self._unnamed - known):
@@ -154,6 +181,25 @@ class _Paths:
         if mount.source.startswith("/"):
             return [str(PurePosixPath(mount.source))]
         return self._sources.get(mount.source, [mount.source])
+
+    def _on_nodes(self, mount: Mount, targets: Collection[PurePosixPath]) -> frozenset[DataPath] | None:
+        """Return where the nodes keep these paths of a container's mount; None if no node can tell."""
+        nodes, names, options = self._nodes, self._names(mount), mount.volume_options or VolumeOptions()
+        driver = options.driver_config
+        if driver is not None and (driver.options or driver.name not in ("", "local")):
+            return None
+        if any(map(nodes.owner, names)):
+            return None
+        if "{{" in mount.source:  # replicas that were scaled away have kept their volumes
+            names = [
+                *names,
+                *(each for each in nodes.used if each.startswith(mount.source.partition("{{")[0])),
+            ]
+        inner = [str(options.subpath / target.relative_to(mount.target)) for target in targets]
+        paths = frozenset(each for name in names for path in inner for each in nodes.paths_in(name, path))
+        # Without paths the volume is unused, unless it is an external device or has names that nodes choose.
+        is_reported = STACK in (options.labels or ()) and "{{" not in mount.source
+        return paths if paths or is_reported else None
 
     def _is_same(self, one: Mount, other: Mount) -> bool:
         return one.source == other.source or not set(self._names(one)).isdisjoint(self._names(other))
@@ -190,7 +236,8 @@ class _Paths:
                 of_project = is_folder and now.source.startswith(f"{stack_in(self._new.labels)}_bind.")
                 level = Level.DEPLOY if of_project else Level.EMPTY if filled else Level.WARNED
                 empty = next(each for each in self._names(now) if not nodes.has_content(each))
-                text = f"its data is in {data}. Keep that name, or fill the new volume first"
+                how = "" if is_folder else _how_to_name(now, mount.source)
+                text = f"its data is in {data}. Keep that name{how}, or fill the new volume first"
                 if not is_folder and is_local(now):
                     node = nodes.where(name).partition(", ")[0]
                     text += f": `shoal volume export {name} | shoal volume import {empty} --node {node}`"
@@ -230,7 +277,8 @@ class _Paths:
                 yield Loss(
                     level,
                     f"the new mount at {inner} hides from service {self._name} whatever the {shown(mount)} "
-                    "has there: that data is kept, and is not copied",
+                    "has there: that data is kept, and is not copied. Mount it at another path",
+                    self._on_nodes(mount, [inner]),
                 )
         if (now := self._after.get(path)) is None or now.source != mount.source:
             return
@@ -243,10 +291,20 @@ class _Paths:
                 Level.NOTED if had else level,
                 f"new {effect} service {self._name} whatever its tasks have written to "
                 f"{', '.join(gained[:MAX_TOLD])}{more}: that data is kept in the {shown(mount)}",
+                self._on_nodes(mount, [PurePosixPath(each) for each in gained]),
             )
 
     def _without(self, level: Level, text: str) -> Loss:
         return Loss(level, f"service {self._name} would start without the data that it has {text}")
+
+
+def _how_to_name(mount: Mount, name: str) -> str:
+    """Say what gives a mount's volume this name, if the mount tells the volume's key in a Compose file."""
+    stack = stack_in(mount.volume_options.labels) if mount.volume_options else ""
+    key = mount.source.removeprefix(f"{stack}_")
+    if not stack or key == mount.source or "." in key:
+        return ""
+    return f" (write `name: {json.dumps(name)}` under `volumes.{key}`)"
 
 
 def _other_drivers(nodes: DataNodes, old: Service | None, new: Service) -> Iterator[str]:
@@ -288,7 +346,7 @@ def _anonymous(view: View, old: Service, new: Service) -> Iterator[Loss]:
         )
 
 
-def _renamed(view: View, new: Service, left_out: Collection[Service]) -> Iterator[str]:
+def _renamed(view: View, new: Service, left_out: Collection[Service]) -> Iterator[Loss]:
     """Yield the volumes that are named after a service whose place a new one seems to take.
 
     That has left the stack, and ran the same image or, where that is not known any more, had the same path.
@@ -296,6 +354,7 @@ def _renamed(view: View, new: Service, left_out: Collection[Service]) -> Iterato
     name, stack, mounts = new.spec.name, stack_in(new.spec.labels), _by_path(new.spec)
     own = [str(path) for path, each in mounts.items() if each.source == anonymous_name(name, each.target)]
     had: dict[str, tuple[str, str]] = {}
+    paths: set[DataPath] = set()
     for old in (
         each for each in left_out if _program(each.spec.task_template) == _program(new.spec.task_template)
     ):
@@ -304,16 +363,21 @@ def _renamed(view: View, new: Service, left_out: Collection[Service]) -> Iterato
         for source in (*filter(nodes.has_content, private), *nodes.used):
             if source in private or (source not in nodes.before and not source.startswith("/")):
                 had[source] = old.spec.name, nodes.where(source)
+                paths |= nodes.paths_in(source)
     for claim in view.all(DataClaim) if stack and is_guarded(new.spec.labels) else ():
         if claim.stack == stack and claim.service_name != name and _was_twin(view, claim, new.spec, own):
             had[claim.source] = claim.service_name, claim.hostname
+            paths.add(DataPath(node_id=claim.node_id, source=claim.source))
     mounted = DataNodes(view, None, new).after if had else {}
     for source, (former, where) in sorted(had.items()):
         successor = name + source.removeprefix(former)
         if source not in mounted and not any(holds(view, each) for each in view.claims_on(successor)):
-            yield (
-                f"without the data of service {former}, if it takes its place: volume {source} on {where} is "
-                "named after that. Keep the service's name, or mount that volume by its name"
+            yield Loss(
+                Level.WARNED,
+                f"service {name} would start without the data of service {former}, if it takes its place: "
+                f"volume {source} on {where} is named after that. Keep the service's name, or mount that "
+                "volume by its name",
+                frozenset(each for each in paths if each.source == source) or None,
             )
 
 

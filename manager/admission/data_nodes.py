@@ -8,6 +8,7 @@ from cluster.extensions.failover import AFTER
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, ReplicatedVolume, Service
 from cluster.objects.replicated_volume import VOLUME_LEASES
+from cluster.protocol.diagnosis import DataPath
 from cluster.spec import ContainerSpec, Mount
 from cluster.states import Availability
 from cluster.volumes.local_data import last_use, local_volumes
@@ -70,6 +71,11 @@ class DataNodes:
         return ", ".join(
             sorted(hostname(self._view, id) for id in ids or list(self.used.get(name, ())))[:MAX_TOLD]
         )
+
+    def paths_in(self, name: str, path: str = ".") -> frozenset[DataPath]:
+        """Return a path in a local volume or folder, on each node that may have data in that."""
+        node_ids = {*self.used.get(name, ()), *(node.id for node in self._holders.get(name, ()))}
+        return frozenset(DataPath(node_id=id, source=name, path=path) for id in node_ids)
 
     def _local(self, *, kept: bool) -> Iterator[tuple[str, Mount, list[Node]]]:
         """Yield the local volumes with content that stay mounted, or are new, if nothing holds the tasks."""

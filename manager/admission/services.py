@@ -5,7 +5,7 @@ A rule that needs the store is a line in `_VALIDATORS`; those that need only the
 rollback is the orchestrator's, and is never refused.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from enum import Flag, auto
 from typing import NamedTuple
 
@@ -19,6 +19,7 @@ from cluster.extensions.registry import label_warnings
 from cluster.log_drivers.options import log_warnings
 from cluster.objects import Endpoint, Node, Service
 from cluster.objects.formats import AFFINITY_GROUPS, REPLICATED_VOLUMES
+from cluster.protocol.diagnosis import DataPath
 from cluster.spec import EndpointSpec, ServiceSpec
 from cluster.validation.combinations import precedence_warnings
 from cluster.validation.handover import claims
@@ -118,6 +119,7 @@ def admit(
     refuse_empty_volumes: bool = False,
     planned: bool = False,
     from_shoal: bool = False,
+    vacant: Collection[DataPath] = (),
 ) -> Admitted:
     """Return the service that a write of `spec` makes of `old`, or creates with `new_id`. `now` in ns.
 
@@ -155,7 +157,7 @@ def admit(
         warnings += (". ".join(each) for each in inner_volumes(tx, new))
         if not (with_stack or planned):
             warnings += check_data(
-                unscoped(tx), old, new, allow=allow_empty_volumes, refuse=refuse_empty_volumes
+                unscoped(tx), old, new, allow=allow_empty_volumes, refuse=refuse_empty_volumes, vacant=vacant
             )
     if old is not None:
         new = with_problems(tx, old, new, now)

@@ -1,12 +1,12 @@
 """The API's handlers reach the manager's parts through these protocols."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from aiohttp import web
 
 from cluster.objects import Cluster
-from cluster.protocol.diagnosis import ClusterDiagnosis, NodeReport, TraceQuery
+from cluster.protocol.diagnosis import ClusterDiagnosis, DataPath, NodeReport, TraceQuery
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.seams import Clock, Random
 from cluster.telemetry.tracing import Tracer
@@ -57,6 +57,9 @@ class Agents(Protocol):
 
     async def access_logs(self, node_ids: Sequence[str], tail: int) -> Mapping[str, NodeReport | None]:
         """Have nodes send the last lines of their access logs; only on the leader."""
+
+    async def vacant(self, paths: Collection[DataPath]) -> frozenset[DataPath]:
+        """Ask the nodes which of these paths hold no data; only the leader gets answers."""
 
     def last_used(self) -> Mapping[str, int]:
         """Return when each user made the latest request to any node (Unix time, ns); only on the leader."""

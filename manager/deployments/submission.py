@@ -1,7 +1,7 @@
 """A wanted stack is planned, checked and stored here. From then on it is the controller's."""
 
 import hashlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -15,6 +15,7 @@ from cluster.ids import new_id
 from cluster.objects import Deployment, DeploymentStep, Service, StackRemoval
 from cluster.objects.deployment import DeploymentStatus, RemovalPhase, StepAction, StepKind, StepState
 from cluster.objects.formats import DEPLOYMENTS
+from cluster.protocol.diagnosis import DataPath
 from cluster.rbac import Caller, UserRole
 from cluster.seams import SECOND, Clock, Random
 from cluster.spec import Placement, ServiceSpec
@@ -64,6 +65,8 @@ class Planned:
     left_out: list[Service]
     restore_point_lines: list[str]
     obstacles: list[Refusal]
+    at_stake: frozenset[DataPath] = frozenset()
+    vacant: frozenset[DataPath] = frozenset()
 
 
 async def plan(
@@ -76,6 +79,7 @@ async def plan(
     wanted: WantedStack,
     restores: int = 0,
     earlier: Sequence[DeploymentStep] = (),
+    find_vacant: Callable[[Collection[DataPath]], Awaitable[frozenset[DataPath]]] | None = None,
 ) -> Planned:
     """Plan a deployment, while the manager goes on with other work. Raises ShoalError."""
     check_allows(view, DEPLOYMENTS)
@@ -107,10 +111,20 @@ async def plan(
     context = Context(deployment, clock.now(), rng)
     planner = await pace.compute(partial(Planner, view, context, caller, wanted, earlier), size)
     await pace.run(planner.run())
-    return await pace.compute(partial(_planned, view, deployment, wanted, planner), size)
+    judge = partial(_planned, view, deployment, wanted, planner)
+    planned = await pace.compute(judge, size)
+    if planned.at_stake and find_vacant is not None and (vacant := await find_vacant(planned.at_stake)):
+        return await pace.compute(partial(judge, vacant), size)
+    return planned
 
 
-def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: Planner) -> Planned:
+def _planned(
+    view: View,
+    deployment: Deployment,
+    wanted: WantedStack,
+    planner: Planner,
+    vacant: frozenset[DataPath] = frozenset(),
+) -> Planned:
     """Return what a planner has made, with the data that it would lose."""
     stack, restores = deployment.stack, deployment.restores
     present, last = services_of(view, stack), newest(view, stack)
@@ -121,7 +135,7 @@ def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: P
     whole_stack = wanted.prune or not (wanted.partial or wanted.as_docker or wanted.backup)
     left_out = [each for each in present if whole_stack and each.spec.name not in in_files]
     judged = () if wanted.backup else written
-    losses = planned_losses(view, planner.view, judged, left_out)
+    losses = planned_losses(view, planner.view, judged, left_out, vacant)
     empty = [each for level, each in losses if level is Level.EMPTY]
     told = [each.message for level, each in losses if level is not Level.EMPTY]
     told += (*unmounted(planner.view, left_out), *planner.warnings)
@@ -144,6 +158,8 @@ def _planned(view: View, deployment: Deployment, wanted: WantedStack, planner: P
         left_out,
         point_lines,
         list(_obstacles(view, stack, wanted)),
+        at_stake=paths_at_stake(view, planner.view, judged, left_out) if losses else frozenset(),
+        vacant=vacant,
     )
 
 

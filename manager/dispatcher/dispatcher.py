@@ -12,7 +12,7 @@ from cluster.errors import Unavailable
 from cluster.ids import new_id
 from cluster.objects import Node, Task
 from cluster.protocol.csi import Order, Outcome
-from cluster.protocol.diagnosis import ClusterDiagnosis, NodeReport, TraceQuery
+from cluster.protocol.diagnosis import ClusterDiagnosis, DataPath, NodeReport, TraceQuery
 from cluster.protocol.log_search import LOG_SEARCH
 from cluster.protocol.messages import (
     Hello,
@@ -215,6 +215,11 @@ class Dispatcher(ControlLoop):
             return {}
         sessions = [term.sessions[id] for id in node_ids if id in term.sessions]
         return await term.inquiries.diagnoses.access_logs(sessions, tail)
+
+    async def vacant(self, paths: Collection[DataPath]) -> frozenset[DataPath]:
+        """Ask the nodes which of these paths hold no data; only the leader gets answers."""
+        term = self._term
+        return await term.inquiries.diagnoses.vacant(term.sessions, paths) if term else frozenset()
 
     def last_used(self) -> Mapping[str, int]:
         """Return when each user made the latest request to any node (Unix time, ns)."""

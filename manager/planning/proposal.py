@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from cluster.errors import ErrorCode, ShoalError
 from cluster.ids import new_id
 from cluster.objects import Config, Network, Secret, Service
+from cluster.protocol.diagnosis import DataPath
 from cluster.rbac import SHOAL, Caller
 from cluster.seams import Random
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
@@ -47,6 +48,8 @@ class Applied(msgspec.Struct):
     warnings: list[str] = []
     left_out: list[Service] | None = None
     """A deployment's files no longer have these services. A mere proposal has None."""
+    vacant: frozenset[DataPath] = frozenset()
+    """The nodes have found no data at these paths."""
 
 
 class Refused(msgspec.Struct, frozen=True, rename="pascal"):

@@ -6,11 +6,12 @@ from itertools import filterfalse
 
 from cluster import earlier_messages
 from cluster.objects import Node, ReplicatedVolume, Service, Task, Volume
+from cluster.protocol.diagnosis import DataPath
 from cluster.spec import TaskSpec
 from cluster.states import TaskState
 from cluster.values.stack_label import STACK
 from cluster.volumes.local_data import SET_ASIDE, local_volumes
-from manager.admission.data_loss import Level, losses, shown
+from manager.admission.data_loss import Level, at_stake, losses, shown
 from manager.data.location import is_bound
 from manager.orchestrator.orchestrator import runs_everywhere
 from manager.orchestrator.snapshot import age
@@ -24,15 +25,29 @@ _EVERYWHERE = frozenset(("/", "/dev", "/etc", "/proc", "/run", "/sys", "/tmp", "
 
 
 def planned_losses(
-    before: View, after: View, ids: Collection[str], left_out: Collection[Service] = ()
+    before: View,
+    after: View,
+    ids: Collection[str],
+    left_out: Collection[Service] = (),
+    vacant: Collection[DataPath] = (),
 ) -> list[tuple[Level, Refused]]:
     """Return the data that these services would go without. `left_out` are no longer in the files."""
     planned = []
     for new in filter(None, (after.get(Service, id) for id in ids)):
         placed = [task.node_id for task in after.tasks_of_service(new.id) if not task.desired_state.stops]
-        for each in losses(before, before.get(Service, new.id), new, placed, left_out):
+        for each in losses(before, before.get(Service, new.id), new, placed, left_out, vacant):
             planned.append((each.level, Refused("service", new.spec.name, each.message)))
     return planned
+
+
+def paths_at_stake(
+    before: View, after: View, ids: Collection[str], left_out: Collection[Service] = ()
+) -> frozenset[DataPath]:
+    """Return the paths that decide whether these services would go without any data."""
+    services = filter(None, (after.get(Service, id) for id in ids))
+    return at_stake(
+        [each for new in services for each in losses(before, before.get(Service, new.id), new, (), left_out)]
+    )
 
 
 def emptied(before: View, after: View, ids: Collection[str]) -> list[Refused]:

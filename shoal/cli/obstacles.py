@@ -21,6 +21,11 @@ class Obstacles:
     def __bool__(self) -> bool:
         return bool(self._errors)
 
+    @property
+    def has_overrides(self) -> bool:
+        """Tell whether the refusal will end with a command, which must then have all that it needs."""
+        return any(each.overrides for each in self._errors)
+
     def add(self, *errors: ShoalError) -> None:
         """Note refusals. `ShoalError.unless` names the flag that overrides one."""
         self._errors += errors

@@ -228,7 +228,7 @@ class Preparation:
         """Raise one ShoalError for all that is in the way, with the question that nobody could answer."""
         choices = self._choices
         would_ask = choices.asks_scripts and not (choices.yes or choices.dry_run)
-        if self._obstacles and would_ask and not sys.stdin.isatty():
+        if self._obstacles.has_overrides and would_ask and not sys.stdin.isatty():
             self._obstacles.add(no_terminal())
         self._obstacles.check()
 

@@ -21,7 +21,7 @@ from manager.explain.addresses import stack_warnings
 from manager.planning import Outcome, Proposal, Simulation, outcome
 from manager.planning.proposal import Applied, proposing, verdicts
 from manager.planning.sentences import plan_lines
-from manager.planning.volumes import emptied, not_shared
+from manager.planning.volumes import emptied, not_shared, paths_at_stake
 from manager.rbac import Visible
 from manager.rbac.changes import checking
 from manager.rbac.scoped import scoped
@@ -54,6 +54,8 @@ async def make_plan(request: web.Request) -> web.Response:
     if who.stacks:  # others may ask what a change would do that takes a higher role
         await steps.run(checking(tx, who))
     after = (await _committed(steps, tx, now)) if tx.changes() else before
+    if paths := await steps.compute(partial(paths_at_stake, before, after, applied.services), after.effort):
+        applied.vacant = await access.agents.vacant(paths)
     simulation = await simulation_of(request, after)
     check_tasks(simulation, applied)
     return answer(await simulated_outcome(access, before, simulation, applied, who.stacks))

@@ -83,7 +83,15 @@ async def _deploy(
         submission.check_free(view, stack, wanted)
     earlier = (back.release.restores or back.release.number, back.steps) if back else (0, ())
     planned = await submission.plan(
-        access.store, access.clock, access.rng, view, stack, caller(request), wanted, *earlier
+        access.store,
+        access.clock,
+        access.rng,
+        view,
+        stack,
+        caller(request),
+        wanted,
+        *earlier,
+        find_vacant=access.agents.vacant,
     )
     if dry_run:
         if planned.obstacles and not strict_flag(request, "gather"):  # earlier clients would overlook them
@@ -132,7 +140,7 @@ async def _preview(request: web.Request, planned: submission.Planned, irreversib
 async def _outcome(request: web.Request, planned: submission.Planned) -> dict[str, object]:
     """Return where the controllers would take the state after the plan's writes. Raises InvalidArgument."""
     access, applied = request.app[ACCESS], Applied(warnings=list(planned.deployment.warnings))
-    applied.left_out = planned.left_out
+    applied.left_out, applied.vacant = planned.left_out, planned.vacant
     for step in planned.steps:
         if step.object_kind is StepKind.SERVICE:
             resumes = step.action is StepAction.KEEP and step.state is StepState.PENDING

@@ -3,7 +3,7 @@
 import base64
 import binascii
 import logging
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from functools import partial
 
 import msgspec
@@ -17,6 +17,7 @@ from cluster.engine_json import service_json
 from cluster.errors import InvalidArgument
 from cluster.ids import new_id
 from cluster.objects import Network, Node, Service, Task
+from cluster.protocol.diagnosis import DataPath
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.sent_objects import sent_objects
@@ -135,12 +136,15 @@ def admitted(
     old: Service | None,
     origin: Origin = Origin.USER,
     new_id: str = "",
+    vacant: Collection[DataPath] = (),
 ) -> Admitted:
     """Admit a request's write, with what its header or label says about empty volumes. Raises ShoalError."""
     now, asked = request.app[ACCESS].clock.now(), request.headers.get(HEADER)
     from_shoal = asked is not None or LEASE in request.headers
     spec, consent = split_consent(spec)
-    attempt = partial(admit, tx, spec, old, now, origin=origin, new_id=new_id, from_shoal=from_shoal)
+    attempt = partial(
+        admit, tx, spec, old, now, origin=origin, new_id=new_id, from_shoal=from_shoal, vacant=vacant
+    )
     try:
         return attempt(allow_empty_volumes=asked == ALLOW, refuse_empty_volumes=asked == REFUSE)
     except DataLoss as refusal:
@@ -167,11 +171,17 @@ async def update_service(request: web.Request) -> web.Response:
     auth = registry_auth(request)
     origin = Origin.ROLLBACK if rollback == "previous" else Origin.USER
 
-    def update(tx: Transaction) -> list[str]:
+    def update(tx: Transaction, vacant: Collection[DataPath] = ()) -> list[str]:
         old = find_service(tx, request.match_info["id"])
-        return updated(request, tx, spec, old, index, auth, origin)
+        return updated(request, tx, spec, old, index, auth, origin, vacant)
 
-    return answer({"Warnings": await writes(request).update_retrying(update) or None})
+    try:
+        warnings = await writes(request).update_retrying(update)
+    except DataLoss as refusal:
+        if not (vacant := await request.app[ACCESS].agents.vacant(refusal.at_stake)):
+            raise
+        warnings = await writes(request).update_retrying(lambda tx: update(tx, vacant))
+    return answer({"Warnings": warnings or None})
 
 
 def updated(
@@ -182,10 +192,11 @@ def updated(
     version: int,
     auth: str,
     origin: Origin = Origin.USER,
+    vacant: Collection[DataPath] = (),
 ) -> list[str]:
     """Write a service that was read at `version`, and return the warnings. Raises ShoalError."""
     request.app[ACCESS].store.check_version(old, version)
-    service, warnings, _ = admitted(request, tx, spec, old, origin)
+    service, warnings, _ = admitted(request, tx, spec, old, origin, vacant=vacant)
     if origin is Origin.USER:
         service = replace(service, sent_objects=sent_objects(spec.task_template))
     else:

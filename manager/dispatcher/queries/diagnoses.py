@@ -14,6 +14,7 @@ from cluster.protocol.diagnosis import (
     HUNG_SECONDS,
     Answer,
     ClusterDiagnosis,
+    DataPath,
     NodeDiagnosis,
     NodeReport,
     TraceQuery,
@@ -104,6 +105,17 @@ class Diagnoses:
     async def access_logs(self, sessions: Sequence[Session], tail: int) -> dict[str, NodeReport | None]:
         """Have nodes send the last lines of their access logs; None for one that does not answer."""
         return await self._ask_only(sessions, access_log=tail)
+
+    async def vacant(
+        self, sessions: Mapping[str, Session], paths: Collection[DataPath]
+    ) -> frozenset[DataPath]:
+        """Return those of the paths of which their own nodes say that they hold no data."""
+        node_ids = sorted({each.node_id for each in paths} & sessions.keys())
+        able = [sessions[id] for id in node_ids if sessions[id].diagnosis]
+        reports = await self._ask_only(able, data_paths=tuple(paths)) if able else {}
+        return frozenset(
+            each for id, report in reports.items() if report for each in report.vacant if each.node_id == id
+        )
 
     async def _ask_only(self, sessions: Sequence[Session], **fields: Any) -> dict[str, NodeReport | None]:
         """Ask for these fields of a request, without probes or checks; return the reports by node id."""

@@ -170,7 +170,7 @@ def roll_back(
     obstacles = Obstacles()
     obstacles.add_reported(plan.refusals)
     note_preview(obstacles, plan, allow_empty=wanted.allow_empty_volumes)
-    if obstacles and not (yes or dry_run or sys.stdin.isatty()):
+    if obstacles.has_overrides and not (yes or dry_run or sys.stdin.isatty()):
         obstacles.add(no_terminal())
     obstacles.check()
     if dry_run:

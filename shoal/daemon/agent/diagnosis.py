@@ -18,6 +18,7 @@ from cluster.errors import ShoalError, Unavailable
 from cluster.protocol.diagnosis import (
     HUNG_SECONDS,
     ClusterDiagnosis,
+    DataPath,
     Meet,
     NodeFinding,
     NodeReport,
@@ -30,6 +31,7 @@ from netplane.plane import NetPlane
 from shoal.daemon.manager.proxy import ManagerProxy
 from shoal.daemon.membership import Membership, MembershipStore
 from worker.api.http import add_route, answer
+from worker.volumes.store import Volume
 
 log = logging.getLogger("shoal.daemon.agent.diagnosis")
 
@@ -43,8 +45,14 @@ class NodeExaminer:
     """The examiner runs this node's checks. It implements `worker.agent.diagnosis.Examiner`."""
 
     def __init__(
-        self, network: NetPlane, data_root: Path, membership: Membership, run_dir: Path | None = None
+        self,
+        network: NetPlane,
+        data_root: Path,
+        membership: Membership,
+        run_dir: Path | None = None,
+        volumes: Callable[[], list[Volume]] = list,
     ) -> None:
+        self._node_id, self._volumes = membership.node_id, volumes
         self._network = network
         port = int(membership.listen_address.rpartition(":")[2])
         self._place = (
@@ -60,6 +68,8 @@ class NodeExaminer:
             return await self._trace(request.trace)
         if request.access_log:
             return await self._access_log(request.access_log)
+        if request.data_paths:
+            return await self._vacant(request.data_paths)
         seconds = 0.9 * HUNG_SECONDS if request.in_steps else LOOK_SECONDS
         looking = asyncio.create_task(self._findings(seconds)) if request.examine else None
         try:
@@ -91,6 +101,12 @@ class NodeExaminer:
         except ShoalError as error:
             return NodeReport(refused=str(error))
         return NodeReport(trace=msgspec.to_builtins(trace))
+
+    async def _vacant(self, paths: tuple[DataPath, ...]) -> NodeReport:
+        from worker.runtime.mounts.vacancy import vacant_paths
+
+        own = [each for each in paths if each.node_id == self._node_id]
+        return NodeReport(vacant=await asyncio.to_thread(vacant_paths, own, self._volumes()))
 
     async def _access_log(self, count: int) -> NodeReport:
         try:

@@ -160,7 +160,9 @@ class AgentRunner:
             data_path_address=membership.data_path_address,
             clock=clock,
             trust_root=self._store.trust_root,
-            examiner=NodeExaminer(engine.network, engine.data_root, membership, engine.network.run_dir),
+            examiner=NodeExaminer(
+                engine.network, engine.data_root, membership, engine.network.run_dir, engine.volumes.all
+            ),
             meter=self._count,
             visited=self._network.visited,
             carry_out=engine.csi.carry_out,

@@ -1,7 +1,7 @@
 """The API on a store of its own: one manager that always leads, without Raft, sockets or processes."""
 
 import random
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from typing import Any
 
 from aiohttp import web
@@ -9,7 +9,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from msgspec.structs import replace
 
 from cluster.objects import LATER_KINDS, EngineDescription, Node, NodeDescription, NodeStatus, StoreObject
-from cluster.protocol.diagnosis import NodeReport, TraceQuery
+from cluster.protocol.diagnosis import DataPath, NodeReport, TraceQuery
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.seams import Clock, SystemClock
 from cluster.spec import ClusterSpec
@@ -46,6 +46,7 @@ class LoneManager:
         self.removed: list[str] = []
         self.left: set[str] = set()
         self.known = Observed()
+        self.vacant_paths: set[tuple[str, str]] = set()
         self.access_reports: dict[str, NodeReport] = {}
         self.traced: list[tuple[str, TraceQuery]] = []
         self.report: NodeReport | None = None
@@ -103,6 +104,9 @@ class LoneManager:
 
     async def access_logs(self, node_ids: Sequence[str], tail: int) -> dict[str, NodeReport]:
         return {id: self.access_reports[id] for id in node_ids if id in self.access_reports}
+
+    async def vacant(self, paths: Collection[DataPath]) -> frozenset[DataPath]:
+        return frozenset(each for each in paths if (each.source, each.path) in self.vacant_paths)
 
     def last_used(self) -> dict[str, int]:
         return {}

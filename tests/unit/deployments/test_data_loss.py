@@ -121,6 +121,40 @@ async def test_other_changes_pass(live: Live, old: list[Json], new: list[Json]) 
     assert await update(live, db(*new)) == (200, {"Warnings": None})
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "path"),
+    [
+        ([volume()], [volume(), tmpfs("/d/in")], "in"),
+        ([volume(Subpath="a")], [volume(Subpath="a"), tmpfs("/d/in")], "a/in"),
+        ([volume()], [volume("shop_new")], "."),
+    ],
+)
+async def test_nothing_is_lost_where_the_node_finds_nothing(
+    live: Live, old: list[Json], new: list[Json], path: str
+) -> None:
+    await live.deploy(db(*old), Defaults="plain")
+    live.api.manager.vacant_paths = {("shop_data", "elsewhere")}
+    assert (await update(live, db(*new)))[0] == 409
+    live.api.manager.vacant_paths = {("shop_data", path)}
+    preview = await live.api.ok("POST", f"{PATH}?dry-run=true&simulate=true", {"Services": [db(*new)]})
+    assert preview["EmptyVolumes"] == preview["Outcome"]["EmptyVolumes"] == []
+    assert await update(live, db(*new)) == (200, {"Warnings": None})
+
+
+async def test_every_replica_s_volume_must_have_nothing(live: Live) -> None:
+    own = volume(f"shop_data-{OWN}")
+    await live.deploy(db(own, replicas=2), Defaults="plain")
+    await live.deploy(db(own, replicas=1))
+    live.api.manager.vacant_paths = {("shop_data-1", "in")}
+    assert (await update(live, db(own, tmpfs("/d/in"))))[0] == 409
+
+
+async def test_a_volume_that_was_never_used_has_nothing_to_hide(live: Live) -> None:
+    unused = volume(Labels={STACK: "shop"})
+    await live.deploy(db(unused, replicas=0), Defaults="plain")
+    assert await update(live, db(unused, tmpfs("/d/in"))) == (200, {"Warnings": None})
+
+
 async def test_another_volume_with_data_passes_with_a_warning(live: Live) -> None:
     await fill(live, "shop_restored")
     await live.deploy(db(volume()), Defaults="plain")

@@ -77,6 +77,11 @@ def seed_volumes(config: ContainerConfig, contents: Path, tell: Callable[[str], 
             _Volume(volume, targets[volume], tell).seed(service, files)
 
 
+def unedited_copies(volume: Path) -> set[PurePosixPath]:
+    """Return the seeded files of a volume that still equal their configs. Raises OSError."""
+    return set(_Volume(volume, PurePosixPath(), lambda _: None).unedited())
+
+
 def _local_volume(point: MountPoint) -> Path | None:
     plain = point.driver == "local" and not point.subpath and not point.options_of_volume
     return point.source if point.kind is MountKind.VOLUME and plain else None
@@ -105,6 +110,14 @@ class _Volume:
             finally:  # a rollback must know what a failed start has changed
                 if copies != before:
                     self._save({name: copy for name, copy in copies.items() if copy != _NO_COPY})
+
+    def unedited(self) -> Iterator[PurePosixPath]:
+        copies = read_or_report(self._record, json_of(dict[str, _Copy]), "its seeded files count as data")
+        for name, copy in (copies or {}).items():
+            path = PurePosixPath(name)
+            with suppress(FileNotFoundError), self._folder_of(path, create=False) as folder:
+                if not _is_edited(folder, path.name, copy):
+                    yield path
 
     def _save(self, copies: Mapping[str, _Copy]) -> None:
         write_durably(self._record, msgspec.json.encode(copies), 0o600)
