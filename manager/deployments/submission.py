@@ -41,7 +41,7 @@ from manager.deployments.releases import (
 from manager.deployments.restarts import is_only_restarted
 from manager.deployments.restore_points.planning import plan_restore_point
 from manager.deployments.steps import kind_of
-from manager.planning.volumes import planned_losses, unmounted
+from manager.planning.volumes import paths_at_stake, planned_losses, unmounted
 from manager.stacks.defaults import begin_defaults, deploys_safely, opt_out_warnings, settle_defaults
 from manager.stacks.restoring import restore_remembered
 from manager.store import Store, Transaction, View
