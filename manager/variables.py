@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from cluster.api.stacks.marks import is_proven, joined
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Stack
 from cluster.objects.formats import VARIABLES
@@ -52,6 +53,8 @@ def _with_values(stack: Stack, values: dict[str, str], marks: Sequence[str]) -> 
     setting a value from another folder must not give that folder the stack."""
     project = stack.project
     if not project.origin:
+        if is_proven(marks, project.marks):  # a shallow clone knows fewer marks than a complete one
+            marks = joined(marks, project.marks)
         project = replace(project, marks=(tuple(marks) or project.marks) if values else ())
     return replace(stack, variables=values, project=project)
 

@@ -5,6 +5,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
+from cluster.api.stacks.checkout import Checkout
 from cluster.errors import Conflict
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
 
@@ -107,6 +108,7 @@ class Removal(_Message, frozen=True):
 class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     """A stack is wanted with these objects, by their full names.
 
+    With a `Checkout`, another project's stack is refused. `CommitTime` is in seconds since 1970.
     `Prune` removes its other services, except those in `Spare`. Without `Defaults`, a new stack gets the safe
     ones, and another keeps what it has. `AsDocker` resumes paused updates, restarts no failed service, and
     waits for a crashing one, as `stack deploy` does. `Backup` is for an admin's restore from the backup of
@@ -128,6 +130,8 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     as_docker: bool = False
     commit: _Short = ""
     subject: _Short = ""
+    commit_time: Annotated[int, msgspec.Meta(ge=0, le=1 << 62)] = 0
+    checkout: Checkout | None = None
     backup: _Short = ""
     remembered: str = ""
     partial: bool = False
@@ -274,6 +278,16 @@ class Refusal(_Message, frozen=True):
         return Conflict(self.message).unless(self.flag)
 
 
+class RunningCommit(_Message, frozen=True):
+    """A stack runs this commit, as `Release`. Deploying the later commit `ConfirmedBy` changed nothing."""
+
+    name: str
+    subject: str = ""
+    time: int = 0
+    release: int = 0
+    confirmed_by: str = ""
+
+
 class Preview(_Message, frozen=True):
     """A deployment would take these steps, which `Lines` tell people.
 
@@ -297,4 +311,5 @@ class Preview(_Message, frozen=True):
     running: int = 0
     expiry: str = ""
     corrects: bool = False
+    running_commit: RunningCommit | None = None
     obstacles: list[Refusal] = []

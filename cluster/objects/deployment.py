@@ -86,6 +86,10 @@ class Deployment(StoreObject, frozen=True):
     """Its writes have the rights of this caller, as `Caller.header` gives it."""
     commit: str = ""
     subject: str = ""
+    commit_time: int = 0
+    """The commit was made so many seconds after 1970; 0: unknown."""
+    confirmed_by: str = ""
+    """A deployment of this later commit found nothing to change."""
     request: str = ""
     """The client chose this id, so that a repeated request starts no second deployment."""
     digest: str = ""

@@ -182,6 +182,8 @@ ROUTES = (
         "workloads.deployments:list_addresses",
     ),
     Route("GET", "/shoal/stacks/{stack}", VIEWER, Where.LOCAL, "workloads.stacks:inspect_stack"),
+    Route("GET", "/shoal/stacks", VIEWER, Where.LOCAL, "workloads.stacks:list_stacks"),
+    Route("POST", "/shoal/stacks/{stack}/verdict", VIEWER, Where.LOCAL, "workloads.stacks:judge_checkout"),
     Route("GET", _VARIABLES, VIEWER, Where.LOCAL, "workloads.variables:list_names"),
     Route("GET", _VARIABLES + "/values", DEPLOYER, Where.LOCAL, "workloads.variables:list_values"),
     Route("POST", _VARIABLES, DEPLOYER, Where.LEADER, "workloads.variables:update"),

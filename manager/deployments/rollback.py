@@ -53,6 +53,7 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
         spare=[each.spec.name for each in services_of(view, stack) if each.spec.name not in added],
         defaults="safe" if release.safe else "plain",
         commit=release.commit,
+        commit_time=release.commit_time,
         subject="" if release.backup else release.subject,  # a rollback restores no backup
         expires=expiry.as_wanted(view, stack),
         **request,

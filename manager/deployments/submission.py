@@ -25,6 +25,7 @@ from manager.admission.data_loss import Level
 from manager.data.upgrades import interruption_warnings, steps_setting_up, upgrading_task
 from manager.deployments import expiry
 from manager.deployments.context import Context
+from manager.deployments.judging.commits import confirm_commit
 from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.earlier_images import downgrade_warnings, with_earlier_images
 from manager.deployments.judging.way_out import way_out
@@ -42,6 +43,7 @@ from manager.deployments.restarts import is_only_restarted
 from manager.deployments.restore_points.planning import plan_restore_point
 from manager.deployments.steps import kind_of
 from manager.planning.volumes import paths_at_stake, planned_losses, unmounted
+from manager.stacks import ownership
 from manager.stacks.defaults import begin_defaults, deploys_safely, opt_out_warnings, settle_defaults
 from manager.stacks.restoring import restore_remembered
 from manager.store import Store, Transaction, View
@@ -96,6 +98,7 @@ async def plan(
         user=caller.name,
         caller=caller.header(),
         commit=wanted.commit,
+        commit_time=wanted.commit_time,
         subject=wanted.subject,
         request=wanted.id,
         digest=await pace.compute(partial(_digest, wanted), size),
@@ -226,6 +229,7 @@ def _repeated(releases: Sequence[Deployment], steps: Sequence[DeploymentStep]) -
 def _digest(wanted: WantedStack) -> str:
     services = [replace(each, spec=_without_platforms(each.spec), written=None) for each in wanted.services]
     same = replace(wanted, id="", revision="", timeout=0, supersede=False, services=services)
+    same = replace(same, checkout=None, commit_time=0)  # another clone, or an earlier client, wants the same
     return hashlib.sha256(msgspec.json.encode(same, order="deterministic")).hexdigest()
 
 
@@ -309,6 +313,7 @@ async def submit(store: Store, planned: Planned, wanted: WantedStack, now: int) 
     deployment = planned.deployment
     writes = [
         partial(_begin, deployment, wanted, now),
+        *ownership.introductions(planned.before, deployment, wanted.checkout),
         *(partial(Transaction.create, obj=step) for step in planned.steps),
         partial(_start, deployment),
     ]
@@ -333,19 +338,22 @@ def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transactio
     begin_defaults(tx, deployment)
     restore_remembered(tx, deployment.stack, wanted)
     _append(tx, deployment, now)
+    ownership.claim(tx, deployment, wanted.checkout)
     expiry.renew(tx, deployment, wanted.expires, now)
 
 
 async def renew(store: Store, planned: Planned, wanted: WantedStack, now: int) -> None:
-    """Store the expiry of a deployment that changes nothing else. Raises Conflict or Unavailable."""
+    """Store the facts of a deployment that changes no object. Raises Conflict or Unavailable."""
 
     def write(tx: Transaction) -> None:
         check_free(tx, planned.deployment.stack, wanted)
         restore_remembered(tx, planned.deployment.stack, wanted)
+        ownership.claim(tx, planned.deployment, wanted.checkout)
+        confirm_commit(tx, planned.deployment.stack, wanted)
         settle_defaults(tx, planned.deployment, DeploymentStatus.DEPLOYED)
         expiry.renew(tx, planned.deployment, wanted.expires, now)
 
-    await store.batch([write])
+    await store.batch([write, *ownership.introductions(planned.before, planned.deployment, wanted.checkout)])
 
 
 def record_reversion(tx: Transaction, id: str, stack: str, version: int, user: str, now: int) -> None:

@@ -149,15 +149,16 @@ class Run(Preparation):
         self.stage = "writing"
         again(self._lease.check)
         if changes or not again(lambda: self._is_settled(stack)):
-            anew = self._choices.take_over or not self._services()
             options = replace(self._options, paused=again(lambda: self._paused(stack)))
             with self._lease.fencing():
-                again(lambda: self._write_record(anew=anew))
+                again(self._write_record)
                 Rollout(self._engine, stack, options, self._lease.check, self._others(stack)).run(result)
             if result.status is Status.DEPLOYED and not changes:
                 result.status = Status.UNCHANGED
         else:
             again(lambda: check_untouched(self._engine, self._namespace, self._stored))
+            if self._choices.take_over:
+                again(self._write_record)
             result.status = Status.UNCHANGED
         self._conclude(stack, changes)
 

@@ -1,6 +1,7 @@
 """Every command learns here which project, environment and stack it is about."""
 
 import os
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -12,15 +13,17 @@ from shoal.cli.session import Session, environment_option
 from shoal.client.stacks.namespace import Namespace
 
 if TYPE_CHECKING:
+    from cluster.api.stacks.checkout import Checkout, NameSource, Purpose
     from shoal.compose.project.environments import Environment
     from shoal.compose.project.loading import Project
 
 __all__ = [
+    "check_owner",
     "environment",
     "environment_option",
     "folder",
-    "kept_values",
     "load",
+    "name_source",
     "own_name",
     "project_options",
     "stack_name",
@@ -80,7 +83,9 @@ def stack_name(session: Session, *, patterns: bool = False) -> str:
     the stack of that name is another project's."""
     stack = own_name(session, patterns=patterns)
     if not session.project.name and session.project.checked != stack:
-        _check_identity(session, stack)
+        from cluster.api.stacks.checkout import Purpose
+
+        check_owner(session, stack, Purpose.USE, lambda checkout: _with_services(session, checkout))
         session.project.checked = stack
     return stack
 
@@ -102,7 +107,8 @@ def own_name(session: Session, *, patterns: bool = False) -> str:
 
 def load(session: Session, *, safe: bool = False) -> "Project":
     """Load the folder's project with its environment's files and values. Raises ShoalError."""
-    from shoal.client.stacks import deployments
+    from cluster.api.stacks.checkout import Purpose
+    from shoal.client.stacks import deployments, variables
     from shoal.compose.project.loading import load_project
     from shoal.deploy.implied import implied_file
 
@@ -113,8 +119,10 @@ def load(session: Session, *, safe: bool = False) -> "Project":
         _check_declared(session)
 
     def kept(stack: str) -> dict[str, str]:
-        shared = kept_values(session, named.shared) if named and named.shared else {}
-        values = shared | kept_values(session, stack)
+        shared = variables.read(session.engine, named.shared)[0] if named and named.shared else {}
+        values = shared | variables.read(session.engine, stack)[0]
+        if values and not (chosen.name or chosen.deploying or chosen.checked == stack):
+            check_owner(session, stack, Purpose.READ_VALUES)
         if named and not (
             named.declared or named.is_production or named.override or named.env_files or values
         ):
@@ -154,22 +162,43 @@ def folder(session: Session) -> Path:
         return Path.cwd()
 
 
-def kept_values(session: Session, stack: str) -> dict[str, str]:
-    """Return the values that the cluster keeps for a stack. They outlive it, so they have marks of their own.
+def name_source(session: Session) -> "NameSource":
+    """Return what gives the stack its name. Raises InvalidArgument."""
+    from cluster.api.stacks.checkout import NameSource
+    from shoal.compose.project.discovery import PROJECT_NAME, discover
+    from shoal.compose.project.stack_name import documents, readable_variables
+    from shoal.compose.syntax.node import Remarks
 
-    Raises Conflict if another repository has set them, unless the user has named the stack.
+    chosen, named = session.project, environment(session)
+    if chosen.name or (named and named.stack not in (named.project, f"{named.project}-{named.name}")):
+        return NameSource.USER
+    discovered = discover(
+        Path.cwd(), chosen.files, chosen.env_files, os.environ, Remarks(), readable_variables
+    )
+    if discovered.variables.get(PROJECT_NAME):
+        return NameSource.USER
+    is_named = any("name" in root.items for path in discovered.files for root in documents(path))
+    return NameSource.FILE if is_named else NameSource.FOLDER
+
+
+def check_owner(
+    session: Session,
+    stack: str,
+    purpose: "Purpose",
+    completed: "Callable[[Checkout], Checkout]" = lambda checkout: checkout,
+) -> None:
+    """Raise Conflict or NoEnvironment if the managers object to this folder's acting on a stack.
+
+    `completed` adds the facts that they need if the folder's marks leave a doubt.
     """
-    from shoal.client.stacks import variables
-    from shoal.deploy.identity import is_another_repository, origin_of
+    from shoal.deploy.checkout import ownership
 
-    values, marks = variables.read(session.engine, stack)
-    if marks and not session.project.name and is_another_repository(origin_of(folder(session)).marks, marks):
-        raise Conflict(
-            f"the values of stack {stack} were set from another repository, so nothing was done. Give this "
-            f"project another name, or see them with `shoal env ls -p {stack}`. `shoal env set -p {stack}` "
-            "in this folder makes them this project's"
-        )
-    return values
+    place = folder(session)
+    checkout = ownership.checkout_of(place, stack, environment(session))
+    _, verdict = ownership.judged(session.engine, stack, place, checkout, purpose, completed)
+    if verdict.needs_environment:
+        raise NoEnvironment(verdict.objections[0])
+    ownership.check(verdict, session.project.files)
 
 
 def cluster_of(session: Session) -> tuple[str | None, str | None]:
@@ -185,34 +214,17 @@ def cluster_of(session: Session) -> tuple[str | None, str | None]:
     return own
 
 
-def _check_identity(session: Session, stack: str) -> None:
-    from shoal.client.engine.errors import Denied
-    from shoal.client.observing import list_services
-    from shoal.compose.project.merged import images_of
-    from shoal.deploy.identity import Record, origin_of
+def _with_services(session: Session, checkout: "Checkout") -> "Checkout":
+    from msgspec.structs import replace
 
-    namespace, named = Namespace(stack), environment(session)
-    services = list_services(session.engine, namespace.filter)
-    record = Record(session.engine, namespace, origin_of(folder(session)), named)
-    if not services and not record.has_left_data:
-        return
-    if (stored := record.environment) and not named:
-        raise NoEnvironment(f"stack {stack} is environment {stored}: add -e {stored}")
-    if record.is_known:
-        return
+    from shoal.client.engine.errors import Denied
+    from shoal.compose.project.merged import images_of
+
     try:
         project = load(session)
+        return replace(checkout, services=images_of(project), named=project.has_name)
     except (InvalidArgument, Denied):  # broken files, or values that a viewer may not read, hinder nobody
-        return
-    try:
-        Record(session.engine, namespace, origin_of(project.folder), named).check(
-            images_of(project), services, named=project.has_name
-        )
-    except Conflict as error:
-        raise Conflict(
-            f"stack {stack} seems to be another project than this folder's, so nothing was done. If you "
-            f"mean that stack, name it: `shoal compose -p {stack} …`, or `--project-name {stack}`"
-        ) from error
+        return checkout
 
 
 def _check_single(named: "Environment") -> None:

@@ -7,7 +7,9 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 import click
+import msgspec
 
+from cluster.api.stacks.checkout import NameSource, Purpose, Verdict
 from cluster.errors import Conflict, InvalidArgument
 from cluster.values.cluster_images import reference_of
 from shoal.cli.obstacles import Obstacles, no_terminal
@@ -30,8 +32,8 @@ from shoal.compose.stack import Stack
 from shoal.deploy.addresses import dns_warnings
 from shoal.deploy.bases import base_changes
 from shoal.deploy.building import build_images, missing_copies, taken_files, taken_secrets
+from shoal.deploy.checkout import ownership
 from shoal.deploy.context import Listing
-from shoal.deploy.identity import Record, check_env_files, origin_of
 from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_secrets
 from shoal.deploy.kept_volumes import with_image_volumes
@@ -41,6 +43,7 @@ from shoal.deploy.refusals import check_plan
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Result, Status
 from shoal.deploy.selection import builds_for, part_of, with_counts
+from shoal.earlier import project_config
 from shoal.stack.failovers import failover_warnings
 from shoal.stack.images import ALWAYS, NEVER
 from shoal.stack.secret_commands import with_values
@@ -76,6 +79,7 @@ class Choices:
     """The stack is removed so many ns after this deployment, whatever the files say."""
     allow_expiry: bool = False
     no_backup: bool = False
+    name_source: NameSource = NameSource.USER
 
 
 class Preparation:
@@ -96,7 +100,8 @@ class Preparation:
         self._engine, self._project, self._choices = engine, project, choices
         self._result, self._show, self._warn = result, show, warn
         self._namespace = Namespace(project.name)
-        self._record = Record(engine, self._namespace, origin_of(project.folder), project.environment)
+        self._checkout = ownership.checkout_of(project.folder, project.name, project.environment)
+        self._verdict = Verdict()
         self._lease = Lease(engine, project.name, eprint)
         self._registries = Registries(engine, Credentials.usual(), ask=choices.resolve != NEVER)
         self._image_volumes = ImageVolumes(engine, self._namespace, self._registries)
@@ -142,20 +147,36 @@ class Preparation:
         whole = outline if self._part is None else project.stack(dict.fromkeys(project.builds, UNBUILT))
         wanted = {each.name: "" if each.name in project.builds else each.image for each in whole.services}
         wanted |= dict.fromkeys(project.inactive, "")
-        if not self._choices.take_over:
-            with self._obstacles.gathering():
-                again(lambda: self._record.check(wanted, self._services(), named=project.has_name))
-            with self._obstacles.gathering():
-                again(lambda: check_env_files(self._engine, project))
+        self._check_owner(wanted)
         builds = project.builds if self._part is None else builds_for(project.builds, self._part)
         if not builds:
             return outline
+        if self._verdict.objections:  # nobody should wait for a build to hear this
+            self._check_obstacles()
         previews = project.environment.previews if project.environment else ""
         images = again(
             lambda: build_images(self._engine, project.name, builds, eprint, self._listed, previews)
         )
         self._result.warnings += again(lambda: missing_copies(self._engine, images.values()))
         return replace(self._stack(images), secrets=outline.secrets)
+
+    def _check_owner(self, services: dict[str, str]) -> None:
+        """Note an obstacle if the managers don't take the stack for this project's."""
+        project, choices = self._project, self._choices
+        checkout = msgspec.structs.replace(
+            self._checkout,
+            services=services,
+            named=project.has_name,
+            name_source=choices.name_source,
+            env_files=() if project.environment else tuple(each.name for each in project.env_files),
+            take_over=choices.take_over,
+        )
+        self._checkout, self._verdict = again(
+            lambda: ownership.judged(self._engine, project.name, project.folder, checkout, Purpose.DEPLOY)
+        )
+        self._result.warnings += self._verdict.warnings
+        with self._obstacles.gathering():
+            ownership.check(self._verdict)
 
     def _listed(self, services: str, listing: Listing) -> None:
         if taken := taken_files(listing, self._project.foreign_files):
@@ -241,9 +262,10 @@ class Preparation:
         if not click.confirm(question, err=True):
             raise Conflict("nothing was changed")
 
-    def _write_record(self, *, anew: bool) -> None:
+    def _write_record(self) -> None:
+        """Record the project where no deployment's request can carry the checkout to the managers."""
         self._lease.check()
-        self._record.write(anew=anew)
+        project_config.claim(self._engine, self._project.name, self._checkout)
 
     def _present(
         self, stack: Stack, deployed: list[ServiceJson], specs: list[SpecJson], plan: PlanJson
@@ -252,7 +274,7 @@ class Preparation:
         result, project = self._result, self._project
         images = {spec["Name"]: spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in specs}
         left = (*self._left(stack, deployed), *self._bases(deployed, images))
-        notes = dict.fromkeys((*project.notes, *stack.warnings, *left))
+        notes = dict.fromkeys((*self._verdict.notes, *project.notes, *stack.warnings, *left))
         result.notes = [note for note in notes if note not in project.warnings]
         self._planned, self._warned = specs, []
         self._warned = [

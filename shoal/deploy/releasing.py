@@ -29,8 +29,8 @@ from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
 from shoal.deploy.blanked import ADVICE, blanked
 from shoal.deploy.blanked import FLAG as ALLOW_UNSET
+from shoal.deploy.checkout.commits import commit_of, compare
 from shoal.deploy.following import News, follow, no_line, stack_lines
-from shoal.deploy.identity import commit_of
 from shoal.deploy.preparation import DEPLOY, NOTHING, Choices, Preparation, again
 from shoal.deploy.refusals import note_preview
 from shoal.deploy.result import Planned, Result, Status
@@ -140,6 +140,8 @@ class Releasing(Preparation):
             defaults=cast("Literal['', 'safe', 'plain']", project.defaults),
             commit=self._commit.name,
             subject=self._commit.subject,
+            commit_time=self._commit.time if self._knows_stacks else 0,
+            checkout=self._checkout if self._knows_stacks else None,
             timeout=timeout_of(choices.timeout if choices.has_timeout else None),
             allow_empty_volumes=choices.allow_empty_volumes,
             supersede=True,
@@ -182,6 +184,10 @@ class Releasing(Preparation):
         changes = any(step.action not in ("keep", "pull") for step in preview.steps)
         self._note_services(preview)
         result.plan = [*(preview.lines if changes else [NOTHING]), *_obstacles(outcome)]
+        if changes:  # otherwise even an old commit undoes nothing
+            commits, warnings = compare(self._project.folder, self._commit, preview.running_commit)
+            result.plan = [*commits, *result.plan]
+            result.warnings += warnings
         result.plan += again(lambda: list(self._stopped_runs(outcome, deployed)))
         result.plan += [preview.expiry] if preview.expiry else []
         if not self._safe and not self._project.defaults:
@@ -260,9 +266,9 @@ class Releasing(Preparation):
 
     def _post(self, wanted: WantedStack) -> Release:
         again(self._lease.check)
-        anew = self._choices.take_over or not self._services()
         with self._lease.fencing(), activity("the managers are storing the deployment"):
-            again(lambda: self._write_record(anew=anew))
+            if not self._knows_stacks:
+                again(self._write_record)
             self.stage = "posting"
             return deployments.post(self._engine, self._project.name, wanted, eprint)
 

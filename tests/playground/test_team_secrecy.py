@@ -145,6 +145,7 @@ def bodies(ids):
         + [{"Remove": [id]} for id in ids["services"]],
         "/shoal/services/batch": [{"Writes": [{"Spec": each}]} for each in services],
         "/shoal/stacks/{}/deployments": [{"Services": [{"Spec": each}]} for each in services],
+        "/shoal/stacks/{}/verdict": [{"Checkout": {"TakeOver": True}, "Purpose": "deploy"}],
         "/shoal/stacks/{}/lease": [{"ID": "lease"}],
         "/shoal/stacks/{}/removal": [{"Volumes": True}],
         "/shoal/data/abandon": [{"Sources": ["bank_data"]}, {"Node": "host1", "To": "host1"}],

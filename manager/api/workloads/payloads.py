@@ -6,6 +6,7 @@ and POST /shoal/versions for several names at once.
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import chain
 from typing import Generic, TypeVar
 
 import msgspec
@@ -30,6 +31,7 @@ from manager.api.caller import caller, writes
 from manager.api.pacing import list_answer
 from manager.api.reads import state
 from manager.api.versions import check_templating
+from manager.stacks import earlier_clients
 from manager.store import ChangeTooLarge, Transaction, View
 from manager.versions import kept_labels
 from manager.versions.payloads import (
@@ -90,7 +92,10 @@ class Payloads(Generic[_Payload, _Spec]):
         shown = (
             self._shown_to(request, each) if _listed(each, filters) else None for each in view.all(self.kind)
         )
-        return await list_answer(request, shown)
+        names, labels = filters.get("name", ()), filters.get("label", ())
+        posing = earlier_clients.listed_configs(view, names, labels) if self.kind is Config else []
+        of_stacks = (config_json(each) for each in posing if _listed(each, filters))
+        return await list_answer(request, chain(shown, of_stacks))
 
     async def inspect(self, request: web.Request) -> web.Response:
         """GET /secrets/{id}."""
@@ -102,8 +107,14 @@ class Payloads(Generic[_Payload, _Spec]):
         spec = await body(request, self.spec)
         check_templating(spec.templating, kind, api_version(request))
         id, labelled = new_id(access.rng), replace(spec, labels=kept_labels(None, spec.labels))
-        await writes(request).update_retrying(lambda tx: add_payload(tx, labelled, id))
-        return answer({"ID": id}, status=201)
+
+        def add(tx: Transaction) -> str:
+            if earlier_clients.absorb(tx, spec):
+                return spec.name
+            add_payload(tx, labelled, id)
+            return id
+
+        return answer({"ID": await writes(request).update_retrying(add)}, status=201)
 
     async def update(self, request: web.Request) -> web.Response:
         """POST /secrets/{id}/update."""
@@ -111,6 +122,8 @@ class Payloads(Generic[_Payload, _Spec]):
         spec = await body(request, self.spec)
 
         def relabel(tx: Transaction) -> None:
+            if request.match_info["id"] == spec.name and earlier_clients.absorb(tx, spec):
+                return
             request.app[ACCESS].store.check_version(old := self._named(tx, request), index)
             tx.update(_relabelled(old, spec))
 

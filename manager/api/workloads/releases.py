@@ -25,6 +25,7 @@ from manager.api.workloads.deployments import stack_in
 from manager.api.workloads.plan import check_tasks, simulated_outcome, simulation_of
 from manager.api.workloads.services import checked_credential
 from manager.deployments import expiry, submission
+from manager.deployments.judging.commits import running_commit
 from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.survey import final_standing
 from manager.deployments.plan_text import plan_lines
@@ -122,6 +123,9 @@ async def _preview(request: web.Request, planned: submission.Planned, irreversib
     deployment = planned.deployment
     simulates = strict_flag(request, "simulate") and not planned.refusals
     lines = await computed(request, planned.after, partial(plan_lines, planned.steps))
+    running = running_commit(planned.before, deployment.stack)
+    if deployment.restores and running and deployment.commit not in ("", running.name):
+        lines = [printable(f"Commit: {running.name} → {deployment.commit}"), *lines]
     return Preview(
         revision=revision(planned.before, deployment.stack),
         safe=deployment.safe,
@@ -132,6 +136,7 @@ async def _preview(request: web.Request, planned: submission.Planned, irreversib
         empty_volumes=planned.empty_volumes,
         warnings=list(deployment.warnings),
         restores=deployment.restores,
+        running_commit=running,
         irreversible=irreversible,
         outcome=await _outcome(request, planned) if simulates else None,
     )

@@ -1,15 +1,22 @@
 """/shoal/stacks shows what the cluster remembers of its stacks."""
 
+from functools import partial
+
 from aiohttp import web
 
 from cluster.api.documented import documented
+from cluster.api.request import body
+from cluster.api.stacks.checkout import Question, Verdict
 from cluster.api.stacks.stored import StoredStack
 from cluster.objects import Stack
 from cluster.rbac import UserRole
 from manager.api.answer import answer
+from manager.api.caller import caller
+from manager.api.pacing import computed
 from manager.api.reads import read
 from manager.api.workloads.deployments import stack_in
-from manager.stacks.records import read_stack
+from manager.stacks import ownership
+from manager.stacks.records import all_stacks, read_stack
 
 
 @documented(returns=StoredStack)
@@ -17,6 +24,23 @@ async def inspect_stack(request: web.Request) -> web.Response:
     """Inspect what the cluster remembers of a stack, without the values of its variables."""
     name = stack_in(request, UserRole.VIEWER)
     return answer(_shown(read_stack((await read(request)).view, name)))
+
+
+@documented(returns=list[StoredStack])
+async def list_stacks(request: web.Request) -> web.Response:
+    """List the stacks that have services, kept values or left data."""
+    view, who = (await read(request)).view, caller(request)
+    stacks = await computed(request, view, partial(all_stacks, view))
+    return answer([_shown(each) for each in stacks if who.may_use(each.id)])
+
+
+@documented(body=Question, returns=Verdict)
+async def judge_checkout(request: web.Request) -> web.Response:
+    """Ask whether a stack belongs to the project of a checkout. This changes nothing."""
+    name, asked = stack_in(request, UserRole.VIEWER), await body(request, Question)
+    view = (await read(request)).view
+    judge = partial(ownership.verdict, view, name, caller(request), asked.checkout, asked.purpose)
+    return answer(await computed(request, view, judge))
 
 
 def _shown(stack: Stack) -> StoredStack:

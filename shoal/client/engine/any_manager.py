@@ -91,7 +91,8 @@ class AnyManager(Engine):
         try:
             return self._at_a_manager(send, body)
         except Unreachable as error:
-            if method != "GET" or isinstance(error, _NoManager):
+            is_read = method == "GET" or path.endswith("/verdict")  # its question needs a body
+            if not is_read or isinstance(error, _NoManager):
                 raise
             with self._lock:
                 self._move(str(error))

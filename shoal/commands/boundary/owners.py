@@ -6,13 +6,15 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from cluster.api.stacks.identity import environment_conflict
 from cluster.errors import NotFound
 from cluster.extensions.storage.data import SHARED
 from cluster.values.stack_label import STACK
 from shoal.client.engine.errors import Denied, NotAManager, OlderEngine
 from shoal.client.engine.requests import Engine, Json
+from shoal.client.stacks.stored import environments
 from shoal.compose.project.environments import PRODUCTION, Environment, Environments
-from shoal.deploy.identity import is_elsewhere, recorded_environments
+from shoal.earlier import project_config
 
 
 class Owned(NamedTuple):
@@ -42,7 +44,8 @@ class Owners:
     @cached_property
     def _recorded(self) -> dict[str, str]:
         with suppress(NotFound, Denied, NotAManager, OlderEngine):
-            return recorded_environments(self.engine)
+            recorded = environments(self.engine)
+            return project_config.environments(self.engine) if recorded is None else recorded
         return {}
 
     @cached_property
@@ -52,7 +55,11 @@ class Owners:
     def _environment(self, stack: str) -> str:
         recorded = self._recorded.get(stack)
         if stack == self._own.stack:
-            if self._deploying or recorded is None or not is_elsewhere(self._own, recorded):
+            if (
+                self._deploying
+                or recorded is None
+                or not environment_conflict(self._own.project, self._own.name, stack, recorded)
+            ):
                 return self._own.name
             return recorded or PRODUCTION[0]
         if name := recorded or self._project.of_stack(stack):

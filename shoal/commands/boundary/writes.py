@@ -74,7 +74,9 @@ def _unfinished_restore(owners: Owners, _: Write) -> list[Owned] | None:
     return owners.stack_with_volumes(name) if kind == "stack" else None
 
 
-_READS = r"/shoal/(plan|rollback/plan|cluster/backup|backup/(dump|list)|volumes/[^/]+/verify)"
+_READS = (
+    r"/shoal/(plan|rollback/plan|cluster/backup|backup/(dump|list)|volumes/[^/]+/verify|stacks/[^/]+/verdict)"
+)
 _OF_THE_CLUSTER = (
     r"/swarm/(init|join|update|unlock)|/nodes/.+|/images/(create|load)|/shoal/(cluster/finalize"
     r"|backup(/runs|/setup)?|networks/rotate-keys|certificates/retry|(ingress|notifications|users|web)(/.+)?)"

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from cluster.api.stacks.marks import OF_REPOSITORY, kind_of
 from cluster.errors import InvalidArgument
 from cluster.values import text_file
 from shoal.cli.forms import Group, flag, many, one, options
@@ -43,13 +44,14 @@ def set_values(session: Session, pairs: tuple[str, ...], files: tuple[str, ...])
     asked = [each for each in pairs if "=" not in each]
     if asked and len(pairs) > 1:  # `NAME VALUE`, or a value with a blank and without quotes
         raise InvalidArgument("write NAME=VALUE, with quotes around blanks; only a single NAME is asked for")
-    given = _of_files(session, here.kept_values(session, stack), files) | {name: _ask(name) for name in asked}
+    kept, _ = variables.read(session.engine, stack)
+    given = _of_files(session, kept, files) | {name: _ask(name) for name in asked}
     given |= dict(each.split("=", 1) for each in pairs if "=" in each)
     if not given:
         raise InvalidArgument(
             "there is nothing to set: give NAME=VALUE, or --from-file with a file that has some"
         )
-    marks = [each for each in origin_of(here.folder(session)).marks if not each.startswith("folder:")]
+    marks = [each for each in origin_of(here.folder(session)).marks if kind_of(each) in OF_REPOSITORY]
     variables.update(session.engine, stack, given, marks=marks)
     _report(session, stack, f"Set {', '.join(given)}")
 
@@ -61,7 +63,6 @@ def set_values(session: Session, pairs: tuple[str, ...], files: tuple[str, ...])
 def remove(session: Session, names: tuple[str, ...]) -> None:
     """Remove variables."""
     stack = here.stack_name(session, patterns=True)
-    here.kept_values(session, stack)
     variables.update(session.engine, stack, {}, names)
     _report(session, stack, f"Removed {', '.join(names)}")
 
@@ -77,7 +78,7 @@ def list_variables(session: Session, values: bool, quiet: bool, form: str) -> No
     own, named = here.stack_name(session, patterns=True), here.environment(session)
     rows: dict[str, dict[str, str]] = {}
     for stack in [named.shared, own] if named and named.shared else [own]:
-        kept = here.kept_values(session, stack) if values else {}
+        kept = variables.read(session.engine, stack)[0] if values else {}
         for name in kept if values else variables.names(session.engine, stack):
             rows[name] = {"Name": name, "Stack": stack} | ({"Value": kept[name]} if values else {})
     listed = [rows[name] for name in sorted(rows)]

@@ -2,9 +2,12 @@
 
 import time
 from collections.abc import Collection, Sequence
+from functools import partial
 
 import click
+from msgspec.structs import replace
 
+from cluster.api.stacks.checkout import Checkout, Purpose
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.extensions.autoscaling import scaling
 from shoal.cli.forms import Command, flag, options
@@ -23,9 +26,9 @@ from shoal.commands.project.advice import compose_line
 from shoal.commands.project.deployed import Deployed
 from shoal.commands.project.unsupported import no_dry_run, no_stop_timeout, refused
 from shoal.commands.stacks.volumes import remove_stacks, unused_volumes
-from shoal.deploy.identity import Record, origin_of
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.selection import check_one_writer, replica_counts
+from shoal.earlier import project_config
 
 _POLL_SECONDS = 0.2
 _services = click.argument("names", metavar="[SERVICE…]", nargs=-1)
@@ -162,13 +165,14 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
         return
     environment = here.environment(session)
     is_preview = bool(environment and environment.shared)
-    record = Record(session.engine, deployed.namespace, origin_of(here.folder(session)))
     if volumes and not (is_preview or session.project.name):
-        record.check_proven()
-        _check_declared(session, stack)
+        here.check_owner(
+            session, stack, Purpose.DELETE_DATA, partial(_with_undeclared_volumes, session, stack)
+        )
+    services = list(deployed.services.values())
     try:
-        with record.kept(
-            list(deployed.services.values()), lambda: not is_preview and _has_data(session, stack), eprint
+        with project_config.kept(
+            session.engine, stack, services, lambda: not is_preview and _has_data(session, stack)
         ):
             remove_stacks(
                 session, [stack], volumes=volumes, yes=yes, wait=True, variables=volumes and is_preview
@@ -186,18 +190,14 @@ def _has_data(session: Session, stack: str) -> bool:
         return error.status != NotFound.status  # an older manager, or dockerd
 
 
-def _check_declared(session: Session, stack: str) -> None:
-    """Raise Conflict for a volume that no service uses and no file has: another project may have left it."""
+def _with_undeclared_volumes(session: Session, stack: str, checkout: Checkout) -> Checkout:
+    """Report the volumes that no service uses and no file has. A drain's copy counts as its original."""
     if not (unused := unused_volumes(session, stack)):
-        return
+        return checkout
     project = here.load(session)
     own = (*project.volume_prefixes, *(f"{stack}_{key}." for key in project.service_keys))
-    if foreign := [str(each) for each in unused if not f"{each.name}/".startswith(own)]:
-        raise Conflict(
-            f"stack {stack} has data that these files don't declare: {', '.join(foreign)}. Another project "
-            "of this name may have left it, so nothing was changed. "
-            f"`shoal stack rm --volumes {stack}` deletes all"
-        )
+    undeclared = (each for each in unused if not f"{each.set_aside_from or each.name}/".startswith(own))
+    return replace(checkout, undeclared_volumes=tuple(map(str, undeclared)))
 
 
 def _post(deployed: Deployed, name: str, verb: str, **query: object) -> bool:

@@ -2,12 +2,15 @@
 
 import traceback
 from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 import click
 import msgspec
 
 from cluster.api.deployments import PLAIN, SAFE
+from cluster.api.stacks.checkout import TAKE_OVER, Checkout, Purpose
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.values.quantities import lifetime
 from shoal.cli.forms import flag
@@ -18,12 +21,11 @@ from shoal.cli.signals import exit_on_signals
 from shoal.cli.typed_command import with_command
 from shoal.client.stacks import deployments
 from shoal.client_side.run import Run
-from shoal.commands.here import load, project_options
+from shoal.commands.here import check_owner, load, name_source, own_name, project_options
 from shoal.compose.project.loading import Project
 from shoal.deploy.addresses import address_lines
 from shoal.deploy.blanked import FLAG as ALLOW_UNSET
 from shoal.deploy.following import print_failure
-from shoal.deploy.identity import FLAG as TAKE_OVER
 from shoal.deploy.preparation import Choices, Preparation, again
 from shoal.deploy.releasing import Releasing, is_safe
 from shoal.deploy.result import Result, Status
@@ -80,7 +82,7 @@ def _lifetime(text: str) -> int:
 @flag("--dry-run", "Build and show the plan, but change no service")
 @flag("--json as_json", "Print only the result on standard output, as JSON")
 @flag("--prune --remove-orphans", "Remove services that the files no longer have")
-@flag(TAKE_OVER, "Go on although the stack seems to be another project")
+@flag(TAKE_OVER, "Make the stack this project's, with its values and volumes")
 @flag("--force-recreate", "Replace the tasks of services that have not changed, too")
 @flag("-d --detach", "Return as soon as the cluster has the deployment")
 @flag(ALLOW_UNSET, "Go on although a variable that is not set blanks a running value")
@@ -130,7 +132,8 @@ def deploy(
     try:
         with exit_on_signals():
             session.engine.get("/nodes")  # a wrong address, or an engine without a cluster, is not retried
-            project = load(session)
+            project = _loaded(session, choices)
+            choices = replace(choices, name_source=name_source(session))
             result.stack = project.name
             if releases := again(lambda: deployments.releases(session.engine, project.name)):
                 read = load(session, safe=True) if is_safe(project, releases) else project
@@ -162,6 +165,22 @@ def deploy(
         if as_json:
             print_json(msgspec.to_builtins(result))
     return code
+
+
+def _loaded(session: Session, choices: Choices) -> Project:
+    """Load the project. If values are missing because the stack is the wrong one, say that instead."""
+
+    def completed(checkout: Checkout) -> Checkout:
+        return msgspec.structs.replace(
+            checkout, name_source=name_source(session), take_over=choices.take_over
+        )
+
+    try:
+        return load(session)
+    except InvalidArgument:
+        with suppress(InvalidArgument):  # the files may not even give a name
+            check_owner(session, own_name(session), Purpose.DEPLOY, completed)
+        raise
 
 
 def _check_client_side(project: Project, choices: Choices) -> None:

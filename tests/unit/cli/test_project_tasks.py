@@ -66,7 +66,7 @@ def test_refusals(line: str, status: int, sentence: str, shop: Shop, run: Run) -
     result = run("compose", *shlex.split(line))
     assert result.status == status, result.err
     assert sentence in result.err, result.err
-    assert not [call for call in shop.engine.calls if call.method != "GET"]
+    assert all(call.method == "GET" or call.path.endswith("/verdict") for call in shop.engine.calls)
 
 
 def test_a_one_off_needs_its_dependencies_running(shop: Shop, run: Run) -> None:

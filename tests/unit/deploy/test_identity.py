@@ -7,9 +7,11 @@ from unittest.mock import Mock
 
 import pytest
 
+from cluster.api.stacks.marks import is_another, merged
 from shoal.client.stacks.namespace import Namespace
-from shoal.deploy import identity
-from shoal.deploy.identity import Record, is_another, merged, origin_of, repository_of
+from shoal.deploy.identity import origin_of, repository_of
+from shoal.earlier import project_config
+from shoal.released.project_record import Record
 
 BLOG = {"web": "ghost:5", "db": "postgres:17"}
 WIKI = {"web": "wiki:2", "db": "postgres:17"}
@@ -98,8 +100,9 @@ def test_a_stored_query_is_the_same_project_and_is_replaced(
     mark = f"remote:{hashlib.sha256(name.encode()).hexdigest()[:16]}"
     labels = {"project.marks": mark, "project.origin": f"the repository {name}"}
     config = {"ID": "c", "Version": {"Index": 1}, "Spec": {"Labels": labels}}
-    monkeypatch.setattr(identity, "find", lambda *_: config)
-    engine = Mock()
+    monkeypatch.setattr(project_config, "find", lambda *_: config)
+    monkeypatch.setattr(project_config.variables, "read", lambda *_: ({}, []))
+    engine = Mock(**{"get.return_value": []})
     record = Record(engine, Namespace("shop"), origin_of(tmp_path / "app"))
     record.check({"web": ""}, [{"Spec": {"Name": "shop_web"}}])
     record.write(anew=False)

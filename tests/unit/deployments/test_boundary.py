@@ -5,9 +5,11 @@ import re
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from cluster.errors import Conflict
-from cluster.objects import Secret, Service
+from cluster.objects import Secret, Service, Stack
+from cluster.objects.stacks.project import ProjectIdentity
 from shoal.cli.session import ProjectChoice, Session
 from tests.compatibility.routes import node_app, routes_of
 from tests.unit.deployments.command_line import Shell
@@ -128,7 +130,8 @@ async def test_other_folders_and_files_are_no_way_around(shoal, live, tmp_path, 
     assert (await shoal("-e staging stack rm shop")).code
     Path("compose.yml").write_text("name: blog\nservices: {}")
     await refused(shoal, "staging", "stack rm shop", "production")
-    await allowed(shoal, "", "config rm shop_shoal.project")
+    unrecorded = replace(live.view.get(Stack, "shop"), project=ProjectIdentity(), environment="")
+    await live.store.update(lambda tx: tx.update(unrecorded))
     await refused(shoal, "staging", "stack rm shop", "production")
     assert live.view.by_name(Service, "shop_web")
 

@@ -10,7 +10,7 @@ from cluster.api.deployments import MAX_BYTES
 from cluster.objects import Deployment, Secret, Service
 from manager.api.app import MAX_BODY
 from manager.serving.guard import Bounds
-from shoal.deploy.identity import commit_of
+from shoal.deploy.checkout.commits import commit_of
 from tests.unit.deployments.command_line import Ended, Shell
 from tests.unit.deployments.live import PATH, Live
 
@@ -204,12 +204,12 @@ async def test_a_stack_beyond_one_request_is_deployed_by_the_client(shoal: Shell
 
 
 def test_a_commit_is_marked_if_its_files_have_changed(tmp_path: Path) -> None:
-    assert commit_of(tmp_path) == ("", "")
+    assert commit_of(tmp_path) == ("", "", 0)
     (tmp_path / "file").write_text("one")
     git = ["git", "-C", str(tmp_path), "-c", "user.name=a", "-c", "user.email=a@example.com"]
     for arguments in (["init", "-q"], ["add", "file"], ["commit", "-qm", "Open the shop"]):
         subprocess.run([*git, *arguments], check=True)
-    name, subject = commit_of(tmp_path)
+    name, subject, _ = commit_of(tmp_path)
     (tmp_path / "file").write_text("other")
     assert (subject, commit_of(tmp_path).name) == ("Open the shop", f"{name}-dirty")
 

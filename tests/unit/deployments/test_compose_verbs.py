@@ -508,7 +508,9 @@ async def test_down_deletes_no_unused_volume_that_the_files_lack(shoal: Shell, m
     ended = await shoal("compose down -v -y")
     assert ended.code == 1, ended.err
     assert "don't declare: volume shop_pg2 on n1. " in ended.err, ended.err
-    left.pop()
+    left[-1] = StackVolume(
+        "shop_pg-moved-20260102-120000-0000", "n2", "local", "shop", set_aside_from="shop_pg"
+    )
     assert "volume shop_pg on n1 will be deleted" in (await shoal("compose down -v -y")).err
 
 

@@ -286,20 +286,23 @@ async def test_values_are_their_repositorys_before_and_after_their_stack(shoal, 
         "env rm DB",
         "env ls --values",
     ):
-        assert "set from another repository" in await refused(shoal, line)
+        assert "seems to be another project" in await refused(shoal, line)
     await ok(shoal, "env set -p shop DB=theirs")
-    await ok(shoal, DEPLOY)
+    await shoal.follow(await shoal(DEPLOY))
     assert variables_of(live, "shop")["DB"] == "theirs"
 
 
 async def test_a_likeness_is_not_enough_to_delete_data(shoal, live, tmp_path, monkeypatch):
+    monkeypatch.setattr("shoal.commands.stacks.volumes._look_up", lambda *_: [])  # shoald would list them
     await ok(shoal, DEPLOY)
     (tmp_path / "copy").mkdir()
     monkeypatch.chdir(tmp_path / "copy")
     write(**{"compose.yml": SHOP, ".env": ""})
     await ok(shoal, "compose ps")
-    assert "was deployed from" in await refused(shoal, "compose down -v -y")
+    refusal = await shoal("compose down -v -y")
+    assert "was deployed from" in refusal.err
     assert variables_of(live, "shop")["DB"] == "live"
+    await shoal.follow(refusal)
 
 
 async def test_an_included_file_does_not_fall_back_to_productions_values(shoal, live):

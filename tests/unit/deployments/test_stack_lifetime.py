@@ -176,7 +176,8 @@ async def test_variables_outlive_a_stack_and_show_nowhere(
     await remove(live, Volumes=True)
     await live.run(1)
     assert "hunter2" not in repr([shown, list(live.view.all(AuditRecord)), list(map(vars, caplog.records))])
-    kept = Stack(id="shop", variables={"KEY": "hunter2"}, project=ProjectIdentity(marks=PROJECT.marks))
+    owner = replace(PROJECT, removed_services={"web": ""})
+    kept = Stack(id="shop", variables={"KEY": "hunter2"}, project=owner)
     assert unstamped(read_stack(live.view, "shop")) == kept
     assert all_stacks(Visible().of(live.view, ("bank",))) == []
 

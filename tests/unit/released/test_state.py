@@ -22,6 +22,7 @@ from cluster.objects import (
     Variables,
 )
 from cluster.objects.formats import NEWEST_FORMAT
+from cluster.objects.stacks.project_config import RECORD
 from cluster.seams import SECOND, SystemClock
 from manager.backup.file import read_backup
 from manager.backup.restore import ManagerAddresses, restore
@@ -32,7 +33,6 @@ from manager.stacks.migration import migrate
 from manager.stacks.records import all_stacks
 from manager.store import Store, Transaction, View
 from manager.store.format import cluster_format
-from shoal.deploy.identity import RECORD
 from tests.support.released_state import PAGE, PASSPHRASE, PASSWORDS, SECRET, WORDS, WORKING
 from tests.support.releases import FORMATS, FOURTH, RELEASES, THIRD, since
 from tests.unit.released.record_state import STATE

@@ -1,0 +1,252 @@
+"""One rule says whether a stack, with its services, kept values and left data, is a checkout's. Pure.
+
+The managers apply it. A client does so itself only where the managers are of a release up to 0.3.0.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from cluster.api.stacks import marks
+from cluster.api.stacks.checkout import TAKE_OVER, Checkout, NameSource, Purpose, Verdict
+from cluster.earlier_messages import repository_without_query
+from cluster.objects.stacks.project import ProjectIdentity
+
+_PRODUCTION = ("", "production", "prod")
+"""These environments run as the stack that has the project's own name."""
+_MAX_NAMED = 8
+
+
+@dataclass(frozen=True)
+class Holding:
+    """A stack holds this for its project. `running` has the images by service."""
+
+    name: str
+    project: ProjectIdentity
+    environment: str
+    running: Mapping[str, str]
+    has_values: bool
+
+    @property
+    def services(self) -> Mapping[str, str]:
+        """Return the services that run, or else those that have left data."""
+        return self.running or self.project.removed_services or {}
+
+    @property
+    def is_empty(self) -> bool:
+        """Tell whether there is nothing that another project could damage or read."""
+        return not self.services and not self.has_values
+
+    @property
+    def marks(self) -> tuple[str, ...]:
+        """Return the marks. Up to 0.2.0, that of a remote included its token, which may have changed."""
+        if repository := repository_without_query(self.project.origin):
+            return (*self.project.marks, marks.mark(marks.REMOTE, repository))
+        return self.project.marks
+
+    @property
+    def origin(self) -> str:
+        """Return the origin, without such a token."""
+        repository = repository_without_query(self.project.origin)
+        return f"the repository {repository}" if repository else self.project.origin
+
+
+Holdings = Mapping[str, Holding]
+
+
+def judge(checkout: Checkout, purpose: Purpose, stack: Holding, others: Holdings) -> Verdict:
+    """Decide whether a checkout may act on a stack. `others` are the other stacks that its user may use."""
+    if purpose is Purpose.DEPLOY:
+        return _judge_deployment(checkout, stack, others)
+    name = stack.name
+    naming = f"If you mean that stack, name it: `shoal compose -p {name} …`, or `--project-name {name}`"
+    if foreign := _foreign(checkout, stack, others):
+        option = _environment_option(checkout)
+        moved = f"If this project has moved or was renamed, run `shoal deploy{option} {TAKE_OVER}` once"
+        return Verdict(objections=[f"{foreign}. Nothing was done. {naming}. {moved}"])
+    if purpose is not Purpose.READ_VALUES and stack.services:
+        if stack.environment and not checkout.environment:
+            objection = f"stack {name} is environment {stack.environment}: add -e {stack.environment}"
+            return Verdict(objections=[objection], needs_environment=True)
+        if conflict := environment_conflict(checkout.project, checkout.environment, name, stack.environment):
+            return Verdict(objections=[conflict])
+    proven = _is_proven(checkout, stack)
+    if purpose is Purpose.DELETE_DATA:
+        return Verdict(objections=[] if proven else _deletion_doubts(checkout, stack), settled=proven)
+    return Verdict(settled=proven or not stack.services or purpose is Purpose.READ_VALUES)
+
+
+def _environment_option(checkout: Checkout) -> str:
+    """Return the -e for an advised command. A pattern is not deployed: its values go with production."""
+    name = "production" if checkout.environment.endswith("*") else checkout.environment
+    return f" -e {name}" if name else ""
+
+
+def _judge_deployment(checkout: Checkout, stack: Holding, others: Holdings) -> Verdict:
+    warnings = []
+    if twin := _twin(checkout, stack, others):
+        former_name = twin.name.removesuffix(f"-{twin.environment}")
+        doubt = (
+            f"this project is deployed as stack {twin.name}, and stack {stack.name} would start without its "
+            f"data and values. To go on with {twin.name}, write `name: {former_name}` at the top of the file"
+        )
+        if checkout.name_source is NameSource.FOLDER:
+            variable = f"or set COMPOSE_PROJECT_NAME={former_name}"
+            second = f"For a second, empty stack, give the name {checkout.project} in the same way"
+            return Verdict(objections=[f"{doubt}, {variable}. {second}"])
+        warnings.append(doubt)
+    if checkout.take_over:
+        taken = [stack.name] if _is_foreign(checkout, stack) else []
+        taken += sorted(relatives(checkout, stack, others))
+        note = f"{TAKE_OVER} gives this project these stacks, with their values and volumes: "
+        return Verdict(notes=[note + ", ".join(taken)] if taken else [], warnings=warnings)
+    objections = list(_misplaced_values(checkout, stack, others))
+    if foreign := _foreign(checkout, stack, others):
+        objections.append(
+            f"{foreign}. If this project has moved or was renamed, {TAKE_OVER} goes on with its values and "
+            "volumes. If it is a different project, give it another `name` in its file"
+        )
+    settled = not objections and _is_proven(checkout, stack)
+    return Verdict(objections=objections, flag=TAKE_OVER, settled=settled, warnings=warnings)
+
+
+def _evidence(checkout: Checkout) -> tuple[str, ...]:
+    return (*checkout.marks, *checkout.former_marks)
+
+
+def _is_proven(checkout: Checkout, stack: Holding) -> bool:
+    return marks.is_proven(_evidence(checkout), stack.marks)
+
+
+def _is_foreign(checkout: Checkout, stack: Holding) -> bool:
+    ours = _evidence(checkout)
+    return not stack.is_empty and (
+        marks.is_another_repository(ours, stack.marks)
+        or marks.is_another(ours, stack.marks, checkout.services, stack.services, named=checkout.named)
+    )
+
+
+def _used(checkout: Checkout, stack: Holding, others: Holdings) -> list[Holding]:
+    """Return the stack, and for a preview the one that has its shared values."""
+    return [stack, others[checkout.shared]] if checkout.shared in others else [stack]
+
+
+def _foreign(checkout: Checkout, stack: Holding, others: Holdings) -> str:
+    """Describe what the checkout would use of another project; "" if nothing."""
+    used = _used(checkout, stack, others)
+    return "; ".join(_described(each) for each in used if _is_foreign(checkout, each))
+
+
+def _described(stack: Holding) -> str:
+    start = f"stack {stack.name} seems to be another project"
+    if not stack.services:
+        return f"{start}: its values were set from another repository, or another folder of this one"
+    source = f", deployed from {stack.origin}" if stack.origin else ""
+    holds = "the services" if stack.running else "what is left of the services"
+    return f"{start}{source}, with {holds} {', '.join(sorted(stack.services)[:_MAX_NAMED])}"
+
+
+def environment_conflict(project: str, ours: str, stack: str, stored: str) -> str:
+    """Return why a stack that runs as the environment `stored` must not get the values of `ours`; or ""."""
+    if stored and stored != ours:
+        values = f"those of {ours}" if ours else "other values"
+        return f"stack {stack} is environment {stored}, and would get {values}: deploy it with -e {stored}"
+    if not stored and stack == project and ours not in _PRODUCTION:
+        return (
+            f"stack {stack} is the project's own, and would get the values of {ours}: give that a stack of "
+            "its own"
+        )
+    return ""
+
+
+def _misplaced_values(checkout: Checkout, stack: Holding, others: Holdings) -> Iterator[str]:
+    """Yield an objection for each way in which the stack would get another environment's values."""
+    conflict = environment_conflict(checkout.project, checkout.environment, stack.name, stack.environment)
+    if conflict and stack.services:
+        yield conflict
+    for file in checkout.env_files:
+        environment = file.removeprefix(".env.")
+        other = others.get(f"{stack.name}-{environment}")
+        if environment != file and other is not None and other.environment == environment:
+            yield (
+                f"{file} has the values of environment {environment}, and stack {stack.name} would get them: "
+                f"deploy them with -e {environment}"
+            )
+
+
+def _deletion_doubts(checkout: Checkout, stack: Holding) -> list[str]:
+    """A likeness is enough to deploy a stack, as that can be rolled back, but not to delete its data."""
+    if stack.origin:
+        doubt = f"stack {stack.name} was deployed from {stack.origin}"
+    elif checkout.undeclared_volumes:
+        doubt = (
+            f"stack {stack.name} has data that these files don't declare: "
+            f"{', '.join(checkout.undeclared_volumes)}. Another project of this name may have left it"
+        )
+    else:
+        return []
+    command = f"shoal compose{_environment_option(checkout)} -p {stack.name} down --volumes"
+    return [f"{doubt}, so nothing was deleted. If you mean its data, name it: `{command}`"]
+
+
+def _twin(checkout: Checkout, stack: Holding, others: Holdings) -> Holding | None:
+    """Return the stack as which a project runs already, if its folder or its files give it a new name."""
+    if stack.services or checkout.name_source is NameSource.USER:
+        return None
+    twins = [each for each in others.values() if _is_twin(checkout, each)]
+    return min(twins, key=lambda each: (not each.running, each.name), default=None)
+
+
+def _is_twin(checkout: Checkout, other: Holding) -> bool:
+    environments = {checkout.environment, other.environment}
+    if not other.services or not (len(environments) == 1 or environments.issubset(_PRODUCTION)):
+        return False
+    if checkout.services and checkout.services.keys().isdisjoint(other.services):
+        return False  # one folder may hold the files of several stacks
+    shared = marks.shared_kinds(_evidence(checkout), other.marks)
+    if marks.FOLDER in shared and checkout.name_source is NameSource.FOLDER:
+        return False  # the folder has kept its name, so the user chose that of the other stack
+    is_renamed = marks.INODE in shared and marks.are_alike(checkout.services, other.services, named=True)
+    return is_renamed or _is_proven(checkout, other)
+
+
+def claimed(checkout: Checkout, stack: Holding) -> ProjectIdentity:
+    """Return a stack's identity once an admitted checkout has deployed it."""
+    changes_hands = (checkout.take_over or stack.is_empty) and not _is_proven(checkout, stack)
+    # Another project may come to live where this one was before it moved.
+    outdated = set(checkout.former_marks) - set(checkout.marks)
+    kept = [] if changes_hands else [each for each in stack.project.marks if each not in outdated]
+    new = tuple(marks.merged(checkout.marks, kept))
+    if set(new) == set(stack.marks) and stack.origin:  # clones that take turns cause no writes
+        return replace(stack.project, origin=stack.origin, removed_services=None)
+    return replace(stack.project, marks=new, origin=checkout.origin, removed_services=None)
+
+
+def relatives(checkout: Checkout, stack: Holding, others: Holdings) -> list[str]:
+    """Return the project's other environments and shared values that have yet to learn where it has moved."""
+    lasting = set(_lasting_marks(checkout))
+    # Only news is passed on. Otherwise a former owner would get back in through a stack that still knows it.
+    former = [
+        each.marks
+        for each in _used(checkout, stack, others)
+        if checkout.take_over or (_is_proven(checkout, each) and not lasting.issubset(each.marks))
+    ]
+    return [
+        each.name
+        for each in others.values()
+        if each.environment or each.name == checkout.project or not each.services
+        if not lasting.issubset(each.marks) and any(marks.is_proven(own, each.marks) for own in former)
+    ]
+
+
+def introduced(checkout: Checkout, relative: ProjectIdentity) -> ProjectIdentity:
+    """Return the identity of one of `relatives` with the checkout's marks. It keeps its own, too: a preview
+    of the branch that moves a project must not lock the main branch out of production."""
+    return replace(relative, marks=tuple(marks.joined(_lasting_marks(checkout), relative.marks)))
+
+
+def _lasting_marks(checkout: Checkout) -> list[str]:
+    """A folder is passed on only on request, since each job of a CI may have a new one."""
+    of_repository = [each for each in checkout.marks if marks.kind_of(each) in marks.OF_REPOSITORY]
+    return of_repository or (list(checkout.marks) if checkout.take_over else [])

@@ -1,0 +1,1 @@
+"""The client gathers facts about its checkout of a project here."""
