@@ -23,6 +23,16 @@ class _Message(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """The messages have the Engine API's style of names."""
 
 
+class Pinning(StrEnum):
+    """A client says what its user has asked about an image's digest. The managers decide for the stack."""
+
+    AS_GIVEN = ""
+    NEVER = "never"
+    KEEP = "keep"
+    RESOLVED = "resolved"
+    NEWEST = "newest"
+
+
 class WantedService(_Message, frozen=True, forbid_unknown_fields=True):
     """A wanted service names its networks, secrets and configs, and needs no ids.
 
@@ -30,6 +40,9 @@ class WantedService(_Message, frozen=True, forbid_unknown_fields=True):
     the services are updated; a job that another waits for is one anyway. If it is stored with the spec
     `Written`, it keeps that. `StartsAgain`: a service whose tasks have all ended is restarted.
     `Recreate`: its tasks are replaced even if nothing changes.
+    Without `Pinning`, the image is used as given. `keep` takes the stack's digest for its name, and `never`
+    does so without asking a registry. `resolved` gives the spec's digest to all wanted services with that
+    name, and `newest` the registry's.
     """
 
     spec: ServiceSpec
@@ -39,6 +52,7 @@ class WantedService(_Message, frozen=True, forbid_unknown_fields=True):
     starts_again: bool = False
     registry_auth: str = ""
     recreate: bool = False
+    pinning: Pinning = Pinning.AS_GIVEN
 
 
 class Request(_Message, frozen=True, forbid_unknown_fields=True):
@@ -250,6 +264,7 @@ class Releases(_Message, frozen=True):
     """A stack has these releases, the newest first. `RollbackTo` is the number of the last good one, or 0.
 
     `KnowsStacks`: all managers take the fields of requests that came after 0.3.0.
+    The next deployment takes newer images for the tags in `PulledImages`.
     """
 
     exists: bool
@@ -258,6 +273,7 @@ class Releases(_Message, frozen=True):
     rollback_to: int = 0
     expiry: Expiry | None = None
     knows_stacks: bool = False
+    pulled_images: list[str] = []
 
 
 class Refusal(_Message, frozen=True):
@@ -296,6 +312,7 @@ class Preview(_Message, frozen=True):
     a release under way that wants the same, or 0. `Expiry` says when the stack would be removed, or that it
     no longer would. `Corrects`: it changes the checks for which a release waits, and would end that release.
     `Obstacles` refuse the stack as a whole; without the query `gather` they are an error.
+    `ImageLines` are those of `Lines` about logins and pins, which replace no task.
     """
 
     revision: str
@@ -313,3 +330,4 @@ class Preview(_Message, frozen=True):
     corrects: bool = False
     running_commit: RunningCommit | None = None
     obstacles: list[Refusal] = []
+    image_lines: list[str] = []

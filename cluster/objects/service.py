@@ -119,7 +119,7 @@ class Service(StoreObject, frozen=True, metaclass=Adaptable):
     update_status: UpdateStatus | None = None
     job_status: JobStatus | None = None
     allows_empty_volumes: bool = False  # its last write said so: cluster.empty_volumes.ALLOW
-    registry_auth: str = ""  # X-Registry-Auth given with the spec, base64url JSON; never shown
+    registry_auth: str = ""  # a login with its fallbacks (cluster.values.logins); never shown
     may_start: int | None = None
     """The service's dependencies were met for this execution of the job (0 for other services)."""
     trace: str = ""  # the `traceparent` of the request that last wrote the service, if it was traced

@@ -30,6 +30,8 @@ class ContainerStatus(Record, frozen=True):
     """The node has given these names to volumes that no mount names, so the slot's next task has them."""
     foreign_mounts: tuple[str, ...] = ()
     """These sources of mounts hold no data of the node: sockets, devices, and file servers' shares."""
+    image_digest: str = ""
+    """The image has this digest in its registry. It is told only if the task's spec names none."""
 
 
 class TaskStatus(Record, frozen=True, metaclass=Adaptable):

@@ -5,6 +5,7 @@ from typing import Any, Literal
 
 import msgspec
 
+from cluster.protocol.registries import RegistryAnswer
 from cluster.released.structs import Adaptable
 
 Answer = Literal["full", "part", "silent", "away", "old"]
@@ -85,6 +86,8 @@ class NodeReport(Record, frozen=True, metaclass=Adaptable):
     """These are the requested lines of the HTTP ingress's access log, oldest first."""
     vacant: tuple[DataPath, ...] = ()
     """These of the requested paths hold no data."""
+    registries: tuple[RegistryAnswer, ...] = ()
+    """These are the registries' answers, in the order of the questions."""
 
 
 class NodeDiagnosis(Record, frozen=True):

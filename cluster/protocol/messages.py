@@ -18,6 +18,7 @@ from cluster.protocol.csi import Order, Outcome
 from cluster.protocol.dataplane import DataplaneChanges
 from cluster.protocol.diagnosis import DataPath, NodeReport, TraceQuery
 from cluster.protocol.log_search import LogSearch
+from cluster.protocol.registries import RegistryQuestion
 from cluster.protocol.tunnels import TunnelRequest
 from cluster.protocol.usage import NodeUsage, Probe, Trial
 from cluster.spec import ContainerSpec
@@ -266,6 +267,7 @@ class DiagnosisRequest(Message, frozen=True, tag="diagnosis_request"):
     brief: bool = False  # send small probes only
     in_steps: bool = False  # send probes once all nodes listen, and listen until all have sent
     data_paths: tuple[DataPath, ...] = ()  # say which of this node's hold no data, and do nothing else
+    registries: tuple[RegistryQuestion, ...] = ()  # ask these, and do nothing else
 
 
 class DiagnosisStep(Message, frozen=True, tag="diagnosis_step"):

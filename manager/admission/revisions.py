@@ -12,6 +12,7 @@ from cluster.spec import ServiceSpec
 from cluster.spec.stored_form import with_defaults
 from cluster.states import UpdateState
 from cluster.values.cluster_images import is_cluster_image
+from cluster.values.image_names import repository_of
 from cluster.values.logins import bound, registry_of
 from manager.orchestrator.jobs.job import executed, is_job
 from manager.orchestrator.rollout import (
@@ -140,7 +141,7 @@ def promoted(view: View, service: Service, to: str, now: int) -> Service | None:
 
 
 def with_credential(service: Service, old: Service, auth: str) -> Service:
-    """Return the service with the registry credential that its write came with, if any.
+    """Return the service with the logins that were chosen for its write (`logins.choose`), if any.
 
     The last good version keeps its own, unless this one only renews the login for the same repository.
     """
@@ -152,12 +153,20 @@ def with_credential(service: Service, old: Service, auth: str) -> Service:
         rollout
         and good
         and same_version(old.spec, service.spec)
-        and _repository(good.spec) == _repository(service.spec)
+        and repository_of(good.spec.task_template.image) == repository_of(service.spec.task_template.image)
     ):
         rollout = replace(rollout, good=replace(good, registry_auth=auth))
     others = (service.registry_auth, *service.former_logins)
     former = tuple(each for each in others if registry_of(each) not in ("", registry_of(auth)))
     return replace(service, registry_auth=auth, former_logins=former[:_MAX_FORMER_LOGINS], rollout=rollout)
+
+
+def without_credentials(service: Service) -> Service:
+    """Return the service without any registry login."""
+    rollout = service.rollout
+    if rollout is not None and rollout.good is not None:
+        rollout = replace(rollout, good=replace(rollout.good, registry_auth=""))
+    return replace(service, registry_auth="", former_logins=(), rollout=rollout)
 
 
 def login_warnings(service: Service, old: Service | None) -> list[str]:
@@ -171,11 +180,6 @@ def login_warnings(service: Service, old: Service | None) -> list[str]:
         f"the login of service {service.spec.name} is for {registry_of(login)}, and is not sent to the "
         "registry of its image: if that needs one, log in there and update with --with-registry-auth"
     ]
-
-
-def _repository(spec: ServiceSpec) -> str:
-    folder, _, name = spec.task_template.image.partition("@")[0].rpartition("/")
-    return f"{folder}/{name.partition(':')[0]}"
 
 
 def _superseded(service: Service, spec: ServiceSpec, now: int) -> Service:

@@ -8,6 +8,7 @@ from aiohttp import web
 from cluster.objects import Cluster
 from cluster.protocol.diagnosis import ClusterDiagnosis, DataPath, NodeReport, TraceQuery
 from cluster.protocol.messages import LogChunk, LogRequest
+from cluster.protocol.registries import RegistryAnswer, RegistryQuestion
 from cluster.seams import Clock, Random
 from cluster.telemetry.tracing import Tracer
 from manager.ca.authority import Authority
@@ -60,6 +61,11 @@ class Agents(Protocol):
 
     async def vacant(self, paths: Collection[DataPath]) -> frozenset[DataPath]:
         """Ask the nodes which of these paths hold no data; only the leader gets answers."""
+
+    async def ask_registries(
+        self, node_id: str, questions: Sequence[RegistryQuestion]
+    ) -> Sequence[RegistryAnswer]:
+        """Have a node ask registries; only on the leader. There are no answers if the node is silent."""
 
     def last_used(self) -> Mapping[str, int]:
         """Return when each user made the latest request to any node (Unix time, ns); only on the leader."""

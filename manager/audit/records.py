@@ -239,6 +239,8 @@ def describe_change(old: StoreObject | None, new: StoreObject | None) -> Iterato
         yield f"Command: {_cut(program)}{' …' if more else ''}" if arguments else "the image's command"
     elif isinstance(old, Service) and isinstance(new, Service):
         yield from _sentences(with_defaults(old.spec), with_defaults(new.spec))
+        if old.registry_auth != new.registry_auth:
+            yield "registry login changed" if new.registry_auth else "registry logins removed"
         if (old.stopped, old.started_version) != (new.stopped, new.started_version):
             yield "stopped" if new.stopped else "started"
         if new.rollout and new.rollout.promoted not in ("", old.rollout and old.rollout.promoted):

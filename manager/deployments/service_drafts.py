@@ -16,6 +16,7 @@ from cluster.spec.sent_objects import sent_objects
 from cluster.spec.stored_form import with_defaults
 from cluster.states import UpdateState
 from cluster.validation.specs import mode_word
+from cluster.values.logins import bound
 from manager.admission.mutators import checked_and_mutated
 from manager.admission.revisions import with_credential
 from manager.admission.safe_defaults import names_no_scale, takes_traffic, with_safe_defaults
@@ -62,6 +63,12 @@ def draft(
             spec, wanted = restarts.forced(spec), replace(wanted, registry_auth="")
     elif old is not None and any(each.restart for each in member.dependents):
         spec = restarts.revised(spec, old)
+    if (
+        old
+        and wanted.registry_auth
+        and wanted.registry_auth == bound(old.login, old.spec.task_template.image)
+    ):
+        wanted = replace(wanted, registry_auth="")  # so a login that is renewed meanwhile stays
     targets = (each.target for each in spec.task_template.networks or ())
     step = replace(
         _step(tx, context, spec, old),

@@ -25,6 +25,7 @@ from cluster.protocol.messages import (
     SessionRedirect,
     Welcome,
 )
+from cluster.protocol.registries import RegistryAnswer, RegistryQuestion
 from cluster.protocol.usage import NodeUsage, Probe, Trial
 from cluster.seams import SECOND, Clock, Random
 from cluster.states import NodeState
@@ -207,6 +208,16 @@ class Dispatcher(ControlLoop):
         if term is None or session is None or not session.diagnosis:
             return None
         return await term.inquiries.diagnoses.trace(session, query)
+
+    async def ask_registries(
+        self, node_id: str, questions: Sequence[RegistryQuestion]
+    ) -> Sequence[RegistryAnswer]:
+        """Have a node ask registries; return no answers if it is silent or this manager does not lead."""
+        term = self._term
+        session = term.sessions.get(node_id) if term is not None else None
+        if term is None or session is None or not session.diagnosis:
+            return ()
+        return await term.inquiries.diagnoses.ask_registries(session, questions)
 
     async def access_logs(self, node_ids: Sequence[str], tail: int) -> Mapping[str, NodeReport | None]:
         """Have nodes send the last lines of their access logs; those without a session are left out."""

@@ -16,6 +16,7 @@ from cluster.extensions.registry import container_settings
 from cluster.objects import GoodVersion, Rollout, Service, Task, UpdateStatus
 from cluster.spec import ServiceSpec
 from cluster.states import Availability, UpdateState
+from cluster.values.logins import reinstated
 from manager.constraint.enforcer import unfit
 from manager.failover.awaited import NodesById
 from manager.orchestrator.snapshot import group, iteration
@@ -71,7 +72,9 @@ def returned(service: Service, status: UpdateStatus) -> Service:
         sent_objects=service.previous_sent_objects,
         previous_sent_objects=None,
         update_status=replace(status, aborts=aborts),
-        registry_auth=(good and good.registry_auth) or service.registry_auth,
+        registry_auth=reinstated(
+            good.registry_auth if good else "", service.registry_auth, spec.task_template.image
+        ),
         rollout=ended(spec),
     )
 
@@ -82,7 +85,7 @@ def as_good(service: Service, good: GoodVersion) -> Service:
         service,
         spec=with_replicas(good.spec, replicas(service.spec)),
         spec_version=good.spec_version,
-        registry_auth=good.registry_auth or service.registry_auth,
+        registry_auth=reinstated(good.registry_auth, service.registry_auth, good.spec.task_template.image),
     )
 
 

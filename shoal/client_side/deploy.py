@@ -50,7 +50,7 @@ from shoal.client_side.waiting import Hopeless, Waiter
 from shoal.compose.sections.services import Service
 from shoal.compose.stack import Stack
 from shoal.compose.steps import first_services
-from shoal.stack.images import ALWAYS, NEVER, set_image
+from shoal.stack.images import ALWAYS, NEVER, digest_holders, digest_source, set_image
 from shoal.stack.live_runs import is_in_progress, live_tasks, second_run, silent_hosts
 from shoal.stack.refusals import check_networks, check_refusals, has_volume
 
@@ -111,10 +111,13 @@ class Deployment:
     """These steps are deployed, and not yet known to have ended."""
     _commands: dict[str, ContainerJson] = field(default_factory=dict)
     """Each unfinished step was written with this container spec."""
+    _holders: dict[str, ServiceJson] = field(default_factory=dict)
+    """These deployed services have the stack's digests, by image name."""
 
     def run(self) -> None:
         """Deploy. Raises ComposeError for what the file needs and does not exist, ShoalError for refusals."""
         present = Present.of(self.engine, self.stack.namespace)
+        self._holders = digest_holders(present.services)
         self.check()
         there = {name_of(each): each for each in present.services}
         moves = Handover(self.engine, self._waiter, self.stack.services, there)
@@ -183,6 +186,7 @@ class Deployment:
         }
         services = []
         present = Present.of(self.engine, self.stack.namespace)
+        self._holders = digest_holders(present.services)
         there = {name_of(each): each for each in present.services}
         remove = [each["ID"] for each in self._left_out(present)] if self.options.prune else []
         stored = {s.name: there[s.spec.name] for s in self.stack.services if s.spec.name in there}
@@ -387,7 +391,8 @@ class Deployment:
     ) -> None:
         if existing is not None:
             spec["TaskTemplate"]["ForceUpdate"] = existing["Spec"]["TaskTemplate"].get("ForceUpdate", 0)
-        set_image(self.engine, service, spec, existing, auth, resolve, self.options.pin)
+        source = digest_source(service, existing, self._holders)
+        set_image(self.engine, service, spec, source, auth, resolve, self.options.pin)
 
     def _left_out(self, present: Present) -> list[ServiceJson]:
         """Services that are there and not in the files."""

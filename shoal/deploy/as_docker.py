@@ -80,7 +80,7 @@ class StackDeployment:
             each for each in deployed if not prune and name_of(each) not in own
         ]
         self._wanted: WantedStack = replace(
-            wanted_stack(engine, stack, deployed, resolve, pin, login),
+            wanted_stack(engine, stack, deployed, resolve, pin, login, knows_stacks=releases.knows_stacks),
             prune=prune,
             defaults="" if releases.exists else PLAIN,
             as_docker=True,

@@ -36,6 +36,7 @@ from shoal.deploy.refusals import note_preview
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.selection import selected
 from shoal.deploy.wanted import check_preview, timeout_of, wanted_stack
+from shoal.stack.images import moving_along
 from shoal.stack.live_runs import is_in_progress, live_tasks
 
 _OPT_IN = (
@@ -66,6 +67,7 @@ class Releasing(Preparation):
         super().__init__(engine, project, choices, result, show, warn)
         self._safe = is_safe(project, releases)
         self._held = ExitStack()
+        self._pulled = releases.pulled_images
         self._knows_stacks = releases.knows_stacks
         self._commit = commit_of(project.folder)
         self._prunes &= not choices.services
@@ -106,7 +108,13 @@ class Releasing(Preparation):
         if running := self._running():  # so that the same command wants the same again
             present -= {step.name for step in running.steps if step.action == "create"}
         choices = self._choices
-        return selected(stack, choices.services, present, self._project.inactive, no_deps=choices.no_deps)
+        names, inactive = list(choices.services), self._project.inactive
+        chosen = selected(stack, names, present, inactive, no_deps=choices.no_deps)
+        for each in moving_along(stack.services, chosen, choices.resolve, self._pulled):
+            if each.spec.name in present and not each.is_step:
+                eprint(f"service {each.name} is deployed too, as it shares the image {each.image}")
+                names.append(each.name)
+        return selected(stack, names, present, inactive, no_deps=choices.no_deps)
 
     def _spared(self, stack: Stack, deployed: list[ServiceJson]) -> set[str]:
         if self._choices.services:
@@ -129,7 +137,14 @@ class Releasing(Preparation):
         recreated = named if choices.force_recreate else ()
         wanted = again(
             lambda: wanted_stack(
-                self._engine, stack, deployed, choices.resolve, registries.pin, registries.login, recreated
+                self._engine,
+                stack,
+                deployed,
+                choices.resolve,
+                registries.pin,
+                registries.login,
+                recreated,
+                knows_stacks=self._knows_stacks,
             )
         )
         wanted = replace(
@@ -183,7 +198,10 @@ class Releasing(Preparation):
         result, deployed, outcome = self._result, self._services(), cast("PlanJson", preview.outcome)
         changes = any(step.action not in ("keep", "pull") for step in preview.steps)
         self._note_services(preview)
-        result.plan = [*(preview.lines if changes else [NOTHING]), *_obstacles(outcome)]
+        result.plan = [
+            *(preview.lines if changes else preview.image_lines or [NOTHING]),
+            *_obstacles(outcome),
+        ]
         if changes:  # otherwise even an old commit undoes nothing
             commits, warnings = compare(self._project.folder, self._commit, preview.running_commit)
             result.plan = [*commits, *result.plan]

@@ -8,6 +8,7 @@ from cluster.api.deployments import (
     MAX_BYTES,
     MAX_OBJECTS,
     MAX_TIMEOUT_SECONDS,
+    Pinning,
     Preview,
     WantedService,
     WantedStack,
@@ -24,7 +25,7 @@ from shoal.client.typed import spec_of, typed
 from shoal.compose.sections.services import Service
 from shoal.compose.stack import Stack
 from shoal.compose.syntax.node import ComposeError
-from shoal.stack.images import Pin, set_image
+from shoal.stack.images import Pin, digest_holders, digest_source, set_image
 from shoal.stack.refusals import check_networks, check_refusals
 
 _SPARE_BYTES = 64 << 10
@@ -43,13 +44,17 @@ def wanted_stack(
     pin: Pin,
     login: Callable[[str], str],
     recreated: Collection[str] = (),
+    *,
+    knows_stacks: bool = False,
 ) -> WantedStack:
     """Return the stack with its images pinned. `login` gives an image's X-Registry-Auth. Raises TooLarge."""
     present = {name_of(each): each for each in deployed}
+    holders = digest_holders(deployed)
 
     def wanted(service: Service) -> WantedService:
         given: SpecJson = spec_json(service.spec)
-        set_image(engine, service, given, present.get(service.spec.name), login(service.image), resolve, pin)
+        source = digest_source(service, present.get(service.spec.name), holders)
+        pinning = set_image(engine, service, given, source, login(service.image), resolve, pin)
         spec = replace(service.spec, task_template=typed(given["TaskTemplate"], TaskSpec))
         written = service.written
         if written is not None:
@@ -63,6 +68,7 @@ def wanted_stack(
             starts_again=service.starts_again,
             registry_auth=login(service.image),
             recreate=service.name in recreated,
+            pinning=pinning if knows_stacks else Pinning.AS_GIVEN,
         )
 
     request = WantedStack(

@@ -1,7 +1,9 @@
 """A stack's service gets its image's digest from the registry, or keeps the one that it has."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
+from cluster.api.deployments import Pinning
+from cluster.values.image_names import tag_name
 from shoal.client.answers import ServiceJson, SpecJson
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks.namespace import IMAGE
@@ -20,19 +22,68 @@ def set_image(
     auth: str,
     resolve: str,
     pin: Pin,
-) -> None:
-    """Pin the image as asked for; else keep the one that the same name was pinned to before."""
-    if existing is None:
-        if NEVER not in (resolve, service.resolve):
-            pin(engine, spec, auth, "")
-        return
-    old = existing["Spec"]
-    same = (old.get("Labels") or {}).get(IMAGE) == service.image
-    resolve = resolve if resolve == NEVER else service.resolve or resolve
-    wanted = resolve == ALWAYS or (resolve == CHANGED and not same)
-    kept = old["TaskTemplate"]["ContainerSpec"]["Image"] if same else ""
-    if (wanted and pin(engine, spec, auth, kept)) or not same:
-        return
-    spec["TaskTemplate"]["ContainerSpec"]["Image"] = kept
-    if platforms := (old["TaskTemplate"].get("Placement") or {}).get("Platforms"):
-        spec["TaskTemplate"]["Placement"]["Platforms"] = platforms
+) -> Pinning:
+    """Pin the image as asked for; else keep the digest of `existing`, if that has the same image name.
+
+    Return what the managers need to know to decide for the whole stack.
+    """
+    template, resolve = spec["TaskTemplate"], resolve_of(service, resolve)
+    old = existing["Spec"]["TaskTemplate"] if existing and image_name(existing) == service.image else None
+    kept = old["ContainerSpec"]["Image"] if old else ""
+    asks_registry = resolve == ALWAYS or (resolve == CHANGED and not old)
+    is_resolved = asks_registry and pin(engine, spec, auth, kept)
+    if old and not is_resolved:
+        template["ContainerSpec"]["Image"] = kept
+        if platforms := (old.get("Placement") or {}).get("Platforms"):
+            template["Placement"]["Platforms"] = platforms
+    if "@" in service.image:
+        return Pinning.AS_GIVEN
+    if resolve == ALWAYS:
+        return Pinning.RESOLVED if is_resolved else Pinning.NEWEST
+    return Pinning.NEVER if resolve == NEVER else Pinning.KEEP
+
+
+def resolve_of(service: Service, resolve: str) -> str:
+    """Return when a service's tag is resolved: its `pull_policy` overrules any flag but `never`."""
+    return resolve if resolve == NEVER else service.resolve or resolve
+
+
+def image_name(deployed: ServiceJson) -> str:
+    """Return the image as the file of a deployed service has named it."""
+    return (deployed["Spec"].get("Labels") or {}).get(IMAGE, "")
+
+
+def digest_holders(deployed: Iterable[ServiceJson]) -> dict[str, ServiceJson]:
+    """Return a service for each image name that is pinned. Newcomers to the name take its digest."""
+    holders = {}
+    for service in deployed:
+        image = service["Spec"]["TaskTemplate"].get("ContainerSpec", {}).get("Image", "")
+        if "@" in image and tag_name(image) == tag_name(image_name(service)):
+            holders[image_name(service)] = service
+    return holders
+
+
+def digest_source(
+    service: Service, existing: ServiceJson | None, holders: Mapping[str, ServiceJson]
+) -> ServiceJson | None:
+    """Return the deployed service whose digest a service keeps: itself, or another with its image name."""
+    return existing if existing and image_name(existing) == service.image else holders.get(service.image)
+
+
+def moving_along(
+    services: Sequence[Service], chosen: Collection[str], resolve: str, pulled: Collection[str]
+) -> list[Service]:
+    """Return the services that are not `chosen`, but share a tag for which those take the newest image."""
+    tags = {
+        each.name: tag
+        for each in services
+        if "@" not in each.image and resolve_of(each, resolve) != NEVER and (tag := tag_name(each.image))
+    }
+    moving = {
+        tags[each.name]
+        for each in services
+        if each.name in chosen
+        and each.name in tags
+        and (resolve_of(each, resolve) == ALWAYS or tags[each.name] in pulled)
+    }
+    return [each for each in services if each.name not in chosen and tags.get(each.name) in moving]

@@ -142,6 +142,9 @@ class Executor(Protocol):
     async def remove(self, task: Task) -> None:
         """Remove the container, network namespace and anonymous volumes, if they exist."""
 
+    def image_digest(self, task: Task) -> str:
+        """Return `ContainerStatus.image_digest` of the task's container."""
+
     async def find(self, task: Task) -> ContainerPresence:
         """Return the state of the task's container on this host, as after a restart."""
 

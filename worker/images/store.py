@@ -23,6 +23,7 @@ from worker.images.remover import ImageRemover
 from worker.images.tar.unpack import Limits
 from worker.images.transfer.peers import LayerPeers
 from worker.images.transfer.pull import Puller, Resolver
+from worker.images.transfer.questions import Questions
 from worker.images.transfer.tag_checks import TagChecks
 from worker.images.transfer.transfers import Transfers
 
@@ -110,6 +111,7 @@ class ImageStore:
         self.import_files = archives.import_files
         self.pull = transfers.pull
         self.newer = TagChecks(self._puller, self.helpers, clock).newer
+        self.ask_registries = Questions(self._puller, self.helpers).answer
         self.confirm = transfers.confirm
         self.push = transfers.push
         self.resolve = transfers.resolve

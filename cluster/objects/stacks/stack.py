@@ -5,6 +5,7 @@ from typing import ClassVar
 
 from cluster.objects.base import StoreObject
 from cluster.objects.stacks.expiry import ScheduledExpiry
+from cluster.objects.stacks.images import PulledImage
 from cluster.objects.stacks.project import ProjectIdentity
 
 
@@ -26,5 +27,7 @@ class Stack(StoreObject, frozen=True):
     environment: str = ""
     """The stack was deployed as this environment of its project (`-e`)."""
     expiry: ScheduledExpiry | None = None
+    pulled_images: dict[str, PulledImage] = {}
+    """The results of `shoal compose pull`, by image name."""
     variables: dict[str, str] = {}
     """The values of `shoal env`. They are as confidential as secrets, and outlive the services."""

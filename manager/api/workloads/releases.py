@@ -1,5 +1,6 @@
 """Deployments are posted, followed, listed and cancelled at /shoal/stacks/{stack}/deployments."""
 
+import dataclasses
 from functools import partial
 
 import msgspec
@@ -21,10 +22,12 @@ from manager.api.answer import answer
 from manager.api.caller import caller, check_lease
 from manager.api.pacing import computed, pace
 from manager.api.reads import confirm, read
+from manager.api.registries.deployments import settle_images
 from manager.api.workloads.deployments import stack_in
 from manager.api.workloads.plan import check_tasks, simulated_outcome, simulation_of
 from manager.api.workloads.services import checked_credential
 from manager.deployments import expiry, submission
+from manager.deployments.images.digests import waiting_pulls
 from manager.deployments.judging.commits import running_commit
 from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.survey import final_standing
@@ -77,6 +80,10 @@ async def _deploy(
     request: web.Request, view: View, stack: str, wanted: WantedStack, back: Rollback | None = None
 ) -> web.Response:
     access, dry_run = request.app[ACCESS], strict_flag(request, "dry-run")
+    stored = view
+    view, wanted, image_lines, image_warnings = await settle_images(
+        request, view, stack, wanted, dry_run=dry_run
+    )
     started = await pace(request).compute(partial(submission.known, view, stack, wanted), wanted.objects)
     if not dry_run:
         if started:
@@ -94,10 +101,15 @@ async def _deploy(
         *earlier,
         find_vacant=access.agents.vacant,
     )
+    warnings = (*planned.deployment.warnings, *image_warnings)
+    planned = dataclasses.replace(planned, deployment=replace(planned.deployment, warnings=warnings))
     if dry_run:
         if planned.obstacles and not strict_flag(request, "gather"):  # earlier clients would overlook them
             submission.check(planned)
         preview = await _preview(request, planned, back.irreversible if back else [])
+        preview = replace(preview, lines=[*image_lines, *preview.lines], image_lines=image_lines)
+        if view is not stored:  # the plan was made on a copy with pins
+            preview = replace(preview, revision=revision(stored, stack))
         line = expiry.plan_line(view, stack, wanted.expires)
         preview = replace(preview, corrects=corrects_checks(view, newest(view, stack), wanted))
         return answer(replace(preview, running=started.number if started else 0, expiry=line))
@@ -106,7 +118,7 @@ async def _deploy(
     now = access.clock.now()
     if same := await computed(request, view, partial(_unchanged, planned, now)):
         await submission.renew(access.store, planned, wanted, now)
-        return answer(same)
+        return answer(replace(same, warnings=[*same.warnings, *image_warnings]))
     check_lease(request)
     return await _reported(request, await submission.submit(access.store, planned, wanted, now), 201)
 
@@ -192,6 +204,7 @@ async def list_releases(request: web.Request) -> web.Response:
             exists=bool(services),
             safe=is_safe(view, stack),
             releases=rows,
+            pulled_images=waiting_pulls(view, stack),
             knows_stacks=managers_know(view, STORED_STACKS),
             rollback_to=good.number if good else 0,
             expiry=expiry.report(stack, stored) if (stored := read_expiry(view, stack)) else None,

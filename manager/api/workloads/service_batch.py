@@ -22,9 +22,10 @@ from manager.admission.lookup import find_service
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import writes
+from manager.api.pacing import pace
 from manager.api.reads import confirm
 from manager.api.versions import understood
-from manager.api.workloads.services import checked_credential, created, updated
+from manager.api.workloads.services import checked_credential, created, settled_logins, updated
 from manager.raft.errors import NotLeader
 from manager.store import Transaction
 
@@ -70,7 +71,11 @@ async def write_services(request: web.Request) -> web.Response:
     access = request.app[ACCESS]
     wanted = (await body(request, Batch)).writes
     _check(wanted)
-    changes = [partial(_write, request, each, new_id(access.rng)) for each in wanted]
+    logins = await _logins(request, wanted)
+    changes = [
+        partial(_write, request, each, login, new_id(access.rng))
+        for each, login in zip(wanted, logins, strict=True)
+    ]
     outcomes: list[WriteOutcome] = []
     confirmed = False
     while len(outcomes) < len(changes):
@@ -108,7 +113,24 @@ def _check(wanted: list[Write]) -> None:
         seen.add(each.id)
 
 
-def _write(request: web.Request, write: Write, unused_id: str, tx: Transaction) -> WriteOutcome:
+async def _logins(request: web.Request, wanted: list[Write]) -> list[tuple[str, list[str]]]:
+    """Return what `settled_logins` does. Where no login is involved, the specs are not read twice."""
+    holders = [each for each in request.app[ACCESS].store.view().all(Service) if each.registry_auth]
+    if not holders and not any(each.registry_auth for each in wanted):
+        return [("", []) for _ in wanted]
+    parsed = []
+    async for write in pace(request).each(wanted):
+        try:
+            spec = converted(write.spec or {}, ServiceSpec)
+        except InvalidArgument:  # the write is refused when its turn comes
+            spec = ServiceSpec()
+        parsed.append((write.id, spec, checked_credential(write.registry_auth)))
+    return await settled_logins(request, parsed)
+
+
+def _write(
+    request: web.Request, write: Write, login: tuple[str, list[str]], unused_id: str, tx: Transaction
+) -> WriteOutcome:
     # Only by the whole id: under a name, a write could reach a service that the batch has written before.
     old = tx.get(Service, write.id) if write.id else None
     if write.id and old is None:
@@ -119,10 +141,12 @@ def _write(request: web.Request, write: Write, unused_id: str, tx: Transaction) 
     version = api_version(request)
     ignored = OPERATIONS["POST /services/create"].check({}, write.spec, version)  # shoald's, for single ones
     spec = understood(converted(write.spec, ServiceSpec), version)
-    auth = checked_credential(write.registry_auth)
+    auth, told = login
     if old is None:
         warnings = created(request, tx, spec, unused_id, auth)
-        return WriteOutcome(result="created", id=unused_id, warnings=warnings + ignored)
+        return WriteOutcome(result="created", id=unused_id, warnings=warnings + told + ignored)
     warnings = updated(request, tx, spec, old, write.version or 0, auth)
     same = stored_service(find_service(tx, old.id).spec) == stored_service(old.spec)
-    return WriteOutcome(result="unchanged" if same else "updated", id=old.id, warnings=warnings + ignored)
+    return WriteOutcome(
+        result="unchanged" if same else "updated", id=old.id, warnings=warnings + told + ignored
+    )

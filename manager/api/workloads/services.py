@@ -3,7 +3,8 @@
 import base64
 import binascii
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 
 import msgspec
@@ -14,7 +15,7 @@ from cluster.api.filters import Filters
 from cluster.api.request import api_version, body, object_version, parse_filters, strict_flag
 from cluster.api.stack_lease import HEADER as LEASE
 from cluster.engine_json import service_json
-from cluster.errors import InvalidArgument
+from cluster.errors import InvalidArgument, NotFound
 from cluster.ids import new_id
 from cluster.objects import Network, Node, Service, Task
 from cluster.protocol.diagnosis import DataPath
@@ -34,12 +35,14 @@ from manager.api.access import ACCESS
 from manager.api.answer import answer, encoded_answer
 from manager.api.caller import caller, writes
 from manager.api.encoded import ENCODED, OF_SERVICES
-from manager.api.reads import state
+from manager.api.reads import confirm, state
+from manager.api.registries.logins import Offer, settle
 from manager.api.versions import STATUS, understood
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job, of_iteration
 from manager.orchestrator.jobs.replicated_job import is_replicated_job, max_concurrent
 from manager.rbac import check_changes
+from manager.rbac.scoped import scoped
 from manager.store import Transaction, View
 from manager.task_versions import dirty
 from manager.versions.payloads import outdated_warnings, route_warnings
@@ -115,10 +118,10 @@ async def create_service(request: web.Request) -> web.Response:
     """POST /services/create."""
     access = request.app[ACCESS]
     spec = understood(await body(request, ServiceSpec), api_version(request))
-    auth = registry_auth(request)
+    ((auth, told),) = await settled_logins(request, [("", spec, registry_auth(request))])
     id = new_id(access.rng)
     warnings = await writes(request).update_retrying(lambda tx: created(request, tx, spec, id, auth))
-    return answer({"ID": id, "Warnings": warnings or None}, status=201)
+    return answer({"ID": id, "Warnings": warnings + told or None}, status=201)
 
 
 def created(request: web.Request, tx: Transaction, spec: ServiceSpec, id: str, auth: str) -> list[str]:
@@ -168,12 +171,13 @@ async def update_service(request: web.Request) -> web.Response:
     if auth_from not in ("", "spec", "previous-spec"):
         raise InvalidArgument(f"unsupported registryAuthFrom {auth_from!r}: spec or previous-spec")
     spec = understood(await body(request, ServiceSpec), api_version(request))
-    auth = registry_auth(request)
     origin = Origin.ROLLBACK if rollback == "previous" else Origin.USER
+    write = request.match_info["id"], spec, registry_auth(request)
+    ((auth, told),) = await settled_logins(request, [write], origin)
 
     def update(tx: Transaction, vacant: Collection[DataPath] = ()) -> list[str]:
         old = find_service(tx, request.match_info["id"])
-        return updated(request, tx, spec, old, index, auth, origin, vacant)
+        return updated(request, tx, spec, old, index, auth, origin, vacant) + told
 
     try:
         warnings = await writes(request).update_retrying(update)
@@ -215,6 +219,30 @@ async def delete_service(request: web.Request) -> web.Response:
 
     await writes(request).update_retrying(delete)
     return web.Response()
+
+
+async def settled_logins(
+    request: web.Request, wanted: Sequence[tuple[str, ServiceSpec, str]], origin: Origin = Origin.USER
+) -> list[tuple[str, list[str]]]:
+    """Return the login to store ("" for no change) and the warnings, for each write of a service.
+
+    A write has the service's name or id ("" if it is new), the spec and the client's login.
+    """
+    has_login = any(login for _, _, login in wanted)
+    if not has_login and not any(STACK in (spec.labels or ()) for _, spec, _ in wanted):
+        return [("", []) for _ in wanted]
+    view = (await confirm(request)).view if has_login else request.app[ACCESS].store.view()
+    visible, offers = scoped(Transaction(view), caller(request)), []
+    for name, spec, login in wanted:
+        old = None
+        with suppress(NotFound, InvalidArgument):  # the write itself reports that
+            old = find_service(visible, name) if name else None
+        coming = (old.previous_spec if old and origin is Origin.ROLLBACK else None) or spec
+        offers.append(Offer((coming.labels or {}).get(STACK, ""), coming.task_template.image, old, login))
+    return [
+        (outcome.login if offer.login or outcome.change else "", [outcome.warning] if outcome.warning else [])
+        for offer, outcome in zip(offers, await settle(request, view, offers), strict=True)
+    ]
 
 
 def registry_auth(request: web.Request) -> str:

@@ -14,6 +14,7 @@ from cluster.spec.differences import differences
 from cluster.spec.stored_form import with_defaults
 from cluster.states import NodeState, TaskState, UpdateState
 from cluster.validation.handover import claims, port_claim, without_claims
+from cluster.values.logins import reinstated
 from manager.admission.references import resolve
 from manager.admission.revisions import login_warnings, picked_up, with_credential
 from manager.admission.services import Origin, admit
@@ -256,7 +257,7 @@ def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
             previous_spec=spec,
             previous_spec_version=before.spec_version,
             previous_sent_objects=before.sent_objects,
-            registry_auth=before.registry_auth or service.registry_auth,
+            registry_auth=reinstated(before.registry_auth, service.registry_auth, spec.task_template.image),
         )
         back = returned(service, status)
         tx.update(replace(back, update_status=None) if is_job(back) else back)

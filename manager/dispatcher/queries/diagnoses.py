@@ -20,6 +20,7 @@ from cluster.protocol.diagnosis import (
     TraceQuery,
 )
 from cluster.protocol.messages import Diagnosis, DiagnosisRequest, DiagnosisStep, ManagerAddress
+from cluster.protocol.registries import RegistryAnswer, RegistryQuestion
 from cluster.seams import SECOND, Clock, Random
 from cluster.states import NodeState
 from manager.addresses import manager_addresses
@@ -116,6 +117,13 @@ class Diagnoses:
         return frozenset(
             each for id, report in reports.items() if report for each in report.vacant if each.node_id == id
         )
+
+    async def ask_registries(
+        self, session: Session, questions: Sequence[RegistryQuestion]
+    ) -> Sequence[RegistryAnswer]:
+        """Have a node ask registries; return no answers if it is silent."""
+        report = (await self._ask_only([session], registries=tuple(questions)))[session.node_id]
+        return report.registries if report is not None else ()
 
     async def _ask_only(self, sessions: Sequence[Session], **fields: Any) -> dict[str, NodeReport | None]:
         """Ask for these fields of a request, without probes or checks; return the reports by node id."""

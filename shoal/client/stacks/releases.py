@@ -22,6 +22,7 @@ from shoal.client.typed import changed, typed
 class _ServiceJson(TypedDict, total=False):
     Spec: SpecJson
     RegistryAuth: str
+    Pinning: str
 
 
 class _WantedJson(TypedDict, total=False):
@@ -109,6 +110,7 @@ class StackReleases:
             raise InvalidArgument(
                 'each of "Services" must be {"Spec": a ServiceSpec with an image}'
             ) from None
+        listed = deployments.releases(self._engine, self._stack) if resolve else None
         for service, image in services:
             if login and not service.get("RegistryAuth"):
                 service["RegistryAuth"] = Credentials.usual().header(image)
@@ -116,6 +118,11 @@ class StackReleases:
                 pin_in_place(
                     self._engine, cast(Json, service["Spec"]["TaskTemplate"]), service.get("RegistryAuth", "")
                 )
+                if listed is not None and listed.knows_stacks:
+                    is_resolved = "@" in service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
+                    service.setdefault(
+                        "Pinning", wire.Pinning.RESOLVED if is_resolved else wire.Pinning.NEWEST
+                    )
         return wanted
 
 

@@ -19,11 +19,11 @@ VERBS = {
     "stop": ("lifecycle:stop", "Stop services, and keep their settings and volumes."),
     "start": ("lifecycle:start", "Start stopped services."),
     "scale": ("lifecycle:scale", "Set the number of replicas of services."),
+    "pull": ("pull:pull", "Look up the newest images, for the next `up`."),
     "config": ("config:config", "Check the project's files, and print them as one."),
     "down": ("lifecycle:down", "Remove the project's services and networks."),
 }
 """Each verb has its command, as `module:name` in shoal.commands.project, and its summary."""
-_IMAGES = "`shoal compose up` builds and pulls the images, and the nodes share them"
 OTHER_VERBS = {
     "attach": "follow the output with `shoal compose logs -f`, or get a shell with `shoal compose exec`",
     "bridge": "`shoal compose config` prints the project",
@@ -38,8 +38,7 @@ OTHER_VERBS = {
     "pause": "use `shoal compose stop`",
     "port": "`shoal status` shows the addresses",
     "publish": "keep the Compose files in your repository",
-    "pull": _IMAGES,
-    "push": _IMAGES,
+    "push": "`shoal compose up` builds the images, and the nodes share them",
     "rm": "`shoal compose down SERVICE` removes a service",
     "stats": "use `shoal top`",
     "top": "use `shoal top`, or `shoal compose exec SERVICE ps`",

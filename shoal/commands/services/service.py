@@ -181,6 +181,19 @@ def rollback(session: Session, name: str, detach: bool, quiet: bool) -> None:
     roll_back(session, name, detach, quiet)
 
 
+@service.command(name="forget-auth")
+@click.argument("names", metavar="SERVICE…", nargs=-1, required=True)
+@pass_session
+def forget_auth(session: Session, names: tuple[str, ...]) -> None:
+    """Remove all registry logins of SERVICE, with their fallbacks.
+
+    Its tasks go on as they are; tasks to come pull without a login.
+    """
+    for name in names:
+        session.engine.request("DELETE", f"/shoal/services/{named_service(session, name)['ID']}/logins")
+        print_line(name)
+
+
 @service.command(name="refresh-auth")
 @click.argument("names", metavar="SERVICE…", nargs=-1, required=True)
 @pass_session

@@ -31,6 +31,7 @@ from netplane.plane import NetPlane
 from shoal.daemon.manager.proxy import ManagerProxy
 from shoal.daemon.membership import Membership, MembershipStore
 from worker.api.http import add_route, answer
+from worker.images.store import ImageStore
 from worker.volumes.store import Volume
 
 log = logging.getLogger("shoal.daemon.agent.diagnosis")
@@ -51,8 +52,10 @@ class NodeExaminer:
         membership: Membership,
         run_dir: Path | None = None,
         volumes: Callable[[], list[Volume]] = list,
+        images: ImageStore | None = None,
     ) -> None:
         self._node_id, self._volumes = membership.node_id, volumes
+        self._images = images
         self._network = network
         port = int(membership.listen_address.rpartition(":")[2])
         self._place = (
@@ -66,6 +69,8 @@ class NodeExaminer:
         """Exchange packets with the other nodes, and meanwhile look at this one; or follow a packet."""
         if request.trace is not None:
             return await self._trace(request.trace)
+        if request.registries and self._images is not None:
+            return NodeReport(registries=await self._images.ask_registries(request.registries))
         if request.access_log:
             return await self._access_log(request.access_log)
         if request.data_paths:

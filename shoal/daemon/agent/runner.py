@@ -161,7 +161,12 @@ class AgentRunner:
             clock=clock,
             trust_root=self._store.trust_root,
             examiner=NodeExaminer(
-                engine.network, engine.data_root, membership, engine.network.run_dir, engine.volumes.all
+                engine.network,
+                engine.data_root,
+                membership,
+                engine.network.run_dir,
+                engine.volumes.all,
+                engine.images,
             ),
             meter=self._count,
             visited=self._network.visited,

@@ -12,10 +12,13 @@ from typing import Any
 import pytest
 
 from cluster.objects import Task
+from cluster.protocol.registries import RegistryQuestion
 from cluster.rbac import STACK
 from cluster.seams import SECOND, system_random
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.telemetry.tracing import Tracer
+from cluster.values.logins import chained
+from tests.fakes.private_registry import login as login_of
 from tests.fakes.registry import FakeRegistry, FakeResponse, Registries
 from tests.host.images.archives import docker_archive
 from tests.support.instant_clock import InstantClock
@@ -90,6 +93,42 @@ async def test_tasks_follow_a_tag_and_share_the_requests(node: Node) -> None:
     assert node.asked().count("GET") == 1
     node.registry.put_image("shop/app", "1", V1)
     assert await node.runs() == V1.id
+
+
+async def test_replicas_share_a_pull_that_outlives_the_first(node: Node) -> None:
+    first, *others = (asyncio.create_task(node.runs()) for _ in range(6))
+    await asyncio.sleep(0)
+    first.cancel()
+    assert await asyncio.gather(*others) == [V1.id] * 5
+    assert node.asked() == ["GET"]
+    assert node.images.digest(V1.id, NAME).startswith("sha256:")
+
+
+async def test_replicas_share_a_failure(node: Node) -> None:
+    await asyncio.gather(*(node.runs(f"{NAME}0") for _ in range(6)), return_exceptions=True)
+    assert node.asked() == ["GET"]
+
+
+async def test_a_team_gets_nothing_from_another_s_pull(node: Node) -> None:
+    node.registry.login = ("AWS", "secret")
+    pulls = node.runs(stack="shop", password="secret"), node.runs(stack="other")
+    own, foreign = await asyncio.gather(*pulls, return_exceptions=True)
+    assert own == V1.id
+    assert "no credential" in str(foreign)
+
+
+async def test_a_fallback_serves_when_the_first_login_is_refused(node: Node) -> None:
+    node.registry.login = ("AWS", "secret")
+    logins = [login_of("AWS", password, HOST) for password in ("expired", "secret")]
+    answers = await node.store.ask_registries([RegistryQuestion(image=NAME, login=each) for each in logins])
+    assert [(each.denied, bool(each.digest)) for each in answers] == [(True, False), (False, True)]
+    assert set(node.asked()) == {"HEAD"}
+    task = Task(
+        id="t", spec=TaskSpec(container_spec=ContainerSpec(image=NAME)), registry_auth=chained(logins)
+    )
+    assert (await node.images.get(task, NAME)).id == V1.id
+    node.registry.put_image("shop/app", "1", V2)
+    assert (await node.images.get(task, NAME)).id == V2.id
 
 
 async def test_ids_and_digests_are_not_asked_about(node: Node) -> None:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from cluster.objects import LATER_KINDS, EngineDescription, Node, NodeDescription, NodeStatus, StoreObject
 from cluster.protocol.diagnosis import DataPath, NodeReport, TraceQuery
 from cluster.protocol.messages import LogChunk, LogRequest
+from cluster.protocol.registries import RegistryAnswer, RegistryQuestion
 from cluster.seams import Clock, SystemClock
 from cluster.spec import ClusterSpec
 from cluster.states import NodeState
@@ -22,6 +23,7 @@ from manager.controller.board import Board
 from manager.dispatcher.queries.observed import Observed
 from manager.store import Store, Transaction, View
 from manager.trends.day import Day
+from tests.fakes.private_registry import PrivateRegistry
 from tests.fakes.proposer import LocalProposer
 
 REFUSED = "rpc error: code = InvalidArgument desc = "
@@ -54,6 +56,7 @@ class LoneManager:
         self.age: int | None = 0
         self.board = Board()
         self.agents = self
+        self.registry = PrivateRegistry()
 
     def leading(self) -> bool:
         return True
@@ -107,6 +110,11 @@ class LoneManager:
 
     async def vacant(self, paths: Collection[DataPath]) -> frozenset[DataPath]:
         return frozenset(each for each in paths if (each.source, each.path) in self.vacant_paths)
+
+    async def ask_registries(
+        self, node_id: str, questions: Sequence[RegistryQuestion]
+    ) -> Sequence[RegistryAnswer]:
+        return [self.registry.answer(question) for question in questions]
 
     def last_used(self) -> dict[str, int]:
         return {}

@@ -101,6 +101,7 @@ async def test_a_rollback_brings_back_the_earlier_registry_s_login(api):
     await api.ok(
         "POST", "/services/create", spec("a.example/app:1"), **{"X-Registry-Auth": login(username="a")}
     )
+    api.manager.registry.push("b.example/app:1")
     await update(api, "b.example/app:1", login(username="expired"))
     await update(api, "b.example/app:1", login(username="b"))
     for name in "aba":

@@ -8,6 +8,8 @@ from msgspec.structs import replace
 
 from cluster.objects import Service, UpdateStatus
 from cluster.states import UpdateState
+from cluster.values.logins import account_of
+from tests.fakes.private_registry import tried_by_node
 from tests.unit.api.manager import Api
 from tests.unit.api.teams import ANN, BOB, create, payload, secret, service, two_teams, update
 
@@ -28,6 +30,7 @@ def _stored(api: Api) -> Service:
 async def _on_trial(api: Api) -> None:
     """Ann's service has a secret and a network, and its version on trial has neither."""
     await two_teams(api)
+    api.manager.registry.push("web:2")
     assert not await create(api, payload("a_key", "a"), ANN, "secrets")
     body = service("a_web", CANARY, {"Networks": [{"Target": "proxy"}]}, Secrets=[secret("a_key")])
     assert not await create(api, body | {"Mode": {"Replicated": {"Replicas": 4}}}, ANN | _login("old"))
@@ -65,7 +68,7 @@ async def test_an_abort_brings_back_the_good_version_with_its_login(api: Api) ->
     found = await api.ok("GET", "/services/a_web")
     assert found["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "web:1"
     assert not {"Rollout", "PreviousSpec"} & found.keys()
-    assert _stored(api).registry_auth == _login("old")["X-Registry-Auth"]
+    assert tried_by_node(_stored(api)) == ["old", "new"]
     (warning,) = (await api.ok("POST", f"{ROUTE}/promote", {}, **ANN))["Warnings"]
     assert "nothing to promote" in warning
 
@@ -73,7 +76,7 @@ async def test_an_abort_brings_back_the_good_version_with_its_login(api: Api) ->
 async def test_a_renewed_login_is_the_good_version_s_too(api: Api) -> None:
     await _on_trial(api)
     assert not await update(api, "a_web", ANN | _login("renewed"), lambda spec: None)
-    assert _stored(api).last_good.registry_auth == _login("renewed")["X-Registry-Auth"]
+    assert account_of(_stored(api).last_good.registry_auth) == "renewed"
 
 
 async def test_what_the_good_version_uses_is_not_removed(api: Api) -> None:

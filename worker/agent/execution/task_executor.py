@@ -380,6 +380,10 @@ class TaskExecutor:
         self._ports.pop(task.id, None)
         self._task_ports.forget(task)
 
+    def image_digest(self, task: Task) -> str:
+        """Return `ContainerStatus.image_digest` of the task's container."""
+        return self._container_status(container_id(task.id)).image_digest
+
     async def find(self, task: Task) -> ContainerPresence:
         """Return the state of the task's container, as after a restart. One that was only created counts
         as nothing, unless it can surely still be started."""
@@ -538,12 +542,14 @@ class TaskExecutor:
         state = self._state(identifier)
         if state is None:
             return ContainerStatus(container_id=identifier)
+        config = self.runtime.get(identifier)[0]
         return ContainerStatus(
             container_id=identifier,
             pid=state.pid,
             exit_code=state.exit_code,
             addresses=self._own_addresses(identifier),
-            anonymous_volumes=anonymous_targets(self.runtime.get(identifier)[0].mounts, self.volumes),
+            anonymous_volumes=anonymous_targets(config.mounts, self.volumes),
+            image_digest=self._task_images.digest(config.image_id, config.image_name),
         )
 
     def _own_addresses(self, identifier: str) -> dict[str, tuple[str, ...]]:

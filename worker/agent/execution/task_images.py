@@ -2,22 +2,31 @@
 
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from typing import NamedTuple
 
 from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.objects import Task
 from cluster.rbac import STACK
 from cluster.telemetry.tracing import Tracer, of_task
 from cluster.values.cluster_images import pinned, short
-from cluster.values.logins import bound, login_for
+from cluster.values.logins import bound, login_for, unchained
 from cluster.values.reference import Reference
 from worker.agent.executor import NoImage, TaskRejected
 from worker.images.background import SharedWork
 from worker.images.distribution.auth import RegistryAuth
-from worker.images.errors import AccessDenied, RegistryError, RegistryUnauthorized
+from worker.images.errors import AccessDenied, ManifestUnknown, RegistryError, RegistryUnauthorized
 from worker.images.model import Image
 from worker.images.private import may_use
 from worker.images.store import ImageStore
-from worker.images.transfer.tag_checks import follows_registry, warn_unchecked
+from worker.images.transfer.tag_checks import digests_in, follows_registry, warn_unchecked
+
+
+class _Rights(NamedTuple):
+    """A pull is made for a stack, with these logins, and perhaps with the node's."""
+
+    stack: str
+    logins: tuple[RegistryAuth, ...]
+    node_login: bool
 
 
 class TaskImages:
@@ -42,44 +51,70 @@ class TaskImages:
         if (image := self._usable(name, stack)) is not None and not follows_registry(image, reference):
             return image
         node_login = stack not in self._teams() or self._images.helpers.granted(stack, reference)
-        auth, digest = None, ""
         try:
-            try:
-                auth = credential(task, reference)
-            except InvalidArgument:
-                if image is None:
-                    raise
+            logins = credentials(task, reference)
+        except InvalidArgument as error:
+            if image is None:
+                raise NoImage(told(error, reference.familiar, None, task.service_name)) from error
+            logins = ()
+        first = logins[0] if logins else None
+        try:
+            digest = ""
             if image is not None:
-                digest = await self._images.newer(image, reference, auth, node_login=node_login)
+                digest = await self._images.newer(
+                    image, reference, first, node_login=node_login, fallbacks=logins[1:]
+                )
                 if not digest and (image := self._usable(name, stack)) is not None:  # it may be gone by now
                     return image
-
-            async def pull() -> Image:
-                try:
-                    return await self._pull(name, auth, stack, node_login=node_login)
-                except RegistryError as error:
-                    if (old := self._usable(name, stack)) is None:
-                        raise
-                    warn_unchecked(reference, str(error))
-                    return old
-
             told_as = {"container.image.name": reference.familiar}
             with self._tracer.span("pull image", of_task(task.trace, task.id), told_as):
-                if not digest:
-                    return await pull()
-                return await self._pulls.do((name, digest, auth, stack), lambda _: pull())
+                return await self._shared_pull(name, digest, _Rights(stack, logins, node_login))
         except (ShoalError, OSError) as error:
-            raise NoImage(told(error, reference.familiar, auth, task.service_name)) from error
+            if isinstance(error, RegistryError) and (old := self._usable(name, stack)) is not None:
+                warn_unchecked(reference, str(error))
+                return old
+            raise NoImage(told(error, reference.familiar, first, task.service_name)) from error
 
-    async def _pull(self, name: str, auth: RegistryAuth | None, stack: str, *, node_login: bool) -> Image:
-        """Pull with the service's credential. One that has expired does not keep a public image away."""
+    def digest(self, image_id: str, name: str) -> str:
+        """Return the registry's digest of the image that a tag gave; "" if it was built or loaded."""
+        if "@" in name:
+            return ""
         try:
-            return await self._images.pull(name, auth=auth, stack=stack, node_login=node_login)
-        except (RegistryUnauthorized, AccessDenied):
-            if auth is not None:
-                with suppress(ShoalError):
-                    return await self._images.pull(name, stack=stack, node_login=False)
-            raise
+            return min(digests_in(self._images.get(image_id), Reference.parse(name)), default="")
+        except (NotFound, InvalidArgument):
+            return ""
+
+    async def _shared_pull(self, name: str, digest: str, rights: _Rights) -> Image:
+        """Pull once for all tasks that wait with the same rights. The pull ends when the last one leaves."""
+
+        async def pull() -> Image | ShoalError | OSError:
+            try:
+                return await self._pull(name, rights)
+            except (ShoalError, OSError) as error:
+                return error  # if it were raised, each waiting task would try again
+
+        outcome = await self._pulls.do((Reference.parse(name), digest, rights), lambda _: pull())
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
+
+    async def _pull(self, name: str, rights: _Rights) -> Image:
+        """Pull with the first login that is accepted. An expired one does not keep a public image away."""
+        stack, logins, node_login = rights
+        refusals: list[ShoalError] = []
+        for auth in logins or (None,):
+            try:
+                return await self._images.pull(
+                    name, auth=auth, stack=stack, node_login=node_login and not refusals
+                )
+            except (RegistryUnauthorized, AccessDenied, ManifestUnknown) as error:
+                refusals.append(error)  # some registries deny an image by saying that it does not exist
+        if missing := [error for error in refusals if isinstance(error, ManifestUnknown)]:
+            raise missing[0]
+        if logins:
+            with suppress(ShoalError):
+                return await self._images.pull(name, stack=stack, node_login=False)
+        raise refusals[0]
 
     async def _of_cluster(self, task: Task, reference: str, stack: str) -> Image:
         """Return a cluster image, fetched from its holders unless it is here. Raises TaskRejected."""
@@ -105,6 +140,13 @@ class TaskImages:
 def credential(task: Task, reference: Reference) -> RegistryAuth | None:
     """Return the service's credential if it is for the registry of `reference`. Raises InvalidArgument."""
     return RegistryAuth.decode(login_for(bound(task.registry_auth, task.spec.image), reference.name))
+
+
+def credentials(task: Task, reference: Reference) -> tuple[RegistryAuth, ...]:
+    """Return the `credential` and its fallbacks, in the order to try them. Raises InvalidArgument."""
+    chain = unchained(bound(task.registry_auth, task.spec.image), reference.name)
+    logins = (credential(task, reference), *map(RegistryAuth.of_client, chain[1:]))
+    return tuple(login for login in logins if login is not None)
 
 
 def told(error: Exception, image: str, auth: RegistryAuth | None, service: str) -> str:

@@ -128,7 +128,7 @@ class Puller:
 
         async def ask(client: RegistryClient) -> str:
             client.attempts = 1
-            return await client.head(reference.tag) or (await client.manifest(reference.tag)).digest
+            return await client.head(reference.selector) or (await client.manifest(reference.selector)).digest
 
         return (await self._first(reference, auth, ask))[1]
 

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Collection
+from contextlib import suppress
 
 from cluster.errors import ShoalError
 from cluster.seams import MILLISECOND, SECOND, Clock
@@ -10,7 +11,7 @@ from cluster.values.reference import DEFAULT_DOMAIN, Reference
 from worker.images.background import SharedWork
 from worker.images.distribution.auth import RegistryAuth
 from worker.images.distribution.credential_helpers import CredentialHelpers
-from worker.images.errors import ManifestUnknown, RegistryError
+from worker.images.errors import AccessDenied, ManifestUnknown, RegistryError, RegistryUnauthorized
 from worker.images.model import Image
 from worker.images.query import created_at, creation_time
 from worker.images.transfer.pull import Puller
@@ -52,7 +53,13 @@ class TagChecks:
         """This holds a tag's last digest, and when that image was made."""
 
     async def newer(
-        self, image: Image, reference: Reference, auth: RegistryAuth | None, *, node_login: bool
+        self,
+        image: Image,
+        reference: Reference,
+        auth: RegistryAuth | None,
+        *,
+        node_login: bool,
+        fallbacks: tuple[RegistryAuth, ...] = (),
     ) -> str:
         """Return the digest that replaces the node's image of a tag; empty if the image stays, as it does
         when the registry gives no answer."""
@@ -63,10 +70,14 @@ class TagChecks:
             return ""
 
         async def check() -> str:
+            *earlier, last = auth, *fallbacks
             try:
+                for each in earlier:
+                    with suppress(RegistryUnauthorized, AccessDenied, ManifestUnknown):
+                        return await self._briefly(image, reference, each)
                 return await self._helpers.attempt(
                     reference,
-                    auth,
+                    last,
                     lambda login: self._briefly(image, reference, login),
                     node_login=node_login,
                 )
@@ -76,7 +87,7 @@ class TagChecks:
                 warn_unchecked(reference, str(error))
                 return ""
 
-        return await self._checks.do((image.id, reference, auth, node_login), lambda _: check())
+        return await self._checks.do((image.id, reference, auth, fallbacks, node_login), lambda _: check())
 
     async def _briefly(self, image: Image, reference: Reference, auth: RegistryAuth | None) -> str:
         begun = self._clock.monotonic()

@@ -1,0 +1,1 @@
+"""Before a write, registries are asked about its logins and digests."""

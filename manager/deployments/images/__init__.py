@@ -1,0 +1,1 @@
+"""The managers decide which digest each image name has in a stack."""
