@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from cluster.api.stacks.checkout import Checkout
+from cluster.api.stacks.inputs import InputReport, InputVerdict
 from cluster.errors import Conflict
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
 
@@ -151,6 +152,7 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     partial: bool = False
     expires: WantedExpiry | None = None
     no_backup: bool = False
+    inputs: InputReport | None = None
 
     @property
     def objects(self) -> int:
@@ -331,3 +333,4 @@ class Preview(_Message, frozen=True):
     running_commit: RunningCommit | None = None
     obstacles: list[Refusal] = []
     image_lines: list[str] = []
+    inputs: InputVerdict | None = None

@@ -46,6 +46,7 @@ from manager.orchestrator.start_order import check_circle
 from manager.orchestrator.stopping import started
 from manager.rbac.scoped import unscoped, with_references
 from manager.replicated_volumes import sync_admission
+from manager.stacks.inputs import keep_unreported
 from manager.store import Transaction, View
 from manager.store.format import check_allows, check_privileges, withheld_warnings
 
@@ -131,6 +132,9 @@ def admit(
     if old is not None:
         tx = with_references(tx, old)
     warnings: list[str] = []
+    kept: list[str] = []
+    if origin is Origin.USER and not with_stack:  # a deployment's inputs were judged with its plan
+        spec, kept = keep_unreported(unscoped(tx), spec, old)
     if origin is Origin.USER:
         if not with_stack and (stack := safe_stack_of(tx, spec, old)):
             spec, warnings = with_policy(tx, stack, spec, old, from_shoal=from_shoal or planned)
@@ -171,6 +175,7 @@ def admit(
     return Admitted(
         new,
         [
+            *kept,
             *warnings,
             *trial_warnings(old, new),
             *share_warnings(new, slot_count(new.spec, tx.by_id(Node))),

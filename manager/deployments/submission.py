@@ -45,6 +45,7 @@ from manager.deployments.steps import kind_of
 from manager.planning.volumes import paths_at_stake, planned_losses, unmounted
 from manager.stacks import ownership
 from manager.stacks.defaults import begin_defaults, deploys_safely, opt_out_warnings, settle_defaults
+from manager.stacks.inputs import Records, store_inputs
 from manager.stacks.restoring import restore_remembered
 from manager.store import Store, Transaction, View
 from manager.store.format import check_allows
@@ -69,6 +70,7 @@ class Planned:
     obstacles: list[Refusal]
     at_stake: frozenset[DataPath] = frozenset()
     vacant: frozenset[DataPath] = frozenset()
+    inputs: Records | None = None
 
 
 async def plan(
@@ -315,6 +317,7 @@ async def submit(store: Store, planned: Planned, wanted: WantedStack, now: int) 
         partial(_begin, deployment, wanted, now),
         *ownership.introductions(planned.before, deployment, wanted.checkout),
         *(partial(Transaction.create, obj=step) for step in planned.steps),
+        partial(store_inputs, stack=deployment.stack, records=planned.inputs),
         partial(_start, deployment),
     ]
     try:
@@ -352,6 +355,7 @@ async def renew(store: Store, planned: Planned, wanted: WantedStack, now: int) -
         confirm_commit(tx, planned.deployment.stack, wanted)
         settle_defaults(tx, planned.deployment, DeploymentStatus.DEPLOYED)
         expiry.renew(tx, planned.deployment, wanted.expires, now)
+        store_inputs(tx, planned.deployment.stack, planned.inputs)
 
     await store.batch([write, *ownership.introductions(planned.before, planned.deployment, wanted.checkout)])
 

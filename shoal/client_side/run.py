@@ -68,11 +68,11 @@ class Run(Preparation):
     def _deploy(self) -> None:
         outline = self._outline()
         if self._choices.dry_run:
-            self._plan(self._keep_volumes(self._keep_secrets(self._build(outline))))
+            self._plan(self._completed(outline))
             self._result.status = Status.PLANNED
             return
         with self._leased():
-            stack = self._keep_volumes(self._keep_secrets(self._build(outline)))
+            stack = self._completed(outline)
             before = self._specs()
             changes = self._plan(stack)
             if self._choices.yes or not changes:
@@ -86,6 +86,13 @@ class Run(Preparation):
                     "run the command again for a new plan"
                 )
             self._roll_out(stack, changes)
+
+    def _completed(self, outline: Stack) -> Stack:
+        """Return the stack with its images, and with all that it keeps of the running one."""
+        built = self._keep_volumes(self._keep_secrets(self._build(outline)))
+        stack, judgement = self._keep_inputs(built, self._services())
+        self._conclude_inputs(judgement)
+        return stack
 
     def _specs(self) -> dict[str, SpecJson]:
         """Return the services' specs without their modes: the autoscaler's work spoils no plan."""

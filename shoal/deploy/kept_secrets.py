@@ -55,7 +55,7 @@ def exposed_secrets(stack: Stack, configs: Collection[str]) -> Iterator[str]:
         )
 
 
-def left_configs(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[str]:
+def left_configs(stack: Stack, deployed: Sequence[ServiceJson], kept: Collection[str] = ()) -> Iterator[str]:
     """Yield a note if the stack's services now have configs of files that are no longer bound."""
     own = {each.spec.name for each in stack.services}
     used = {
@@ -64,7 +64,7 @@ def left_configs(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[str]
         if name_of(service) in own
         for reference in service["Spec"]["TaskTemplate"].get("ContainerSpec", {}).get("Configs") or ()
     }
-    left = used - {each.name for each in (*stack.configs, *stack.secrets)}
+    left = used.difference(kept) - {each.name for each in (*stack.configs, *stack.secrets)}
     if names := " ".join(sorted(filter(_BOUND.fullmatch, left))):
         yield f"files that are no longer bound stay readable as configs until `shoal config rm {names}`"
 

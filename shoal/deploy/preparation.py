@@ -1,7 +1,7 @@
 """Every run of `shoal deploy` builds the project, shows a plan and asks."""
 
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
@@ -9,8 +9,11 @@ from typing import TypeVar
 import click
 import msgspec
 
+from cluster.api.deployments import StepReport
 from cluster.api.stacks.checkout import NameSource, Purpose, Verdict
+from cluster.api.stacks.inputs import InputReport, InputVerdict
 from cluster.errors import Conflict, InvalidArgument
+from cluster.inputs.rule import Judgement
 from cluster.values.cluster_images import reference_of
 from shoal.cli.obstacles import Obstacles, no_terminal
 from shoal.cli.output import eprint
@@ -26,6 +29,7 @@ from shoal.client.engine.requests import Engine
 from shoal.client.observing import list_services
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.state import name_of
+from shoal.client.typed import spec_of
 from shoal.compose.project.building import UNBUILT
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
@@ -35,6 +39,7 @@ from shoal.deploy.building import build_images, missing_copies, taken_files, tak
 from shoal.deploy.checkout import ownership
 from shoal.deploy.context import Listing
 from shoal.deploy.image_volumes import ImageVolumes
+from shoal.deploy.inputs import input_report, judged_here
 from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_secrets
 from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.deploy.lease import Lease
@@ -80,6 +85,7 @@ class Choices:
     allow_expiry: bool = False
     no_backup: bool = False
     name_source: NameSource = NameSource.USER
+    dropped_inputs: tuple[str, ...] = ()
 
 
 class Preparation:
@@ -109,6 +115,7 @@ class Preparation:
         self._warned: list[str] = []
         self._prunes = choices.prune or project.removes_orphans
         self._safe = False
+        self._inputs = InputVerdict()
         self._obstacles = Obstacles()
         self._part: set[str] | None = None
         self.stage = "building"
@@ -192,6 +199,23 @@ class Preparation:
     def _keep_secrets(self, stack: Stack) -> Stack:
         return with_kept_secrets(stack, self._names("/secrets")) if stack.configs else stack
 
+    def _input_report(self, deployed: list[ServiceJson]) -> InputReport:
+        choices, running = self._choices, {name_of(each): spec_of(each) for each in deployed}
+        return input_report(
+            self._project, running, choices.dropped_inputs, allow_unset=choices.allow_unset_variables
+        )
+
+    def _keep_inputs(self, stack: Stack, deployed: list[ServiceJson]) -> tuple[Stack, Judgement]:
+        """Apply the rule for missing inputs here, for managers that don't."""
+        kinds = ("secret", "config") if self._project.inputs.absent_files() else ()
+        objects = {f"{kind}:{name}" for kind in kinds for name in self._names(f"/{kind}s")}
+        running = {name_of(each): spec_of(each) for each in deployed}
+        return judged_here(stack, self._input_report(deployed), running, objects)
+
+    def _conclude_inputs(self, judgement: Judgement, steps: Sequence[StepReport] = ()) -> None:
+        self._inputs, refusals = judgement.conclude(steps)
+        self._obstacles.add_reported(refusals)
+
     def _names(self, path: str) -> list[str]:
         """Return the names of the stack's secrets or configs."""
         listed: list[ObjectJson] = again(lambda: self._engine.get(path, filters=self._namespace.filter))
@@ -236,7 +260,7 @@ class Preparation:
     def _left(self, stack: Stack, deployed: list[ServiceJson]) -> Iterator[str]:
         """Yield notes on the services and configs that the files no longer have."""
         spared = self._spared(stack, deployed)
-        yield from left_configs(stack, deployed)
+        yield from left_configs(stack, deployed, self._inputs.kept_objects)
         others = self._others(stack)
         for name in others:
             yield f"service {name} is not deployed now, but gets the secrets and configs that change"
@@ -274,7 +298,10 @@ class Preparation:
         result, project = self._result, self._project
         images = {spec["Name"]: spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in specs}
         left = (*self._left(stack, deployed), *self._bases(deployed, images))
-        notes = dict.fromkeys((*self._verdict.notes, *project.notes, *stack.warnings, *left))
+        notes = dict.fromkeys(
+            (*self._verdict.notes, *project.notes, *stack.warnings, *left, *self._inputs.notes)
+        )
+        result.warnings += self._inputs.warnings
         result.notes = [note for note in notes if note not in project.warnings]
         self._planned, self._warned = specs, []
         self._warned = [

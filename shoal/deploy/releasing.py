@@ -27,8 +27,6 @@ from shoal.client.stacks import deployments
 from shoal.client.stacks.state import name_of
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
-from shoal.deploy.blanked import ADVICE, blanked
-from shoal.deploy.blanked import FLAG as ALLOW_UNSET
 from shoal.deploy.checkout.commits import commit_of, compare
 from shoal.deploy.following import News, follow, no_line, stack_lines
 from shoal.deploy.preparation import DEPLOY, NOTHING, Choices, Preparation, again
@@ -133,6 +131,9 @@ class Releasing(Preparation):
         """Return the stack with its images' volumes, its request and its plan. Notes what is refused."""
         choices, project, registries = self._choices, self._project, self._registries
         stack, deployed = self._keep_volumes(built), self._services()
+        judgement = None
+        if not self._knows_stacks:
+            stack, judgement = self._keep_inputs(stack, deployed)
         named = choices.services or [each.name for each in stack.services if not each.is_step]
         recreated = named if choices.force_recreate else ()
         wanted = again(
@@ -160,6 +161,7 @@ class Releasing(Preparation):
             timeout=timeout_of(choices.timeout if choices.has_timeout else None),
             allow_empty_volumes=choices.allow_empty_volumes,
             supersede=True,
+            inputs=self._input_report(deployed) if self._knows_stacks else None,
             expires=self._expiry(),
             no_backup=choices.no_backup,
         )
@@ -170,6 +172,10 @@ class Releasing(Preparation):
         kept = {*self._spared(stack, deployed), *(each.spec.name for each in stack.services)}
         left_out = [each for each in deployed if name_of(each) not in kept and not self._prunes]
         self._obstacles.add_reported(preview.obstacles)
+        if judgement is not None:
+            self._conclude_inputs(judgement, preview.steps)
+        elif preview.inputs is not None:
+            self._inputs = preview.inputs
         with self._obstacles.gathering():
             check_preview(self._engine, stack, preview, left_out)
         return stack, wanted, preview
@@ -189,9 +195,6 @@ class Releasing(Preparation):
 
     def _plan(self, stack: Stack, wanted: WantedStack, preview: Preview) -> bool:
         """Show the plan, and return whether it changes anything. Raises ShoalError for all obstacles."""
-        blanks = list(dict.fromkeys(blanked(self._project.gaps, stack, preview.steps)))
-        if blanks and not self._choices.allow_unset_variables:
-            self._obstacles.add(Conflict("\n".join([*blanks, ADVICE])).unless(ALLOW_UNSET))
         if preview.refusals:  # such a plan is incomplete, and has no outcome
             note_preview(self._obstacles, preview, allow_empty=self._choices.allow_empty_volumes)
             self._check_obstacles()
@@ -211,10 +214,6 @@ class Releasing(Preparation):
         if not self._safe and not self._project.defaults:
             result.plan.append(f"Note: {_OPT_IN}.")
         self._present(stack, deployed, [spec_json(each.spec) for each in wanted.services], outcome)
-        if self._choices.allow_unset_variables:
-            result.warnings += blanks
-            for warning in blanks:
-                self._warn(warning)
         self._check_data(stack, deployed, outcome)
         self._check_obstacles()
         return changes

@@ -2,12 +2,15 @@
 
 import msgspec
 
+from cluster.objects.stacks.inputs import Input
+
 
 class StoredStack(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """The cluster remembers this of a stack. All but `Name` is empty for a stack that it does not know.
 
     `Defaults` is safe or plain. `Origin` names the repository or folder of the project that the stack belongs
     to, and `Environment` is the one as which it was deployed. `Variables` are the names of its kept values.
+    `Inputs` says by service where the running variables and files came from.
     """
 
     name: str
@@ -15,3 +18,4 @@ class StoredStack(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     origin: str = ""
     environment: str = ""
     variables: list[str] = []
+    inputs: dict[str, list[Input]] = {}

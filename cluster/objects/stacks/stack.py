@@ -6,6 +6,7 @@ from typing import ClassVar
 from cluster.objects.base import StoreObject
 from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.objects.stacks.images import PulledImage
+from cluster.objects.stacks.inputs import ServiceInputs
 from cluster.objects.stacks.project import ProjectIdentity
 
 
@@ -31,3 +32,5 @@ class Stack(StoreObject, frozen=True):
     """The results of `shoal compose pull`, by image name."""
     variables: dict[str, str] = {}
     """The values of `shoal env`. They are as confidential as secrets, and outlive the services."""
+    inputs: dict[str, tuple[ServiceInputs, ...]] = {}
+    """Where the services' inputs came from, by full name; see `cluster.inputs.history`."""

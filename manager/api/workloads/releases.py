@@ -28,6 +28,7 @@ from manager.api.workloads.plan import check_tasks, simulated_outcome, simulatio
 from manager.api.workloads.services import checked_credential
 from manager.deployments import expiry, submission
 from manager.deployments.images.digests import waiting_pulls
+from manager.deployments.inputs import DeploymentInputs
 from manager.deployments.judging.commits import running_commit
 from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.survey import final_standing
@@ -84,6 +85,10 @@ async def _deploy(
     view, wanted, image_lines, image_warnings = await settle_images(
         request, view, stack, wanted, dry_run=dry_run
     )
+    size = wanted.objects + (wanted.inputs.size if wanted.inputs else 0)
+    complete = partial(DeploymentInputs, view, stack, wanted, from_files=not (back or wanted.backup))
+    inputs = await pace(request).compute(complete, size)
+    wanted = inputs.wanted
     started = await pace(request).compute(partial(submission.known, view, stack, wanted), wanted.objects)
     if not dry_run:
         if started:
@@ -103,6 +108,7 @@ async def _deploy(
     )
     warnings = (*planned.deployment.warnings, *image_warnings)
     planned = dataclasses.replace(planned, deployment=replace(planned.deployment, warnings=warnings))
+    planned = await pace(request).compute(partial(inputs.judge, planned), size)
     if dry_run:
         if planned.obstacles and not strict_flag(request, "gather"):  # earlier clients would overlook them
             submission.check(planned)
@@ -111,14 +117,16 @@ async def _deploy(
         if view is not stored:  # the plan was made on a copy with pins
             preview = replace(preview, revision=revision(stored, stack))
         line = expiry.plan_line(view, stack, wanted.expires)
-        preview = replace(preview, corrects=corrects_checks(view, newest(view, stack), wanted))
+        preview = replace(
+            preview, inputs=inputs.verdict, corrects=corrects_checks(view, newest(view, stack), wanted)
+        )
         return answer(replace(preview, running=started.number if started else 0, expiry=line))
     submission.check(planned)
     await retry_for_stack(access.store, stack)
     now = access.clock.now()
     if same := await computed(request, view, partial(_unchanged, planned, now)):
         await submission.renew(access.store, planned, wanted, now)
-        return answer(replace(same, warnings=[*same.warnings, *image_warnings]))
+        return answer(replace(same, warnings=[*same.warnings, *image_warnings, *inputs.warnings]))
     check_lease(request)
     return await _reported(request, await submission.submit(access.store, planned, wanted, now), 201)
 

@@ -3,6 +3,7 @@
 from functools import partial
 
 from aiohttp import web
+from msgspec.structs import replace
 
 from cluster.api.documented import documented
 from cluster.api.request import body
@@ -16,6 +17,7 @@ from manager.api.pacing import computed
 from manager.api.reads import read
 from manager.api.workloads.deployments import stack_in
 from manager.stacks import ownership
+from manager.stacks.inputs import running_inputs
 from manager.stacks.records import all_stacks, read_stack
 
 
@@ -23,7 +25,9 @@ from manager.stacks.records import all_stacks, read_stack
 async def inspect_stack(request: web.Request) -> web.Response:
     """Inspect what the cluster remembers of a stack, without the values of its variables."""
     name = stack_in(request, UserRole.VIEWER)
-    return answer(_shown(read_stack((await read(request)).view, name)))
+    view = (await read(request)).view
+    stack = read_stack(view, name)
+    return answer(replace(_shown(stack), inputs=running_inputs(view, stack)))
 
 
 @documented(returns=list[StoredStack])

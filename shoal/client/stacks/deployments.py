@@ -5,6 +5,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
+import msgspec
+
 from cluster.api.deployments import Preview, Release, Releases, WantedRelease, WantedStack
 from cluster.api.spec_json import spec_json
 from cluster.errors import ErrorCode, NotFound, ShoalError, Unavailable
@@ -98,6 +100,8 @@ def _send(engine: Engine, stack: str, wanted: Wanted, query: dict[str, bool]) ->
 def _body(wanted: Wanted) -> object:
     """Return the request's JSON. Docker's defaults for updates would overrule the safe ones."""
     body = spec_json(wanted)
+    if isinstance(wanted, WantedStack) and wanted.inputs is not None:
+        body["Inputs"] = msgspec.to_builtins(wanted.inputs)
     for at, service in enumerate(wanted.services if isinstance(wanted, WantedStack) else ()):
         configs = {"UpdateConfig": service.spec.update_config, "RollbackConfig": service.spec.rollback_config}
         for key, config in configs.items():

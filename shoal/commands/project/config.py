@@ -43,7 +43,7 @@ def config(
     project = here.load(session)
     written, chosen = project.written, with_dependencies(project, names)
     assert written is not None
-    print_warnings(*written.warnings, *project.warnings)
+    print_warnings(*written.warnings, *project.warnings, *project.inputs.absent_files())
     if quiet:
         return
     if part := next((name for name in _LISTS if lists[name]), ""):

@@ -11,9 +11,10 @@ import msgspec
 
 from cluster.api.deployments import PLAIN, SAFE
 from cluster.api.stacks.checkout import TAKE_OVER, Checkout, Purpose
+from cluster.api.stacks.inputs import ALLOW_UNSET, DROP_INPUT
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.values.quantities import lifetime
-from shoal.cli.forms import flag
+from shoal.cli.forms import flag, many
 from shoal.cli.output import eprint, eprint_lines, print_json, print_line
 from shoal.cli.seconds import is_given, wait_option
 from shoal.cli.session import ProjectChoice, Session, empty_volumes_option, pass_session
@@ -24,7 +25,6 @@ from shoal.client_side.run import Run
 from shoal.commands.here import check_owner, load, name_source, own_name, project_options
 from shoal.compose.project.loading import Project
 from shoal.deploy.addresses import address_lines
-from shoal.deploy.blanked import FLAG as ALLOW_UNSET
 from shoal.deploy.following import print_failure
 from shoal.deploy.preparation import Choices, Preparation, again
 from shoal.deploy.releasing import Releasing, is_safe
@@ -85,7 +85,12 @@ def _lifetime(text: str) -> int:
 @flag(TAKE_OVER, "Make the stack this project's, with its values and volumes")
 @flag("--force-recreate", "Replace the tasks of services that have not changed, too")
 @flag("-d --detach", "Return as soon as the cluster has the deployment")
-@flag(ALLOW_UNSET, "Go on although a variable that is not set blanks a running value")
+@flag(ALLOW_UNSET, "Go on although a variable that is not set changes a running value")
+@many(
+    f"{DROP_INPUT} dropped_inputs",
+    "Remove what this missing file, folder or variable has given",
+    metavar="NAME",
+)
 @click.option(
     "--expires",
     metavar="DURATION",

@@ -4,14 +4,16 @@
 From there on a project is checked and converted like any stack.
 """
 
+import os
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
 from cluster.errors import InvalidArgument
+from cluster.spec import ServiceSpec
 from cluster.values.booleans import yes_or_no
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.builds import Build
@@ -39,12 +41,13 @@ from shoal.compose.project.discovery import (
 )
 from shoal.compose.project.dockerfile import UNSENT, compose_file, port_of
 from shoal.compose.project.expires import Expires, read_expires
+from shoal.compose.project.inputs.noted import Inputs
+from shoal.compose.project.inputs.payloads import note_services, payload_keys
 from shoal.compose.project.origin import origin, path, shown
 from shoal.compose.project.service import ServiceReader, refused
 from shoal.compose.project.sharing import check_own, without_common_names
 from shoal.compose.project.translation import Translation
 from shoal.compose.project.tree import Trees
-from shoal.compose.project.unset import Gap, gaps
 from shoal.compose.project.values import Values
 from shoal.compose.sections import payloads
 from shoal.compose.sections.service_section import IGNORED
@@ -89,8 +92,7 @@ class Project:
     """These are the env files and the secrets' source files, which belong in no image."""
     defaults: str = ""
     """The files ask for these under `x-shoal.defaults`: safe or plain. Empty if they don't say."""
-    gaps: tuple[Gap, ...] = field(default=(), repr=False)
-    """Variables that are not set count as empty at these places."""
+    inputs: Inputs = field(default_factory=Inputs, repr=False, compare=False)
     environment: environments.Environment | None = None
     env_files: tuple[Path, ...] = ()
     """These have given the variables in place of `.env`."""
@@ -156,12 +158,14 @@ def load_project(
     environment: environments.Environment | None = None,
     kept: Callable[[str], Mapping[str, str]] = lambda stack: {},
     imply: Callable[[Path, str], str] = lambda path, stack: compose_file(port_of(path), routed=False),
+    deployed: Callable[[str], Mapping[str, ServiceSpec]] = lambda stack: {},
 ) -> Project:
     """Load the project for a command that is run in a folder.
 
     `safe` is for a stack with the safe defaults. It turns on the readings that would change the services
     of an earlier stack. `kept` returns the values that the cluster keeps for a stack, and `imply` the
-    Compose file that a Dockerfile stands for in a stack.
+    Compose file that a Dockerfile stands for in a stack. `deployed` returns a stack's specs by name: if it
+    has any, a missing file is no mistake here, as the deployment may keep what that file has given them.
 
     Raises ComposeError for the mistakes in its files and for what has no translation, and InvalidArgument.
     """
@@ -190,12 +194,17 @@ def load_project(
         root, top = _split_own_keys(root)
         defaults = reading.choice("safe", "plain")(top["defaults"]) if "defaults" in top else ""
         expires = read_expires(top["expires"]) if "expires" in top else None
-        read = _read(root, Source((), discovered.folder, variables), remarks, values)
+        inputs = Inputs(discovered.folder, partial(deployed, name))
+        inputs.trace_variables(
+            [*trees.env_files, *(discovered.env_files or values.files)], environ, values.kept
+        )
+        inputs.note_compose_files(discovered.files, variables, named=bool(files))
+        read = _read(root, Source((), discovered.folder, variables), remarks, values, inputs)
         own = {key: dict(each.get("environment", {})) for key, each in read.config["services"].items()}
         written = Written(whole, own, tuple(remarks.warnings))
         inactive = {key: whole.items["services"].items[key] for key in left_out}
         stored = {key: storage_of(service) for key, service in inactive.items()}
-        work = Translation(name, discovered.folder, read, remarks, private, stored, safe=safe)
+        work = Translation(name, discovered.folder, read, remarks, private, stored, safe=safe, inputs=inputs)
         values.check(work)
         if environment is not None:
             check_own(work, environment)
@@ -226,7 +235,7 @@ def load_project(
         warnings,
         sources,
         defaults,
-        tuple(gaps(root, remarks.incomplete)),
+        inputs,
         environment,
         tuple(discovered.env_files),
         tuple(values.foreign_in(values.folder)),
@@ -253,7 +262,7 @@ def _split_own_keys(root: Node) -> tuple[Node, dict[str, Node]]:
     return root.of(items | ({X_SHOAL: top.of(others)} if others else {})), own
 
 
-def _read(root: Node, source: Source, remarks: Remarks, values: Values) -> ComposeFiles:
+def _read(root: Node, source: Source, remarks: Remarks, values: Values, inputs: Inputs) -> ComposeFiles:
     """Read the merged tree into the long form. Raises ComposeError."""
     if "models" in root.items:
         refused("run the model's server as a service")(root.items["models"])
@@ -261,7 +270,7 @@ def _read(root: Node, source: Source, remarks: Remarks, values: Values) -> Compo
         {key: item for key, item in root.items.items() if key not in ("version", "models", "name")}
     )
     own: dict[str, PartReader] = {
-        "services": ServiceReader(remarks, values),
+        "services": ServiceReader(remarks, values, inputs),
         "secrets": partial(_payload, secret=True),
         "configs": _payload,
     }
@@ -283,6 +292,7 @@ def _payload(key: str, node: Node, *, secret: bool = False) -> LongPayload:
 def _translate(work: Translation, left_out: Mapping[str, Node]) -> dict[str, Build]:
     """Translate the project, and return its builds."""
     builds = read_builds(work)
+    note_services(work.files, work.name, work.inputs, work.remarks.incomplete)
     for part in ("secrets", "configs"):
         work.config[part] = used_payloads(work.config, part)
         _check_not_empty(work, part)
@@ -306,6 +316,16 @@ def _check_not_empty(work: Translation, part: PayloadPart) -> None:
         given = work.files.at(part, key).items
         if "environment" in given and payload.get("content") == "":
             source, subject = "environment", f"the variable {given['environment'].value}"
+        elif part == "secrets" and "file" in payload and not os.path.lexists(payload["file"]):
+            variable = re.sub(r"\W", "_", key).upper()
+            work.refuse(
+                given["file"],
+                f"can't read {payload['file']}: No such file or directory. Deploy once from a checkout that "
+                f"has it. Or write `environment: {variable}` in place of `file`, and keep the value in the "
+                "cluster with `shoal env set`",
+            )
+            work.config[part][key] = {"external": True}
+            continue
         elif (
             "file" in given and (file := Path(payload.get("file", ""))).is_file() and not file.stat().st_size
         ):
@@ -376,16 +396,8 @@ def with_profiles(root: Node, active: Collection[str], remarks: Remarks) -> tupl
 
 def used_payloads(config: LongFile, part: PayloadPart) -> dict[str, LongPayload]:
     """Return the secrets or configs that services use. Compose reads no others, nor does a deployment."""
-    names = {name for service in config["services"].values() for name in _names(service, part)}
+    names = {name for service in config["services"].values() for name in payload_keys(service, part)}
     return {key: payload for key, payload in config.get(part, {}).items() if key in names}
-
-
-def _names(service: LongService, part: PayloadPart) -> Iterator[str]:
-    yield from (reference.get("source", "") for reference in service.get(part, ()))
-    if part == "secrets":
-        labels = service.get("deploy", {}).get("labels", {})
-        for text in (*service.get(X_SHOAL, {}).values(), *labels.values()):
-            yield from re.split(r"[\s,=]+", text or "")
 
 
 def storage_of(service: Node) -> LongService:

@@ -4,8 +4,12 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
+from msgspec.structs import replace
+
+from cluster.objects.stacks.inputs import CLUSTER, Input, InputKind
 from cluster.values import env_file, quantities
 from cluster.values.ports import port_range, published
+from shoal.compose.project.inputs.noted import Inputs, place_of
 from shoal.compose.project.origin import origin, path
 from shoal.compose.project.values import Values
 from shoal.compose.project.variables import read_env
@@ -87,8 +91,8 @@ _WORD = re.compile(r"""(\s+)|"((?:[^"\\]|\\.)*)"|'([^']*)'|\\(.)|([^\s"'\\;&|<>]
 class ServiceReader:
     """This reader reads services into the long form; what it changes on the way becomes a remark."""
 
-    def __init__(self, remarks: Remarks, values: Values | None = None) -> None:
-        self._remarks, self._values = remarks, values
+    def __init__(self, remarks: Remarks, values: Values | None = None, inputs: Inputs | None = None) -> None:
+        self._remarks, self._values, self._inputs = remarks, values, inputs or Inputs()
         self._fields: dict[str, reading.Reader] = {
             **SERVICE,
             **REFUSED,
@@ -112,32 +116,62 @@ class ServiceReader:
     def __call__(self, key: str, node: Node) -> LongService:
         """The service in full. Raises ComposeError for all its mistakes."""
         service = reading.record(node, LongService, self._fields, ("entrypoint",))
-        if variables := self._with_files(node.items.get("env_file"), service.pop("environment", {})):
+        if variables := self._with_files(node.items.get("env_file"), service.pop("environment", {}), key):
             service["environment"] = {**variables}
         if labels := self._with_files(node.items.get("label_file"), service.get("labels", {})):
             service["labels"] = labels
         return reading.with_extensions(service, node)
 
-    def _with_files(self, node: Node | None, own: Mapping[str, str | None]) -> dict[str, str]:
-        """Add `env_file` or `label_file`; later files win, and may use what earlier ones set."""
+    def _with_files(
+        self, node: Node | None, own: Mapping[str, str | None], service: str = ""
+    ) -> dict[str, str]:
+        """Add `env_file` or `label_file`; later files win, and may use what earlier ones set.
+
+        The files are noted as inputs of the `service`, if one is named.
+        """
         values: dict[str, str] = {}
+        noted: list[Input] = []
         for item in node.listed if node is not None and node.value is not None else ():
-            given = read_env_file(item, {"format": reading.choice("raw")})
-            file = path(item.items.get("path", item))
-            files, kept = self._sources(item, file)
-            if not given.get("required", True) and files == [file] and not file.exists():
-                continue
-            known = {**{k: v for k, v in own.items() if v is not None}, **origin(item).variables}
-            with placed(item):
-                for each in files:
-                    if "format" in given:
-                        values |= (raw := env_file.read(each, values | known))
-                        self._remarks.expand(item, _characters(raw))
-                    else:
-                        values |= read_env(each, known, self._remarks, values)
-            self._remarks.expand(item, _characters(kept))
-            values |= kept
+            noted.append(self._read_into(values, item, own, may_keep=bool(service)))
+        for position, given in enumerate(noted if service else ()):
+            overruled = set(own).union(*(later.feeds for later in noted[position + 1 :]))
+            feeds = {name: sources for name, sources in given.feeds.items() if name not in overruled}
+            self._inputs.add(service, replace(given, feeds=feeds))
         return {name: value for name, value in {**values, **own}.items() if value is not None}
+
+    def _read_into(
+        self, values: dict[str, str], item: Node, own: Mapping[str, str | None], *, may_keep: bool
+    ) -> Input:
+        """Add the values of one file, and return it as an input. Raises ComposeError."""
+        given, inputs = read_env_file(item, {"format": reading.choice("raw")}), self._inputs
+        file, required = path(item.items.get("path", item)), given.get("required", True)
+        files, kept = self._sources(item, file)
+        if files == [file] and not file.exists() and (not required or (may_keep and inputs.running)):
+            files = []
+        known = {**{k: v for k, v in own.items() if v is not None}, **origin(item).variables}
+        sources: dict[str, str] = {}
+        with placed(item):
+            for each in files:
+                if "format" in given:
+                    read = env_file.read(each, values | known)
+                    self._remarks.expand(item, _characters(read))
+                else:
+                    read = read_env(each, known, self._remarks, values)
+                values |= read
+                sources |= dict.fromkeys(read, inputs.source_of(each))
+        self._remarks.expand(item, _characters(kept))
+        values |= kept
+        sources |= dict.fromkeys(kept, CLUSTER)
+        is_skipped = file not in files and self._values is not None and self._values.skips_dot_env()
+        return Input(
+            kind=InputKind.ENV_FILE,
+            name=inputs.name_of(file),
+            place=place_of(item),
+            missing=not files or is_skipped,
+            optional=bool(files or kept or not required),
+            feeds={name: (source,) for name, source in sources.items()},
+            readable=(CLUSTER, *map(inputs.source_of, files)),
+        )
 
     def _sources(self, item: Node, file: Path) -> tuple[list[Path], Mapping[str, str]]:
         """Return the files and the kept values that an `env_file` stands for. Raises ComposeError."""
@@ -147,7 +181,8 @@ class ServiceReader:
             if owner := values.owner(file):
                 raise ComposeError(item, f"these are the values of {owner}: `.env` gives each one its own")
             return [file], {}
-        if values.environment and not (values.files or values.kept or "required" in item.items):
+        has_values = values.files or values.kept or "required" in item.items
+        if values.environment and not has_values and (values.skips_dot_env() or not self._inputs.running):
             environment = values.environment
             pattern = environment.previews.removeprefix(f"{environment.project}-")
             stem = pattern.removesuffix("-*") or environment.name

@@ -19,11 +19,13 @@ from cluster.errors import InvalidArgument
 from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.options import NAMESPACE
 from cluster.extensions.storage.writable_configs import PRIVATE, SEED, list_item
+from cluster.inputs.specs import bound_files, mount_at
 from cluster.volumes import bound_folder
 from cluster.volumes.image_volumes import anonymous_name, short_hash, slug
 from shoal.client.stacks.order import Circle, start_order
 from shoal.compose.project.bound_files import MAX_FILES, BoundFile, read_bound
 from shoal.compose.project.file_modes import set_owner
+from shoal.compose.project.inputs.noted import Inputs
 from shoal.compose.project.node_paths import bind_options
 from shoal.compose.project.origin import home, origin, shown
 from shoal.compose.project.translation import Translation
@@ -72,7 +74,8 @@ def _with_inactive(work: Translation) -> Translation:
         for name, given in {**work.services, **work.inactive}.items()
     }
     files = replace(work.files, config={"services": services, "volumes": dict(work.config["volumes"])})
-    return Translation(work.name, work.folder, files, Remarks(), work.confidential)
+    inputs = Inputs(work.folder, lambda: work.inputs.running)
+    return Translation(work.name, work.folder, files, Remarks(), work.confidential, inputs=inputs)
 
 
 def _translate_mounts(work: Translation) -> None:
@@ -217,9 +220,19 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
     empty: list[Path] = []
     others = (PurePosixPath(each) for each in _targets(work.services[name]))
     hidden = {path / other.relative_to(target) for other in others if target in other.parents}
-    if path.exists() or path.is_symlink():
+    if exists := path.exists() or path.is_symlink():
         files, empty = read_bound(path, work.folder, hidden, work.confidential, writable=writable)
-    elif _FILE_ENDINGS.search(path.name) or not mount.get("bind", {}).get("create_host_path", True):
+    # Without any file here, only the running service shows whether this is a file, a folder of them or data.
+    running = None if files else work.inputs.running.get(f"{work.name}_{name}")
+    deployed = bound_files(running, label, str(target)) if running else {}
+    deployed_mount = mount_at(running, str(target)) if running else None
+    lacks_file = str(target) in deployed
+    targets = [str(target / file.path.relative_to(path).as_posix()) for file in files]
+    work.inputs.add_bind(name, label, mount, targets, lacks_file=lacks_file)
+    if lacks_file:
+        return
+    must_exist = _FILE_ENDINGS.search(path.name) or not mount.get("bind", {}).get("create_host_path", True)
+    if must_exist and not (exists or deployed):
         raise InvalidArgument(
             "does not exist, and Compose would bind an empty folder: create the file, or make the folder"
         )
@@ -248,7 +261,7 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
         if not mounted:
             writes = f"; each task may write its own copy, which ends with it. Without `:ro`, {_NEW_NODES}"
         work.note(name, node, f"{label} becomes a {kind}{writes}")
-    elif files and not writable:
+    elif (files or deployed) and not writable:
         work.note(name, node, f"the files in {label} become configs{secret}")
         if len(empty) > MAX_FILES:
             raise InvalidArgument(f"has more than {MAX_FILES} empty folders: COPY it into an image")
@@ -257,10 +270,15 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
             yield {"type": "tmpfs", "target": str(place), "tmpfs": {"size": 1 << 20, "mode": 0o755}}
     else:
         volume = f"{work.name}_bind.{slug(label)}"
-        work.config["volumes"][f":{label}"] = {
-            "name": volume,
-            "labels": {bound_folder.LABEL: str(_access(work, path) or "")},
-        }
+        access = str(_access(work, path) or "")
+        if (
+            not exists
+            and deployed_mount
+            and deployed_mount.source == volume
+            and deployed_mount.volume_options
+        ):
+            access = (deployed_mount.volume_options.labels or {}).get(bound_folder.LABEL, "")
+        work.config["volumes"][f":{label}"] = {"name": volume, "labels": {bound_folder.LABEL: access}}
         note = f"{label} becomes the volume {volume} on a node; nothing is written to this machine"
         if len(files) > len(mounted):
             note = (

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from shoal.compose.compose_file import ComposeFiles
+from shoal.compose.project.inputs.noted import Inputs
 from shoal.compose.syntax.long_form import LongService
 from shoal.compose.syntax.merging import PARTS
 from shoal.compose.syntax.node import ComposeError, Node, Remarks
@@ -29,6 +30,7 @@ class Translation:
     _notes: dict[str, dict[str, Node]] = field(default_factory=dict)
     safe: bool = False
     """The stack has the safe defaults."""
+    inputs: Inputs = field(default_factory=Inputs)
 
     def __post_init__(self) -> None:
         self.config = self.files.config

@@ -34,6 +34,10 @@ class Values:
         own = (self.folder / ".env", self.folder / f".env.{self.environment.name}")
         return file in (*own, *self.files)
 
+    def skips_dot_env(self) -> bool:
+        """Tell whether `.env` is not read, although it may have given the same stack its values before."""
+        return bool(self.environment and self.environment.is_production and dot_env(self.folder))
+
     def owner(self, file: Path) -> str:
         """Return the name of the environment, if it is another, whose values a file has; or ""."""
         if self.environment is None or file.parent != self.folder:

@@ -100,7 +100,11 @@ async def test_values_in_the_cluster_need_no_file_and_win(shoal, live, monkeypat
     kept = {"DB": "live", "ONLY": "live", "SEEN": "live", "TOKEN": "a $b\n'c'\n"}
     assert variables_of(live, "shop") == kept | {"URL": "//live"}
     Path(".env").unlink()
-    await ok(shoal, DEPLOY)
+    assert (
+        "Kept as deployed in shop_web: URL. To remove that, add --drop-input=.env"
+        in (await ok(shoal, DEPLOY)).out
+    )
+    await ok(shoal, f"{DEPLOY} --drop-input=.env")
     assert variables_of(live, "shop") == kept
     assert "live" not in (await ok(shoal, "env ls")).out
     assert "has no variable NONE" in await refused(shoal, "env rm DB NONE")
@@ -149,7 +153,7 @@ async def test_only_production_takes_over_the_projects_own_stack(shoal, live):
     assert "is the project's own" in await refused(shoal, f"{DEPLOY} -e staging")
     await ok(shoal, "env set -e production DB=kept")
     await ok(shoal, f"{DEPLOY} -e production")
-    assert variables_of(live, "shop") == {"DB": "kept", "SEEN": "kept"}
+    assert variables_of(live, "shop") == {"DB": "kept", "SEEN": "kept", "ONLY": "live"}
     assert "deploy it with -e production" in await refused(shoal, DEPLOY)
     declare("{production: }")
     assert "say which environment" in await refused(shoal, "env ls")

@@ -1,0 +1,93 @@
+"""What the rule finds for single services is put into words here, once for each input."""
+
+import shlex
+from collections.abc import Iterable, Sequence
+from enum import Enum, auto
+from typing import NamedTuple
+
+from cluster.api.deployments import Refusal
+from cluster.api.stacks.inputs import ALLOW_UNSET, DROP_INPUT, InputVerdict
+from cluster.objects.stacks.inputs import EVERYTHING, Input, InputKind
+
+_NAMED = 5
+
+
+class Outcome(Enum):
+    """This becomes of what a missing input has fed."""
+
+    KEPT = auto()
+    DEFAULTED = auto()
+    """A default applies again, in a field that the plan shows."""
+    DROPPED = auto()
+    """The user has asked to go without it."""
+    STOPS = auto()
+    NEEDED = auto()
+    """The input is required, and nothing that is deployed can stand in for it."""
+
+
+class Finding(NamedTuple):
+    """A service lacks an input for these keys."""
+
+    outcome: Outcome
+    input: Input
+    service: str
+    keys: Sequence[str] = ()
+
+
+def _by_input(findings: Sequence[Finding], *outcomes: Outcome) -> list[list[Finding]]:
+    groups: dict[tuple[Outcome, InputKind, str], list[Finding]] = {}
+    for each in findings:
+        if each.outcome in outcomes:
+            groups.setdefault((each.outcome, each.input.kind, each.input.name), []).append(each)
+    return list(groups.values())
+
+
+def verdict_of(findings: Sequence[Finding], kept_objects: Iterable[str]) -> InputVerdict:
+    """Return the findings with which a deployment goes on."""
+    return InputVerdict(
+        notes=list(map(_sentence, _by_input(findings, Outcome.KEPT, Outcome.DEFAULTED))),
+        warnings=list(map(_sentence, _by_input(findings, Outcome.DROPPED))),
+        kept_objects=sorted(kept_objects),
+    )
+
+
+def refusals_of(findings: Sequence[Finding], env_set: str) -> list[Refusal]:
+    """Return a refusal for each input that stops a deployment. `env_set` is as in `InputReport`."""
+    refusals = []
+    for group in _by_input(findings, Outcome.STOPS, Outcome.NEEDED):
+        given = group[0].input
+        advice = "Add it here, or deploy from a checkout that has it"
+        flag = f"{DROP_INPUT}={given.name}" if group[0].outcome is Outcome.STOPS else ""
+        if given.kind is InputKind.VARIABLE:
+            advice, flag = (
+                f"Set it here, or for every checkout with `{env_set} {given.name}=VALUE`",
+                ALLOW_UNSET,
+            )
+        message = f"{_sentence(group)}. {advice}"
+        refusals.append(Refusal(kind="input", name=given.name, message=message, flag=flag))
+    return refusals
+
+
+def listed(names: Iterable[str]) -> str:
+    """Return the first few names, and how many more there are."""
+    unique = sorted(set(names))
+    more = f" and {len(unique) - _NAMED} more" if len(unique) > _NAMED else ""
+    return ", ".join(unique[:_NAMED]) + more
+
+
+def _sentence(group: Sequence[Finding]) -> str:
+    outcome, given = group[0].outcome, group[0].input
+    services = listed(each.service for each in group)
+    keys = listed("the settings" if key == EVERYTHING else key for each in group for key in each.keys)
+    if given.kind is InputKind.VARIABLE:
+        text = f"the variable {given.name} is not set, which changes {keys} of {services}"
+    elif outcome is Outcome.NEEDED:
+        text = f"{given.name} is missing here, and nothing deployed can stand in for it in {services}"
+    elif given.kind is InputKind.CONTENT:
+        text = f"{given.name} is missing here, so {given.target.replace(':', ' ')} stays as deployed"
+    elif outcome is Outcome.KEPT:
+        text = f"{given.name} is missing or incomplete here. Kept as deployed in {services}: {keys}"
+        text += f". To remove that, add {DROP_INPUT}={shlex.quote(given.name)}" if given.optional else ""
+    else:
+        text = f"{given.name} is missing or incomplete here, which changes {keys} of {services}"
+    return f"{given.place}: {text}" if given.place else text

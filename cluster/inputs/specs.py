@@ -1,0 +1,147 @@
+"""Read what inputs have given a running spec, and carry it over into a wanted one."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from pathlib import PurePosixPath
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from cluster.extensions.storage.writable_configs import PRIVATE, SEED, list_item
+from cluster.spec import ConfigReference, ContainerSpec, Mount, SecretReference, ServiceSpec
+from cluster.volumes.image_volumes import short_hash
+
+Reference = SecretReference | ConfigReference
+_Reference = TypeVar("_Reference", SecretReference, ConfigReference)
+
+
+def container_of(spec: ServiceSpec) -> ContainerSpec:
+    """Return the spec's container; an empty one if it has none."""
+    return spec.task_template.container_spec or ContainerSpec()
+
+
+def _with_container(spec: ServiceSpec, **fields: object) -> ServiceSpec:
+    container = replace(container_of(spec), **fields)
+    return replace(spec, task_template=replace(spec.task_template, container_spec=container))
+
+
+def environment_of(spec: ServiceSpec) -> dict[str, str]:
+    """Return the whole `NAME=VALUE` entries by name."""
+    return {entry.partition("=")[0]: entry for entry in container_of(spec).env or ()}
+
+
+def with_variables(spec: ServiceSpec, running: ServiceSpec, names: Collection[str]) -> ServiceSpec:
+    """Return the spec with the running values of these variables."""
+    kept = {name: entry for name, entry in environment_of(running).items() if name in names}
+    return _with_container(spec, env=sorted((environment_of(spec) | kept).values())) if kept else spec
+
+
+def object_of(reference: Reference) -> str:
+    """Return `secret:NAME` or `config:NAME`."""
+    if isinstance(reference, SecretReference):
+        return f"secret:{reference.secret_name}"
+    return f"config:{reference.config_name}"
+
+
+def files_of(spec: ServiceSpec) -> dict[str, Reference]:
+    """Return the references to secrets and configs by their targets."""
+    container = container_of(spec)
+    references: list[Reference] = [*(container.secrets or ()), *(container.configs or ())]
+    return {each.file.name: each for each in references if each.file}
+
+
+def bound_files(spec: ServiceSpec, source: str, target: str) -> dict[str, Reference]:
+    """Return the files that a bind has given the spec. Their names end with the hash of their source path."""
+    return {
+        path: reference
+        for path, reference in files_of(spec).items()
+        if (inner := PurePosixPath(path)).is_relative_to(target)
+        and object_of(reference).endswith(short_hash(str(source / inner.relative_to(target))))
+    }
+
+
+def mount_at(spec: ServiceSpec, target: str) -> Mount | None:
+    """Return the mount at exactly this path."""
+    return next((each for each in spec.task_template.mounts if each.target == target), None)
+
+
+def with_file_modes(
+    spec: ServiceSpec, running: Iterable[ServiceSpec], payload: str, targets: Collection[str]
+) -> ServiceSpec:
+    """Give a secret or config, at these targets, the mode and owner that its file gave it when deployed."""
+    references = (each for other in running for each in files_of(other).values())
+    deployed = [each.file for each in references if each.file and object_of(each) == payload]
+    container = container_of(spec)
+    user = container.user.partition(":")[0]
+
+    def completed(reference: _Reference) -> _Reference:
+        file = reference.file
+        if not deployed or file is None or file.name not in targets or object_of(reference) != payload:
+            return reference
+        model = next((each for each in deployed if each.name == file.name), deployed[0])
+        file = replace(file, mode=model.mode)
+        is_private = not model.mode & 0o004
+        if is_private and file.uid == "0":
+            file = replace(file, uid=user if user.isdecimal() else model.uid)
+        if is_private and file.gid == "0":
+            file = replace(file, gid=model.gid)
+        return replace(reference, file=file)
+
+    return _with_container(
+        spec,
+        secrets=container.secrets and [completed(each) for each in container.secrets],
+        configs=container.configs and [completed(each) for each in container.configs],
+    )
+
+
+def with_bound_files(
+    spec: ServiceSpec, running: ServiceSpec, kept: Mapping[str, Reference], target: str, binds: Sequence[str]
+) -> ServiceSpec:
+    """Return the spec that a checkout with the `kept` files of the bind at `target` would give.
+
+    `binds` are the targets of all binds, in the file's order. Lists get the order that such a checkout gives
+    them, because another order would restart the tasks.
+    """
+    container = container_of(spec)
+    secrets = [replace(each, secret_id="") for each in kept.values() if isinstance(each, SecretReference)]
+    configs = [replace(each, config_id="") for each in kept.values() if isinstance(each, ConfigReference)]
+
+    def position(path: str) -> tuple[int, tuple[str, ...]]:
+        around = [each for each in binds if PurePosixPath(path).is_relative_to(each)]
+        return (binds.index(max(around, key=len)), PurePosixPath(path).parts) if around else (-1, ())
+
+    labels = dict(spec.labels or {})
+    for option in (SEED, PRIVATE):
+        if writable := [path for path in option.get(running.labels) or () if path in kept]:
+            paths = sorted([*(option.get(labels) or ()), *writable], key=position)
+            labels[option.label] = ",".join(map(list_item, paths))
+    return _with_container(
+        replace(spec, labels=labels),
+        secrets=sorted([*(container.secrets or ()), *secrets], key=object_of) or None,
+        configs=sorted([*(container.configs or ()), *configs], key=object_of) or None,
+        mounts=_mounts_for(spec, running, kept, target) or None,
+    )
+
+
+def _mounts_for(spec: ServiceSpec, running: ServiceSpec, kept: Collection[str], target: str) -> list[Mount]:
+    """Return the spec's mounts, with those settings of a bound folder that depend on its files."""
+    mounts = list(spec.task_template.mounts)
+    new, old = mount_at(spec, target), mount_at(running, target)
+    if new is None or old is None:
+        return mounts
+    if new.type == "volume":
+        needs_mount_points = not set(kept) <= set(SEED.get(running.labels) or ())
+        read_only = new.read_only and not needs_mount_points
+        mounts[mounts.index(new)] = replace(new, volume_options=old.volume_options, read_only=read_only)
+        return mounts
+
+    def is_empty_subfolder(mount: Mount) -> bool:
+        return mount.target.startswith(f"{target}/") and mount.tmpfs_options == new.tmpfs_options
+
+    mounts = [each for each in mounts if not is_empty_subfolder(each)]
+    occupied = {str(folder) for path in (*kept, *files_of(spec)) for folder in PurePosixPath(path).parents}
+    occupied.update(each.target for each in mounts)
+    both = (*spec.task_template.mounts, *running.task_template.mounts)
+    empty = {each.target for each in both if is_empty_subfolder(each)} - occupied
+    after = mounts.index(new) + 1
+    mounts[after:after] = [replace(new, target=path) for path in sorted(empty, key=PurePosixPath)]
+    return mounts

@@ -1,0 +1,60 @@
+"""An input is something outside the Compose files that they refer to. Only names are recorded, no values."""
+
+from enum import StrEnum
+
+from cluster.objects.base import Record
+
+CLUSTER = "cluster"
+"""The source of the values of `shoal env`."""
+GIT = "git"
+"""The source of the bound files that Git tracks. Other sources are written `WHAT@CHECKOUT`."""
+SHELL = "shell"
+ENVIRONMENT = "environment."
+"""A variable that feeds a service's environment has this before the entry's name."""
+EVERYTHING = "*"
+"""An input with this key may decide about any part of a service."""
+
+Feeds = dict[str, tuple[str, ...]]
+
+
+class InputKind(StrEnum):
+    """The kind of an input says what the keys of its `feeds` are."""
+
+    VARIABLE = "variable"
+    """Dotted keys of the service, or `secret:NAME` and `config:NAME` for their content."""
+    ENV_FILE = "env-file"
+    """Names of environment variables."""
+    CONTENT = "content"
+    """The file or variable behind a secret or config. The keys are the targets that get the file's mode."""
+    BIND = "bind"
+    """Paths of files in the container."""
+    COMPOSE_FILES = "compose-files"
+    """Names of override files."""
+
+
+class Input(Record, frozen=True, rename="pascal"):
+    """A service's input `Feeds` these keys, each from the listed sources, or is `Missing`.
+
+    The client could read the sources in `Readable`, so what they lack was deleted. It can't have the files in
+    `Unavailable`, as Git does not bring them. `Target` is a bind's path in the container, or `secret:NAME`
+    or `config:NAME`. Unless it is `Optional`, the files can't do without what is missing. `Fallbacks` has,
+    by key, a hash of the text that the file gives without any variable.
+    """
+
+    kind: InputKind
+    name: str
+    place: str = ""
+    target: str = ""
+    missing: bool = False
+    optional: bool = False
+    feeds: Feeds = {}
+    readable: tuple[str, ...] = ()
+    unavailable: tuple[str, ...] = ()
+    fallbacks: dict[str, str] = {}
+
+
+class ServiceInputs(Record, frozen=True):
+    """A service had these inputs in the specs that have these fingerprints."""
+
+    fingerprints: tuple[str, ...] = ()
+    inputs: tuple[Input, ...] = ()

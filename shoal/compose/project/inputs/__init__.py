@@ -1,0 +1,1 @@
+"""A project's inputs are found here. `cluster.inputs` decides what becomes of missing ones."""

@@ -1,0 +1,166 @@
+"""A missing input is not a deletion: a laptop and a clone without ignored files deploy in turn."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from cluster.api.spec_json import spec_json
+from cluster.inputs.specs import environment_of, files_of
+from cluster.values.stack_label import DEFAULTS
+from tests.unit.deployments.command_line import Shell
+from tests.unit.deployments.live import Live
+
+DEPLOY = "deploy --yes --resolve-image never"
+FILES = """
+name: shop
+services:
+  web:
+    image: v1:1
+    env_file: [.env, defaults, {path: own.local, required: false}]
+    secrets: [key, token]
+    volumes: ["./uploads:/uploads", "./conf:/conf:ro", "./mixed:/mixed", "./app.local:/app.ini"]
+  proxy: {image: v1:1, deploy: {replicas: 2}, volumes: ["./certs:/certs:ro"]}
+secrets:
+  key: {file: key.local}
+  token: {environment: TOKEN}
+"""
+VARIABLES = """
+name: shop
+services:
+  web: {image: "v1:${TAG:-1}", environment: ["URL=pg://${A}@db", "MODE=${B:-dev}", TOKEN]}
+"""
+BOUND = (
+    "uploads/1.jpg certs/a conf/a conf/b conf/in/.gitkeep conf/in/c.local mixed/a.local mixed/b mixed/c.local"
+)
+
+
+def git(*arguments: str) -> None:
+    subprocess.run(["git", "-c", "user.name=a", "-c", "user.email=a@example.com", *arguments], check=True)
+
+
+def check_out(compose: str) -> None:
+    """Fill the current folder, and clone it to ../clone."""
+    texts = dict.fromkeys([*BOUND.split(), "app.local", "key.local"], "text") | {
+        "compose.yml": compose,
+        ".gitignore": ".env\n*.local\nuploads/\ncerts/\ncompose.override.yml\n",
+        ".env": "A=1\nB=2\nTOKEN=hidden\nTAG=2\n",
+        "defaults": "LEVEL=low",
+        "own.local": "LEVEL=low\nOWN=1",
+    }
+    for name, text in texts.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(text)
+    Path("key.local").chmod(0o600)
+    for command in ("init -q", "add .", "commit -qm first", "clone -q . ../clone"):
+        git(*command.split())
+
+
+@pytest.fixture
+def shoal(
+    live: Live, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Shell:
+    (tmp_path / "laptop").mkdir()
+    monkeypatch.chdir(tmp_path / "laptop")
+    monkeypatch.setattr("manager.controller.stack_leases.DURATION", 1 << 60)  # time flies here
+    return Shell(live, monkeypatch, capsys)
+
+
+def given(live: Live) -> set[str]:
+    spec = live.service("web").spec
+    return {*environment_of(spec).values(), *files_of(spec)}
+
+
+@pytest.mark.parametrize("cluster", ["current", "unrecorded", "older managers", "no releases"])
+async def test_a_clone_keeps_what_its_missing_files_gave(
+    shoal: Shell, monkeypatch: pytest.MonkeyPatch, cluster: str
+) -> None:
+    check_out(FILES)
+    if cluster == "current":
+        Path("own.local").write_text("LEVEL=high")
+    elif cluster == "unrecorded":
+        monkeypatch.setattr("manager.deployments.inputs.records_after", lambda *_: {})
+    elif cluster == "older managers":
+        monkeypatch.setattr("manager.api.workloads.releases.managers_know", lambda *_: False)
+    else:
+        monkeypatch.setattr("shoal.client.stacks.deployments.releases", lambda *_: None)
+    await shoal.deploy()
+    os.chdir("../clone")
+    cloned = await shoal.deploy()
+    assert cloned["Status"] == "unchanged", cloned["Plan"]
+    for name in (".env", "key.local", "TOKEN", "uploads", "conf", "mixed", "app.local", "certs"):
+        assert f" {name} is missing" in cloned["Told"]
+    assert "hidden" not in cloned["Told"]
+    assert "no longer bound" not in cloned["Told"]
+
+
+async def test_deletions_go_through_and_the_record_follows_a_rollback(shoal: Shell, live: Live) -> None:
+    check_out(FILES)
+    await shoal("env set BANNER=hello")
+    await shoal.deploy()
+    whole = given(live)
+    Path(".env").write_text("A=1\nTOKEN=hidden\nTAG=2\n")
+    Path("mixed/a.local").unlink()
+    await shoal.deploy()
+    assert whole - given(live) == {"B=2", "/mixed/a.local"}
+    await live.roll_back()
+    os.chdir("../clone")
+    assert (await shoal.deploy())["Status"] == "unchanged"
+    assert "key.local is missing" in (await shoal("compose config -q")).err
+    await shoal("env rm BANNER")
+    git("rm", "-q", "conf/b")
+    await shoal.deploy("--drop-input ./uploads")
+    assert whole - given(live) == {"BANNER=hello", "/conf/b", "/uploads/1.jpg"}
+    shown = (await live.api.ok("GET", "/shoal/stacks/shop"))["Inputs"]["shop_web"]
+    assert next(each for each in shown if each["Name"] == "conf")["Feeds"]["/conf/a"] == ["git"]
+    assert "hidden" not in str(shown)
+
+
+async def test_production_keeps_the_values_of_the_env_file_that_it_no_longer_reads(
+    shoal: Shell, live: Live
+) -> None:
+    check_out(FILES)
+    await shoal.deploy()
+    whole = given(live)
+    await shoal("env set -e production A=new")
+    await shoal.deploy("-e production")
+    assert whole ^ given(live) == {"A=1", "A=new"}
+    Path("compose.yml").write_text(
+        FILES.replace("  proxy:", "  new: {image: v1:1, env_file: .env}\n  proxy:")
+    )
+    assert "B, TAG, TOKEN of shop_new" in (await shoal.deploy("-e production", code=1))["Error"]
+
+
+async def test_one_refusal_names_all_missing_inputs_and_its_advice_works(shoal: Shell, live: Live) -> None:
+    check_out(VARIABLES)
+    Path("compose.override.yml").write_text("services: {web: {command: serve}}")
+    await shoal.deploy()
+    os.chdir("../clone")
+    refused = await shoal(DEPLOY)
+    assert refused.code == 1
+    for name in ("A", "B", "TAG", "TOKEN", "compose.override.yml"):
+        assert f"{name} is " in refused.err
+    await shoal.follow(refused, "B=VALUE")
+    await shoal.follow(refused)
+    assert given(live) == {"URL=pg://@db", "MODE=VALUE"}
+    await shoal("env rm B")
+    await shoal.deploy()
+    assert "MODE=dev" in given(live)
+
+
+async def test_clients_that_report_nothing_blank_no_variable(shoal: Shell, live: Live) -> None:
+    check_out(VARIABLES)
+    await shoal.deploy()
+    whole, service = given(live), live.service("web")
+    from_file = spec_json(service.spec)
+    del from_file["Labels"][DEFAULTS]
+    from_file["TaskTemplate"]["ContainerSpec"]["Env"] = ["MODE=dev", "TOKEN", "URL=pg://@db"]
+    answer = await live.api.ok("POST", f"/services/{service.id}/update?version={service.version}", from_file)
+    assert "keeps its values of MODE, TOKEN, URL" in answer["Warnings"][0]
+    os.chdir("../clone")
+    Path("compose.yml").write_text(VARIABLES.replace("name: shop", ""))
+    warned = await shoal("stack deploy --wait --resolve-image never compose.yml shop", TAG="2")
+    assert given(live) == whole
+    await shoal.follow(warned, "--env-rm")
+    assert not given(live)
