@@ -366,7 +366,8 @@ async def test_status_has_the_release_the_services_and_the_stacks_problems(shoal
     await live.run(30)
     lines = (await ok(shoal, "status")).splitlines()
     assert lines[1].startswith("Release 1 (deployed, ")
-    assert lines[2].startswith("Expires ")
+    assert lines[2] == "Defaults: safe"
+    assert lines[3].startswith("Expires ")
     assert [line.split()[:2] for line in lines[-6:-2]] == [
         ["agent", "stopped"],
         ["db", "1/1"],
