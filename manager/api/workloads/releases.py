@@ -136,7 +136,10 @@ def _unchanged(planned: submission.Planned, now: int) -> Release | None:
         return None
     view, done = planned.before, not is_unfinished(running)
     steps = [step_report(step, kind_of(step).standing(view, step, now)) for step in planned.steps]
-    return replace(report(view, running, now), unchanged=done, steps=steps, warnings=[])
+    # `stack deploy` shows no plan, and its user must learn what a safe stack has kept in spite of the file.
+    deployment = planned.deployment
+    warnings = list(deployment.warnings) if deployment.as_docker and deployment.safe else []
+    return replace(report(view, running, now), unchanged=done, steps=steps, warnings=warnings)
 
 
 async def _preview(request: web.Request, planned: submission.Planned, irreversible: list[str]) -> Preview:

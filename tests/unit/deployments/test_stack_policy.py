@@ -78,6 +78,7 @@ async def test_stack_deploy_keeps_the_projects_files_and_volumes(shoal: Shell, l
     ended = await shoal("stack deploy --wait --resolve-image never compose.yml shop")
     assert ended.code == 0, ended.err
     assert live.service("db").spec == before
+    assert "keeps the project's deployed files at /ro, /up" in ended.err
     assert "\nDefaults: safe" in (await shoal("status -p shop")).out
 
 
