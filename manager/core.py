@@ -56,7 +56,7 @@ from manager.raft import Raft
 from manager.reader import Leader, Reader
 from manager.removals.controller import Remover
 from manager.removals.expiry import Expirer
-from manager.removals.keeper import StackKeeper
+from manager.removals.stack_controller import StackController
 from manager.replicated_volumes.controller import MirrorController, ReplicationController
 from manager.rpc.address import AddressAnnouncer
 from manager.rpc.join import Post, VoteMonitor
@@ -200,7 +200,7 @@ class Core(Reader):
             StartOrder(store, clock),
             Deployer(store, clock, rng, lambda: self.raft.status().generation, self.agents.answers),
             Remover(store, clock, rng, self.agents.tell),
-            StackKeeper(store, clock),
+            StackController(store, clock),
             Expirer(store, clock, rng, lambda: self.raft.status().generation),
             Autoscaler(store, clock, self.agents.usage, self._prometheus.ask, self.agents.visits),
             Activator(store, clock, self.agents.visits),

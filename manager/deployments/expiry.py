@@ -6,13 +6,11 @@ from cluster.api.deployments import Expiry, WantedExpiry
 from cluster.errors import Conflict
 from cluster.objects import Deployment, Node, ReplicatedVolume, Service, StackRemoval, Volume
 from cluster.objects.stacks.expiry import ScheduledExpiry
-from cluster.rbac import caller_in
 from cluster.seams import SECOND
 from cluster.values.quantities import lifetime_text
 from cluster.values.stack_label import STACK
 from cluster.values.timestamps import rfc3339
 from manager.deployments.own_volumes import known_on
-from manager.rbac.quotas import check_stored
 from manager.stacks.records import read_expiry, read_stack, write_stack
 from manager.store import Transaction, View
 from manager.store.tables import stack_of
@@ -61,7 +59,7 @@ def plan_line(view: View, stack: str, wanted: WantedExpiry | None) -> str:
 
 
 def renew(tx: Transaction, deployment: Deployment, wanted: WantedExpiry | None, now: int) -> None:
-    """Write the expiry that a deployment wants. Raises Conflict, or Forbidden beyond a quota."""
+    """Write the expiry that a deployment wants. Raises Conflict."""
     check(tx, deployment.stack, wanted)
     stack = read_stack(tx, deployment.stack)
     if wanted is None:
@@ -78,10 +76,7 @@ def renew(tx: Transaction, deployment: Deployment, wanted: WantedExpiry | None, 
         generation=deployment.generation,
         index=tx.index,
     )
-    begin = tx.touched
     write_stack(tx, replace(stack, expiry=new))
-    if stack.expiry is None:
-        check_stored(tx, caller_in(deployment.caller), begin)
 
 
 def as_wanted(view: View, stack: str) -> WantedExpiry | None:

@@ -16,7 +16,7 @@ from cluster.objects import Deployment, DeploymentStep, Service, StackRemoval
 from cluster.objects.deployment import DeploymentStatus, RemovalPhase, StepAction, StepKind, StepState
 from cluster.objects.formats import DEPLOYMENTS
 from cluster.protocol.diagnosis import DataPath
-from cluster.rbac import Caller, UserRole
+from cluster.rbac import Caller, UserRole, caller_in
 from cluster.seams import SECOND, Clock, Random
 from cluster.spec import Placement, ServiceSpec
 from cluster.system.turns import Pace
@@ -43,6 +43,7 @@ from manager.deployments.restarts import is_only_restarted
 from manager.deployments.restore_points.planning import plan_restore_point
 from manager.deployments.steps import kind_of
 from manager.planning.volumes import paths_at_stake, planned_losses, unmounted
+from manager.rbac.quotas import check_stored
 from manager.stacks import ownership
 from manager.stacks.defaults import begin_defaults, deploys_safely, opt_out_warnings, settle_defaults
 from manager.stacks.inputs import Records, store_inputs
@@ -343,6 +344,7 @@ def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transactio
     _append(tx, deployment, now)
     ownership.claim(tx, deployment, wanted.checkout)
     expiry.renew(tx, deployment, wanted.expires, now)
+    check_stored(tx, caller_in(deployment.caller))
 
 
 async def renew(store: Store, planned: Planned, wanted: WantedStack, now: int) -> None:
@@ -355,6 +357,7 @@ async def renew(store: Store, planned: Planned, wanted: WantedStack, now: int) -
         confirm_commit(tx, planned.deployment.stack, wanted)
         settle_defaults(tx, planned.deployment, DeploymentStatus.DEPLOYED)
         expiry.renew(tx, planned.deployment, wanted.expires, now)
+        check_stored(tx, caller_in(planned.deployment.caller))
         store_inputs(tx, planned.deployment.stack, planned.inputs)
 
     await store.batch([write, *ownership.introductions(planned.before, planned.deployment, wanted.checkout)])

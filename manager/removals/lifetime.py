@@ -87,6 +87,7 @@ def remembered(stack: Stack, presence: Presence) -> Stack:
         return stack
     if presence is Presence.REMAINS:
         # Guarded data stays guarded. A plain stack has no guard to pass on, so its successor chooses anew.
-        return replace(stack, defaults=Defaults.UNDECIDED) if stack.defaults is Defaults.PLAIN else stack
+        defaults = Defaults.UNDECIDED if stack.defaults is Defaults.PLAIN else stack.defaults
+        return replace(stack, defaults=defaults, inputs={})
     owner = stack.project if stack.variables else ProjectIdentity()
     return replace(emptied(stack), variables=stack.variables, project=owner, expiry=stack.expiry)

@@ -38,4 +38,5 @@ def _restored(present: Stack, saved: Stack) -> Stack:
         present,
         project=replace(owned.project, removed_services=None),
         environment=owned.environment,
+        inputs=present.inputs | saved.inputs,
     )

@@ -154,7 +154,7 @@ CASES = [
         "removals.expiry:decide",
         lambda id: Stack(id=id, expiry=ScheduledExpiry(at=1 << 62, after=1 << 50)),
     ),
-    Case("stacks", "removals.keeper:remembered", lambda id: Stack(id=id, variables={"A": "1"})),
+    Case("stacks", "removals.stack_controller:remembered", lambda id: Stack(id=id, variables={"A": "1"})),
     Case("rebalance", "orchestrator.rebalancer:is_rebalanced", lambda id: service(id, REBALANCED)),
     Case("task metrics", "metrics.measured:TaskLives.note", seconds=0.5),
     Case("dispatcher", "dispatcher.dataplane:service_records"),

@@ -52,7 +52,7 @@ from manager.orchestrator.start_order import StartOrder
 from manager.removals import nodes as removals
 from manager.removals.controller import Remover
 from manager.removals.expiry import Expirer
-from manager.removals.keeper import StackKeeper
+from manager.removals.stack_controller import StackController
 from manager.scheduler import Scheduler
 from manager.store import Transaction, View
 from manager.versions import VersionCollector
@@ -124,7 +124,7 @@ class Live:
             *(scheduler, Reaper(store, clock), VersionCollector(store, clock)),
             Deployer(store, clock, rng, lambda: self.generation, lambda *asked: self.ask_routes(*asked)),
             Remover(store, clock, rng, lambda *_: True),
-            StackKeeper(store, clock),
+            StackController(store, clock),
             Expirer(store, clock, rng, lambda: self.generation),
         ]
         self._running = [asyncio.create_task(each.run(board)) for each in controllers]

@@ -7,13 +7,15 @@ from msgspec.structs import replace
 
 from cluster.objects import AuditRecord, Config, Deployment, Network, Service, Stack, StackExpiry, Variables
 from cluster.objects.formats import Format
+from cluster.objects.stacks.inputs import ServiceInputs
 from cluster.objects.stacks.project import ProjectIdentity
 from cluster.objects.stacks.project_config import config_spec
 from cluster.objects.stacks.stack import Defaults
 from cluster.seams import SECOND
 from manager.rbac.visible import Visible
 from manager.removals import nodes
-from manager.removals.keeper import PAUSE
+from manager.removals.stack_controller import PAUSE
+from manager.stacks.inputs import store_inputs
 from manager.stacks.migration import migrate
 from manager.stacks.records import all_stacks, read_stack, write_stack
 from manager.store import View
@@ -189,6 +191,9 @@ async def test_a_restore_brings_back_what_was_remembered(live: Live, saved_in: i
     await identify(live)
     if restored_in >= Format.FOURTH:
         await live.api.ok("POST", VARIABLES, {"Set": {"A": "1"}})
+    if restored_in >= Format.FIFTH:
+        inputs = {"shop_web": (ServiceInputs(fingerprints=("1",)),)}
+        await live.store.update_retrying(lambda tx: store_inputs(tx, "shop", inputs))
     backup = live.view
     await remove(live, Volumes=True, Variables=True)
     await live.run(1)

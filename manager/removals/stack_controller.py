@@ -1,4 +1,4 @@
-"""The keeper migrates stacks once an upgrade is finalized, and forgets those of which nothing remains."""
+"""The leader migrates stacks once an upgrade is finalized, and forgets those of which nothing remains."""
 
 from dataclasses import dataclass
 
@@ -68,7 +68,7 @@ class _Forget(Change):
         write_stack(tx, remembered(read_stack(tx, self.name), self.presence))
 
 
-class StackKeeper(Controller):
+class StackController(Controller):
     """This controller decides about one stack at a time."""
 
     name = "stacks"
