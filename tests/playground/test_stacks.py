@@ -348,12 +348,14 @@ def test_credentials_are_refreshed_without_a_restart(cluster: Cluster, tmp_path:
     tasks: list[Json] = cluster.running("tool", 2)
     before = state(cluster)[1]
     login("expired")
+    assert "is not stored" in attempt(cluster, "service", "refresh-auth", "tool", config=tmp_path).stderr
+    shoal(cluster, "service", "forget-auth", "tool")
     shoal(cluster, "service", "refresh-auth", "tool", config=tmp_path)
     assert state(cluster)[1] == before
     image = tasks[0]["Spec"]["ContainerSpec"]["Image"]
     assert "@sha256:" in image
 
-    # A task on a node that has not the image yet pulls with the newest credential, which is refused.
+    # A task on a node that has not the image yet pulls with the only credential, which is refused.
     cluster.update("tool", "--constraint-rm", "node.hostname!=host2", "--replicas", "3")
     complaint = cluster.complaint("tool")
     assert "it may have expired" in complaint

@@ -62,6 +62,9 @@ async def settle_images(
         if digests.needs_lookup(view, image)
     }
     found = {name: each.digest for name, each in (await look_up(request, stack, unknown)).items()}
+    for image in images:  # the client has warned that it could not pin these
+        if found.get(image.name) and found[image.name] != digests.running_digest(view, image):
+            lines.append(f"~ image {image.name}: pinned by the cluster, which can read its registry")
     decide = partial(_with_digests, view, replace(wanted, services=services), images, found)
     wanted, splits = await pace(request).compute(decide, size)
     return Settled(view, wanted, _shown([*lines, *login_lines]), _shown([*warnings, *splits]))

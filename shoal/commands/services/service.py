@@ -200,7 +200,7 @@ def forget_auth(session: Session, names: tuple[str, ...]) -> None:
 def refresh_auth(session: Session, names: tuple[str, ...]) -> None:
     """Update the registry login that SERVICE pulls its image with.
 
-    Its tasks go on as they are; tasks to come pull with it.
+    Its tasks go on as they are; tasks to come pull with it, if the registry accepts it.
     """
     for name in names:
         current = Service(named_service(session, name))
