@@ -19,7 +19,8 @@ def container_of(spec: ServiceSpec) -> ContainerSpec:
     return spec.task_template.container_spec or ContainerSpec()
 
 
-def _with_container(spec: ServiceSpec, **fields: object) -> ServiceSpec:
+def with_container(spec: ServiceSpec, **fields: object) -> ServiceSpec:
+    """Return the spec with these fields of its container replaced."""
     container = replace(container_of(spec), **fields)
     return replace(spec, task_template=replace(spec.task_template, container_spec=container))
 
@@ -32,7 +33,7 @@ def environment_of(spec: ServiceSpec) -> dict[str, str]:
 def with_variables(spec: ServiceSpec, running: ServiceSpec, names: Collection[str]) -> ServiceSpec:
     """Return the spec with the running values of these variables."""
     kept = {name: entry for name, entry in environment_of(running).items() if name in names}
-    return _with_container(spec, env=sorted((environment_of(spec) | kept).values())) if kept else spec
+    return with_container(spec, env=sorted((environment_of(spec) | kept).values())) if kept else spec
 
 
 def object_of(reference: Reference) -> str:
@@ -86,7 +87,7 @@ def with_file_modes(
             file = replace(file, gid=model.gid)
         return replace(reference, file=file)
 
-    return _with_container(
+    return with_container(
         spec,
         secrets=container.secrets and [completed(each) for each in container.secrets],
         configs=container.configs and [completed(each) for each in container.configs],
@@ -114,7 +115,7 @@ def with_bound_files(
         if writable := [path for path in option.get(running.labels) or () if path in kept]:
             paths = sorted([*(option.get(labels) or ()), *writable], key=position)
             labels[option.label] = ",".join(map(list_item, paths))
-    return _with_container(
+    return with_container(
         replace(spec, labels=labels),
         secrets=sorted([*(container.secrets or ()), *secrets], key=object_of) or None,
         configs=sorted([*(container.configs or ()), *configs], key=object_of) or None,

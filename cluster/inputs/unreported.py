@@ -1,17 +1,42 @@
 """`stack deploy` and the library report no inputs, but the record shows which variables they lacked."""
 
-from collections.abc import Collection, Iterator
+import re
+from collections.abc import Collection, Iterable, Iterator
 
 from cluster.inputs.history import Running, text_hash
-from cluster.inputs.specs import environment_of, with_variables
+from cluster.inputs.specs import container_of, environment_of, with_container, with_variables
 from cluster.objects.stacks.inputs import CLUSTER, ENVIRONMENT, InputKind
 from cluster.spec import ServiceSpec
+
+COMMAND_FIELDS = {"command": "args", "entrypoint": "command"}
+"""These keys of a Compose file are these fields of a container."""
+
+
+def command_hash(words: Iterable[str]) -> str:
+    """Return a hash that is the same before and after a command is split into words."""
+    return text_hash(re.sub(r"""[\s"'\\]""", "", "".join(words)))
 
 
 def with_unset_kept(
     spec: ServiceSpec, running: Running, cluster_values: Collection[str]
 ) -> tuple[ServiceSpec, list[str]]:
-    """Return a spec from a file with the running values of the variables that it lacks, and a warning."""
+    """Return a spec from a file with the running values that unset variables would blank, and warnings."""
+    spec, warnings = _with_environment(spec, running, cluster_values)
+    for had in (each for each in running.inputs or () if not each.missing):
+        for key, field in COMMAND_FIELDS.items():
+            old, new = (getattr(container_of(each), field) for each in (running.spec, spec))
+            if old != new and had.fallbacks.get(key) == command_hash(new or ()):
+                spec = with_container(spec, **{field: old})
+                warnings.append(
+                    f"service {spec.name}: it keeps its {key}, as this client seems to lack the variable "
+                    f"{had.name}. Set that, or deploy with `shoal deploy`"
+                )
+    return spec, warnings
+
+
+def _with_environment(
+    spec: ServiceSpec, running: Running, cluster_values: Collection[str]
+) -> tuple[ServiceSpec, list[str]]:
     old, new = environment_of(running.spec), environment_of(spec)
     lacking = set(_lacking(new, running, cluster_values))
     names = sorted(name for name in lacking & old.keys() if old[name] != new.get(name))
@@ -31,7 +56,11 @@ def _lacking(entries: dict[str, str], running: Running, cluster_values: Collecti
             for key, fallback in had.fallbacks.items():
                 name = key.removeprefix(ENVIRONMENT)
                 value = entries.get(name, "").partition("=")[2]
-                if name in entries and (not value or text_hash(value) == fallback):
+                if (
+                    key not in COMMAND_FIELDS
+                    and name in entries
+                    and (not value or text_hash(value) == fallback)
+                ):
                     yield name
         elif had.kind is InputKind.ENV_FILE:
             from_file = {name for name, sources in had.feeds.items() if CLUSTER not in sources}

@@ -296,6 +296,7 @@ def _translate(work: Translation, left_out: Mapping[str, Node]) -> dict[str, Bui
     for part in ("secrets", "configs"):
         work.config[part] = used_payloads(work.config, part)
         _check_not_empty(work, part)
+    _check_secret_files(work)
     for key, secret in work.config["secrets"].items():
         if warning := payloads.ignored_command(secret):
             work.warn(work.files.at("secrets", key), warning)
@@ -316,16 +317,6 @@ def _check_not_empty(work: Translation, part: PayloadPart) -> None:
         given = work.files.at(part, key).items
         if "environment" in given and payload.get("content") == "":
             source, subject = "environment", f"the variable {given['environment'].value}"
-        elif part == "secrets" and "file" in payload and not os.path.lexists(payload["file"]):
-            variable = re.sub(r"\W", "_", key).upper()
-            work.refuse(
-                given["file"],
-                f"can't read {payload['file']}: No such file or directory. Deploy once from a checkout that "
-                f"has it. Or write `environment: {variable}` in place of `file`, and keep the value in the "
-                "cluster with `shoal env set`",
-            )
-            work.config[part][key] = {"external": True}
-            continue
         elif (
             "file" in given and (file := Path(payload.get("file", ""))).is_file() and not file.stat().st_size
         ):
@@ -334,6 +325,21 @@ def _check_not_empty(work: Translation, part: PayloadPart) -> None:
             continue
         work.refuse(given[source], f"{subject} is empty, but a cluster's {part} can't be: give it content")
         work.config[part][key] = {"external": True}  # so that it is reported once
+
+
+def _check_secret_files(work: Translation) -> None:
+    """Say how a checkout without a secret's file, as in CI, can create the stack."""
+    for key, secret in work.config["secrets"].items():
+        is_read = "file" in secret and not (secret.get("external") or "driver" in secret)
+        if is_read and not os.path.lexists(secret["file"]):
+            variable = re.sub(r"\W", "_", key).upper()
+            work.refuse(
+                work.files.at("secrets", key, "file"),
+                f"can't read {secret['file']}: No such file or directory. Deploy once from a checkout that "
+                f"has it. Or write `environment: {variable}` in place of `file`, and keep the value in the "
+                "cluster with `shoal env set`",
+            )
+            work.config["secrets"][key] = {"external": True}  # so that it is reported once
 
 
 def _check_env_files(work: Translation, discovered: Discovered) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cluster.api.spec_json import spec_json
-from cluster.inputs.specs import environment_of, files_of
+from cluster.inputs.specs import container_of, environment_of, files_of
 from cluster.values.stack_label import DEFAULTS
 from tests.unit.deployments.command_line import Shell
 from tests.unit.deployments.live import Live
@@ -29,7 +29,7 @@ secrets:
 VARIABLES = """
 name: shop
 services:
-  web: {image: "v1:${TAG:-1}", environment: ["URL=pg://${A}@db", "MODE=${B:-dev}", TOKEN]}
+  web: {image: "v1:${TAG:-1}", environment: ["URL=pg://${A}@db", "MODE=${B:-dev}", TOKEN], command: run $A}
 """
 BOUND = (
     "uploads/1.jpg certs/a conf/a conf/b conf/in/.gitkeep conf/in/c.local mixed/a.local mixed/b mixed/c.local"
@@ -134,7 +134,7 @@ async def test_production_keeps_the_values_of_the_env_file_that_it_no_longer_rea
 
 async def test_one_refusal_names_all_missing_inputs_and_its_advice_works(shoal: Shell, live: Live) -> None:
     check_out(VARIABLES)
-    Path("compose.override.yml").write_text("services: {web: {command: serve}}")
+    Path("compose.override.yml").write_text("services: {web: {user: app}}")
     await shoal.deploy()
     os.chdir("../clone")
     refused = await shoal(DEPLOY)
@@ -162,5 +162,6 @@ async def test_clients_that_report_nothing_blank_no_variable(shoal: Shell, live:
     Path("compose.yml").write_text(VARIABLES.replace("name: shop", ""))
     warned = await shoal("stack deploy --wait --resolve-image never compose.yml shop", TAG="2")
     assert given(live) == whole
+    assert container_of(live.service("web").spec).args == ["run", "1"]
     await shoal.follow(warned, "--env-rm")
     assert not given(live)

@@ -30,6 +30,9 @@ def note_services(files: ComposeFiles, stack: str, inputs: Inputs, incomplete: M
     deployed: dict[tuple[PayloadPart, str], str] = {}
     for service_key, service in files.config["services"].items():
         uses = variable_uses(files.at("services", service_key), inputs, incomplete)
+        mounted = {each.get("source", "") for each in service.get("volumes", ())}
+        for key in sorted(mounted & files.config["volumes"].keys()):
+            uses += variable_uses(files.at("volumes", key), inputs, incomplete, "volumes")
         for part in ("secrets", "configs"):
             for key in sorted(files.config[part].keys() & payload_keys(service, part)):
                 payload, node = files.config[part][key], files.at(part, key)

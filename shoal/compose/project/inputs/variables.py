@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
 from cluster.inputs.history import text_hash
+from cluster.inputs.unreported import COMMAND_FIELDS, command_hash
 from cluster.objects.stacks.inputs import ENVIRONMENT, Input
 from shoal.compose.project.inputs.noted import Inputs, place_of
 from shoal.compose.project.origin import origin
@@ -20,7 +21,7 @@ _USED = re.compile(r"\$\{?(\w+)")
 
 
 def variable_uses(item: Node, inputs: Inputs, incomplete: Mapping[str, str], feeds: str = "") -> list[Input]:
-    """Return an input for each use of a variable in a service, or in the secret or config that it `feeds`.
+    """Return an input for each use of a variable in a service, or in an object that `feeds` this key.
 
     `incomplete` maps env files' variables to the unset ones in them.
     """
@@ -37,6 +38,8 @@ def variable_uses(item: Node, inputs: Inputs, incomplete: Mapping[str, str], fee
             use = inputs.variable(name, feeds or key, is_set=is_set, optional=optional, place=place_of(node))
             if key.startswith(ENVIRONMENT):
                 use = replace(use, fallbacks={key: text_hash(_fallback(node, key))})
+            elif key in COMMAND_FIELDS:
+                use = replace(use, fallbacks={key: command_hash(map(_unfilled, item.items[key].listed))})
             uses.append(use)
             if is_set and name in incomplete:
                 add_unset(incomplete[name], feeds or key, node)
@@ -102,7 +105,12 @@ def _filled(written: str, values: Mapping[str, str], unset: list[str]) -> str | 
         return None
 
 
+def _unfilled(node: Node) -> str:
+    """Return a value as it is if no variable is set."""
+    return (_filled(node.value.written, {}, []) or "") if isinstance(node.value, Filled) else str(node.value)
+
+
 def _fallback(node: Node, key: str) -> str:
     """Return the value that an entry of `environment` has if no variable is set."""
-    text = _filled(node.value.written, {}, []) if isinstance(node.value, Filled) else ""
-    return (text or "").removeprefix(f"{key.removeprefix(ENVIRONMENT)}=")
+    text = _unfilled(node) if isinstance(node.value, Filled) else ""
+    return text.removeprefix(f"{key.removeprefix(ENVIRONMENT)}=")
