@@ -314,7 +314,7 @@ def unchanged(planned: Planned, now: int) -> Deployment | None:
 async def submit(store: Store, planned: Planned, wanted: WantedStack, now: int) -> Deployment:
     """Store a planned deployment, also if the client goes away meanwhile. Raises Conflict or Unavailable."""
     deployment = planned.deployment
-    writes = [
+    writes: list[Callable[[Transaction], None]] = [
         partial(_begin, deployment, wanted, now),
         *ownership.introductions(planned.before, deployment, wanted.checkout),
         *(partial(Transaction.create, obj=step) for step in planned.steps),

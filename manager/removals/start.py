@@ -86,7 +86,7 @@ def _as_removed(view: View, stack: Stack, removal: StackRemoval) -> Stack:
         stack = replace(stack, expiry=None)
     specs = [each.spec for each in view.of_stack(Service, stack.id)[:_MAX_REMEMBERED]]
     if removal.volumes and (removal.variables or not stack.variables):  # nothing is left to protect
-        return replace(stack, project=replace(stack.project, removed_services=None))
+        return replace(stack, project=replace(stack.project, removed_services={}))
     if specs and stack.project.origin:
         images = {
             each.name.removeprefix(f"{stack.id}_"): (each.labels or {}).get(IMAGE, "") for each in specs

@@ -10,7 +10,7 @@ from pathlib import Path
 from cluster.api.stacks.checkout import MAX_FORMER_MARKS
 from cluster.api.stacks.marks import FOLDER, HEAD, INODE, REMOTE, ROOT, mark
 from shoal.compose.project.discovery import DOCKERFILES, NAMES
-from shoal.deploy.checkout.git import git, parents
+from shoal.deploy.git import git, parents
 
 _MAX_REMOTES = 20
 _RECENT_COMMITS = 100

@@ -1,20 +1,25 @@
 """Adapters for the command line."""
 
+import dataclasses
 import os
 import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from msgspec.structs import replace
 from nacl.secret import SecretBox
 
+from cluster.api.stacks.checkout import Checkout, Purpose
+from cluster.api.stacks.identity import judge
 from cluster.errors import InvalidArgument
 from cluster.template import Record
 from shoal.cli.formats import TABLE
 from shoal.cli.output import eprint
 from shoal.cli.session import Session
 from shoal.client import api
-from shoal.client.answers import PlannedJson
-from shoal.client.engine.requests import Json
+from shoal.client.answers import PlannedJson, ServiceJson
+from shoal.client.engine.requests import Engine, Json
+from shoal.client.stacks.namespace import Namespace
 from shoal.client_side import run
 from shoal.commands import logs
 from shoal.commands.listing import tasks
@@ -22,6 +27,9 @@ from shoal.commands.listing.rows import natural
 from shoal.commands.stacks import stack
 from shoal.compose.compose_file import read_files
 from shoal.compose.stack import Stack
+from shoal.deploy.checkout import ownership
+from shoal.deploy.identity import Origin
+from shoal.earlier import project_config
 from shoal.stack.stack import load
 
 
@@ -82,3 +90,21 @@ def unchanged_plan(sentences: list[str], services: list[PlannedJson]) -> list[st
 def sealed(key: bytes, nonce: bytes, message: bytes) -> bytes:
     """Encrypt a message, and return its authentication tag followed by the ciphertext."""
     return SecretBox(key).encrypt(message, nonce).ciphertext
+
+
+class ProjectRecord:
+    """In 0.2.0, `shoal deploy` checked and wrote a stack's project config through this class."""
+
+    def __init__(self, engine: Engine, namespace: Namespace, origin: Origin) -> None:
+        self._engine, self._stack = engine, namespace.name
+        self._checkout = Checkout(marks=origin.marks, origin=origin.name, former_marks=origin.former_marks)
+
+    def check(self, wanted: Mapping[str, str], services: Sequence[ServiceJson]) -> None:
+        """Raise Conflict if these services are another project's. `wanted` has the images by service."""
+        stored = project_config.holding(self._engine, self._stack)
+        stack = dataclasses.replace(stored, running=project_config.images(self._stack, services))
+        ownership.check(judge(replace(self._checkout, services=dict(wanted)), Purpose.DEPLOY, stack, {}))
+
+    def write(self, *, anew: bool) -> None:
+        """Add this project's marks; with `anew` they replace another project's."""
+        project_config.claim(self._engine, self._stack, replace(self._checkout, take_over=anew))

@@ -36,7 +36,9 @@ class Holding:
     @property
     def is_empty(self) -> bool:
         """Tell whether there is nothing that another project could damage or read."""
-        return not self.services and not self.has_values
+        # `docker stack rm` notes no services. The stack is then remembered only while something remains.
+        may_have_data = bool(self.project.origin) and self.project.removed_services is None
+        return not (self.services or self.has_values or may_have_data)
 
     @property
     def marks(self) -> tuple[str, ...]:
@@ -140,6 +142,8 @@ def _foreign(checkout: Checkout, stack: Holding, others: Holdings) -> str:
 
 def _described(stack: Holding) -> str:
     start = f"stack {stack.name} seems to be another project"
+    if not stack.services and stack.origin:
+        return f"{start}: what is left of it was deployed from {stack.origin}"
     if not stack.services:
         return f"{start}: its values were set from another repository, or another folder of this one"
     source = f", deployed from {stack.origin}" if stack.origin else ""

@@ -11,4 +11,4 @@ class ProjectIdentity(Record, frozen=True):
     origin: str = ""
     """The repository or folder of the last deployment, for messages."""
     removed_services: dict[str, str] | None = None
-    """The images by service, if the stack was removed and has left data."""
+    """The images by service, if the stack was removed and has left data. Empty if it has left nothing."""

@@ -22,7 +22,8 @@ def inspect(engine: Engine, stack: str) -> StoredStack | None:
 def environments(engine: Engine) -> dict[str, str] | None:
     """Return the environment of each project's stack; "" for one that was deployed without."""
     with _if_supported():
-        stacks = (typed(each, StoredStack) for each in engine.get("/shoal/stacks"))
+        listed: list[object] = engine.get("/shoal/stacks")
+        stacks = (typed(each, StoredStack) for each in listed)
         return {each.name: each.environment for each in stacks if each.origin}
     return None
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.api.deployments import RunningCommit
-from shoal.deploy.checkout.git import git, parents
+from shoal.deploy.git import git, parents
 
 MAX_LISTED = 10
 _MAX_SUBJECT = 200

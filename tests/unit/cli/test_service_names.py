@@ -74,11 +74,18 @@ def test_history(shop: Shop, run: Run) -> None:
     assert shop.engine.calls[-1].query["service"] == "shop_web"
 
 
+def written(shop: Shop) -> list[str]:
+    """Asking for a verdict is a POST, but changes nothing."""
+    return [
+        each.path for each in shop.engine.calls if each.method != "GET" and not each.path.endswith("/verdict")
+    ]
+
+
 def test_a_command_that_destroys_only_names_the_service(shop: Shop, run: Run) -> None:
     result = run("service", "rm", "web")
     assert result.status == 1
     assert "write `shoal service rm shop_web`" in result.err
-    assert [call.path for call in shop.engine.calls if call.method != "GET"] == ["/services/web"]
+    assert written(shop) == ["/services/web"]
 
 
 def test_what_a_name_finds_by_itself_stays(shop: Shop, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -117,7 +124,7 @@ def test_no_environment_is_guessed(shop: Shop, run: Run) -> None:
         result = run(*line.split())
         assert result.status == 2
         assert "Name an environment before the command" in result.err
-    assert not [call for call in shop.engine.calls if call.method != "GET"]
+    assert not written(shop)
     Path("compose.yaml").write_text(COMPOSE + "x-shoal: {environments: {production: {}}}\n")
     hint, error = run("exec", "web").err.splitlines()
     assert "say which environment" in hint

@@ -46,7 +46,7 @@ def test_what_changes_something_takes_more_than_a_look() -> None:
     """But for what changes nothing although it is a POST, what the leader allows by a user's right, and a
     user's own login."""
     own_login = {"POST /shoal/web/links", "POST /shoal/web/session", "DELETE /shoal/web/session"}
-    harmless = {"POST /auth", "POST /containers/{}/wait"}
+    harmless = {"POST /auth", "POST /containers/{}/wait", "POST /shoal/stacks/{}/verdict"}
     by_right = {"POST /shoal/tunnel", "POST /shoal/services/{}/run", "DELETE /shoal/runs/{}"}
     for route, rule in RULES.items():
         if not route.startswith(("GET ", "HEAD ")) and route not in harmless | by_right | own_login:

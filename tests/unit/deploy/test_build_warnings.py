@@ -27,6 +27,10 @@ class Manager:
         images = [{"Reference": IMAGE, "Problem": problem}, {"Reference": "other", "Problem": "not ours"}]
         self.answers = {"/nodes": [{"ID": str(n)} for n in range(nodes)], "/shoal/images": images}
 
+    def post(self, path: str, body: object) -> object:
+        assert path.endswith("/verdict")
+        return {"Settled": True}
+
     def get(self, path: str) -> Any:
         return self.answers[path]
 

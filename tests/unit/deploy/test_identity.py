@@ -11,7 +11,7 @@ from cluster.api.stacks.marks import is_another, merged
 from shoal.client.stacks.namespace import Namespace
 from shoal.deploy.identity import origin_of, repository_of
 from shoal.earlier import project_config
-from shoal.released.project_record import Record
+from shoal.released.commands import ProjectRecord
 
 BLOG = {"web": "ghost:5", "db": "postgres:17"}
 WIKI = {"web": "wiki:2", "db": "postgres:17"}
@@ -103,7 +103,7 @@ def test_a_stored_query_is_the_same_project_and_is_replaced(
     monkeypatch.setattr(project_config, "find", lambda *_: config)
     monkeypatch.setattr(project_config.variables, "read", lambda *_: ({}, []))
     engine = Mock(**{"get.return_value": []})
-    record = Record(engine, Namespace("shop"), origin_of(tmp_path / "app"))
+    record = ProjectRecord(engine, Namespace("shop"), origin_of(tmp_path / "app"))
     record.check({"web": ""}, [{"Spec": {"Name": "shop_web"}}])
     record.write(anew=False)
     assert engine.post.call_args.args[1]["Labels"]["project.origin"] == "the repository ann/shop/app"

@@ -51,7 +51,7 @@ OF_NO_ENVIRONMENT = re.compile(
     r"/nodes/.*|/swarm/(init|join|unlock|update)|/images/(create|load)|"
     r"/shoal/((users|ingress|notifications|web).*"
     r"|backup(/runs|/setup|/list|/dump)?|cluster/(backup|finalize)|(rollback/)?plan|networks/rotate-keys"
-    r"|certificates/retry|volumes/\{\}/verify)"
+    r"|certificates/retry|volumes/\{\}/verify|stacks/\{\}/verdict)"
 )
 
 

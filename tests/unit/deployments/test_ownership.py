@@ -95,6 +95,8 @@ async def test_the_deployment_itself_is_judged(shoal, live):
     assert (await live.api("POST", path, {"Checkout": {"Marks": ["remote:0"]}}))[0] == 409
     await live.api.ok("POST", path, {})
     assert live.view.get(Stack, "shop").project == before
+    await live.api.ok("DELETE", "/services/shop_web")  # as docker does, without a removal
+    assert (await live.api("POST", path, {"Checkout": {"Marks": ["remote:0"]}}))[0] == 409
 
 
 async def test_the_config_of_earlier_releases_stands_for_the_stack(shoal, live, monkeypatch):
