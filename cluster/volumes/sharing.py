@@ -40,6 +40,12 @@ def how_to_share(spec: ServiceSpec, data: Iterable[Data]) -> str:
     return advice
 
 
+def place_in_file(spec: ServiceSpec) -> str:
+    """Return the path of a service in its Compose file; "" if it is of no stack."""
+    stack = (spec.labels or {}).get(STACK)
+    return f"services.{spec.name.removeprefix(f'{stack}_')}" if stack else ""
+
+
 def _mounts(spec: ServiceSpec, data: Iterable[Data]) -> list[str]:
     added = (each.mount.target if each.mount else each.source for each in data)
     return sorted({*(SHARED.get(spec.labels) or ()), *added})

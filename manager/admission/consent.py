@@ -30,10 +30,11 @@ def add_docker_advice(refusal: DataLoss, *, is_new: bool, is_rollback: bool) -> 
     """End a refusal with the way in which a user of docker's client can go on."""
     name, stack, value = refusal.service.spec.name, stack_of(refusal.service), consent_to(refusal)
     if is_rollback:  # it sends no spec that could have the label
-        advice = "With docker, make this change by `docker service update`, which can confirm it"
+        advice = "make this change by `docker service update`, which can confirm it"
     else:
-        advice = f"With docker, add `{'--label' if is_new else '--label-add'} {ALLOW_EMPTY}={value}`"
+        advice = f"add `{'--label' if is_new else '--label-add'} {ALLOW_EMPTY}={value}`"
         if stack:
             place = f"services.{name.removeprefix(f'{stack}_')}.deploy.labels"
             advice += f", or write `{ALLOW_EMPTY}: {value}` under `{place}`"
-    refusal.args = (f"{refusal}\n{advice}",)
+    losses = "\n".join(text for text, _ in refusal.obstacles)  # without the flag, which docker lacks
+    refusal.args = (f"{losses}\nNothing was changed. To go on all the same with docker, {advice}",)

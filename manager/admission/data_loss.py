@@ -25,7 +25,7 @@ from cluster.volumes import replicated
 from cluster.volumes.empty_volumes import FLAG
 from cluster.volumes.image_volumes import anonymous_name, slot_volume
 from cluster.volumes.task_data import data_of
-from manager.admission.data_nodes import MAX_TOLD, DataNodes, is_local
+from manager.admission.data_nodes import MAX_TOLD, DataNodes, how_to_convert, is_local
 from manager.data.location import holds
 from manager.data.writers import stack_in
 from manager.stacks.defaults import is_safe
@@ -317,8 +317,7 @@ def _other_drivers(nodes: DataNodes, old: Service | None, new: Service) -> Itera
         if _is_replicated(mount) and not nodes.owner(name) and nodes.has_content(name):
             yield (
                 f"on an empty volume {name} of the driver {replicated.DRIVER}: its data is in the local "
-                f"volume of that name on {nodes.where(name)}. Stop the service and run "
-                f"`shoal volume convert {name}` first"
+                f"volume of that name on {nodes.where(name)}. {how_to_convert(old, name)}"
             )
         elif not _is_replicated(mount) and nodes.owner(name):
             yield (

@@ -17,6 +17,7 @@ from manager.constraint.enforcer import unfit
 from manager.data.bundles import bundles
 from manager.data.claims import is_used
 from manager.data.location import holds
+from manager.data.writers import stack_in
 from manager.data_moves.targets import obstacle
 from manager.replicated_volumes.problems import hostname
 from manager.replicated_volumes.users import volume_names
@@ -180,6 +181,19 @@ class DataNodes:
                     f"without the data of its local volume {name}: that is on {self.where(name)}, where no "
                     "task would be placed. Wait until that node can take the task"
                 )
+
+
+def how_to_convert(user: Service | None, volume: str) -> str:
+    """Say how a local volume becomes a replicated one. The service that is its `user` must stop for that."""
+    convert = f"`shoal volume convert {volume}`"
+    if user is None or user.stopped or not replicas(user.spec):
+        return f"Run {convert} first"
+    name, stack = user.spec.name, stack_in(user.spec.labels)
+    if stack:  # a deployment starts a stopped service, but may keep a count of 0
+        stop = f"`shoal compose -p {stack} stop {name.removeprefix(f'{stack}_')}`"
+        return f"Run {stop} and {convert}, and repeat this command"
+    stop, start = (f"`shoal service scale {name}={count}`" for count in (0, replicas(user.spec)))
+    return f"Run {stop} and {convert}, repeat this command, and run {start}"
 
 
 def _is_held(service: Service) -> bool:

@@ -12,7 +12,7 @@ from cluster.extensions.storage.data import GUARD, SHARED, is_guarded
 from cluster.objects import Node, Service
 from cluster.objects.formats import DATA_GUARD
 from cluster.spec import ServiceSpec
-from cluster.volumes.sharing import how_to_share, named
+from cluster.volumes.sharing import how_to_share, named, place_in_file
 from cluster.volumes.task_data import Data, DataKind, data_of_spec, mount_key
 from manager.constraint.enforcer import available, unfit
 from manager.data.databases import second_server, sharing_warnings
@@ -73,7 +73,7 @@ def _overlap(service: Service) -> str:
     spec = service.spec
     orders = (each.order for each in (spec.update_config, spec.rollback_config) if each is not None)
     if "start-first" in orders:
-        cause, advice = "the order start-first", "Use stop-first"
+        cause, advice = "the order start-first", f"Use stop-first ({_how_to_stop_first(spec)})"
     elif 0 < replicas(spec) <= min_running(spec.labels, replicas(spec)):
         cause, advice = f"{MIN_RUNNING}, which lets no task stop first,", "Lower it"
     else:
@@ -87,6 +87,16 @@ def _overlap(service: Service) -> str:
     )
 
 
+def _how_to_stop_first(spec: ServiceSpec) -> str:
+    configs = {"update": spec.update_config, "rollback": spec.rollback_config}
+    kinds = [kind for kind, config in configs.items() if config and config.order == "start-first"]
+    if place := place_in_file(spec):
+        return "write " + " and ".join(
+            f"`order: stop-first` under `{place}.deploy.{kind}_config`" for kind in kinds
+        )
+    return " ".join(f"--{kind}-order stop-first" for kind in kinds)
+
+
 def _advice(service: Service, data: list[Data], same_stack: bool) -> str:
     has_folder = any(each.kind is DataKind.FOLDER for each in data)
     if same_stack:
@@ -96,7 +106,7 @@ def _advice(service: Service, data: list[Data], same_stack: bool) -> str:
     else:
         first = "Mount it read-only, or use another volume"
     if not same_stack and not has_folder and stack_in(service.spec.labels):
-        return f"{first}; if both are to write it, declare it `external: true`"
+        return f"{first}; if both are to write it, declare it `external: true` in the top-level `volumes`"
     return f"{first}; if both are to write it, {how_to_share(service.spec, data)}"
 
 

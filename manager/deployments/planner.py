@@ -309,7 +309,7 @@ class Planner:
         )
         for name, text, guarded in () if wanted.backup else second_writers(self.view, stored, lost):
             if guarded:
-                self.refusals.append(Refusal(kind="service", name=name, message=text))
+                self.refusals.append(Refusal(kind="service", name=name, message=text, flag="--prune"))
             else:
                 self.warnings.append(f"service {name}: {text}")
 

@@ -113,11 +113,18 @@ def _chosen(releases: Sequence[Deployment], stack: str, number: int) -> Deployme
             )
         return good
     release = next((each for each in releases if each.number == number), None)
+    if release is not None and release.status in _WHOLE:
+        return release
+    advice = f"`shoal releases --stack {stack}` lists the releases"
+    if (good := last_good(releases)) is not None:
+        advice += (
+            f", and `shoal rollback --stack {stack} --release {good.number}` returns to the last good one"
+        )
     if release is None:
-        raise NotFound(f"stack {stack} has no release {number}")
-    if release.status not in _WHOLE:
-        raise FailedPrecondition(f"release {number} never ran as a whole: its status is {release.status}")
-    return release
+        raise NotFound(f"stack {stack} has no release {number}. {advice}")
+    raise FailedPrecondition(
+        f"release {number} never ran as a whole: its status is {release.status}. {advice}"
+    )
 
 
 def _is_own(step: DeploymentStep) -> bool:

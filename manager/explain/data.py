@@ -65,8 +65,8 @@ def advice_for(view: View, task: Task) -> str:
     node, name = located[0].node, located[0].hostname
     there = [each for each in located if each.node_id == located[0].node_id]
     if node is None or node.status.state is not NodeState.READY:
-        backup = not all(each.data.kind is DataKind.FOLDER for each in there)
-        first = f"Bring node {name} back" + (", or use `shoal restore volume`." if backup else ".")
+        restores = _restores(there)
+        first = f"Bring node {name} back" + (f", or run {restores}." if restores else ".")
     elif node.spec.availability is not Availability.ACTIVE:
         first = f"`shoal node update --availability active {name}` lets it start there."
     elif len(there) < len(located):
@@ -82,8 +82,28 @@ def advice_for(view: View, task: Task) -> str:
 def missing_data_advice(view: View, task: Task) -> str:
     """Say what a user can do for a task whose node lacks its data."""
     there = [each for each in locations(view, task) if each.data.source in task.status.missing_data]
-    first = "Put the data back or mount its disk, or use `shoal volume import` or `shoal restore`."
+    restores = _restores(there)
+    first = "Put the data back or mount its disk" + (f", or run {restores}." if restores else ".")
+    first = " ".join([*_other_copies(view, there), first])
     return f"{first} {abandon_advice(there)}" if there else first
+
+
+def _restores(located: Sequence[Location]) -> str:
+    """Return the commands that restore the volumes among this data; backups have no folders."""
+    volumes = (each.data.source for each in located if each.data.kind is not DataKind.FOLDER)
+    return " and ".join(f"`shoal restore volume {name}`" for name in volumes)
+
+
+def _other_copies(view: View, missing: Sequence[Location]) -> Iterator[str]:
+    """Name the nodes that have all these volumes, as after a move that restored managers don't know of."""
+    names = [each.data.source for each in missing]
+    for node in view.all(Node) if missing else ():
+        has_all = all(name in node.description.local_volumes for name in names)
+        if has_all and node.id != missing[0].node_id and node.status.state is NodeState.READY:
+            yield (
+                f"Node {node.display_name} has {', '.join(names)}, too. If that is the right data, run "
+                f"`{ABANDON} --node {missing[0].hostname} --to {node.display_name} {shlex.join(names)}`."
+            )
 
 
 def writer_advice(view: View, task: Task) -> str:

@@ -34,7 +34,8 @@ def permit(view: View, change: LocalChange, now: int) -> Permit:
             node = host(view.by_id(Node), change.node_id)
             raise Conflict(
                 f"volume {name} on {node} has the data of service {', '.join(services)}: remove the service "
-                f"first, or add `--force --node {node}` to have it start empty"
+                f"first, with `shoal service rm {' '.join(services)}`, or have it start empty, with "
+                f"`shoal volume rm --force --node {node} {name}`"
             )
         return Permit()
     if is_replicated(view, name):

@@ -53,7 +53,7 @@ def _check_alone(stack: Stack, chosen: Collection[str], present: Collection[str]
                 raise InvalidArgument(
                     f"service {service.name} waits for {name}, which is stopped or not deployed: name it, "
                     "too, or leave out --no-deps"
-                )
+                ).unless(name)
 
 
 def replica_counts(targets: Sequence[str]) -> dict[str, int]:

@@ -10,6 +10,7 @@ from cluster.api.deployments import (
     MAX_TIMEOUT_SECONDS,
     Pinning,
     Preview,
+    Refusal,
     WantedService,
     WantedStack,
 )
@@ -17,7 +18,9 @@ from cluster.api.spec_json import spec_json
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.spec import ConfigSpec, SecretSpec, TaskSpec
 from cluster.validation.handover import claims
+from shoal.cli.obstacles import Obstacles
 from shoal.cli.output import print_warnings
+from shoal.cli.typed_command import shoal_line
 from shoal.client.answers import ServiceJson, SpecJson
 from shoal.client.engine.requests import Engine, json_body
 from shoal.client.stacks.state import find, name_of
@@ -91,7 +94,7 @@ def check_plain(error: TooLarge, *, safe: bool) -> None:
     if safe:
         raise Conflict(
             f"{error}. Nothing was changed: make its largest secrets and configs external, or deploy it "
-            "without releases by `shoal deploy` with `x-shoal: {defaults: plain}`"
+            "without releases by `shoal deploy` with `x-shoal: {defaults: plain}` at the top of the file"
         )
     print_warnings(f"{error}: it is deployed from here, without a release and without the safe defaults")
 
@@ -107,19 +110,33 @@ def check_preview(
     """Raise InvalidArgument for a plan's refusals. The services `left_out` would go with --prune."""
     if not preview.refusals:
         return
-    check_networks(engine, stack)
+    obstacles = Obstacles()
+    with obstacles.gathering():
+        check_networks(engine, stack)
     for kind, payloads in (("secret", stack.secrets), ("config", stack.configs)):
         for each in payloads:
             if each.spec is None and find(engine, kind, each.name) is None:
-                raise ComposeError(
-                    each.node, f"{kind} {each.name!r} is declared as external, but could not be found"
-                )
+                text = f"{kind} {each.name!r} is declared as external, but could not be found"
+                creation = shoal_line(kind, "create", each.name, "-")
+                obstacles.add(ComposeError(each.node, f"{text}: `{creation}` makes it of its standard input"))
+    obstacles.check()  # the managers' refusals would only repeat these
     holders = {claim: name_of(each) for each in left_out for claim in claims(spec_of(each))}
     wanted = {each.spec.name: claims(each.spec) for each in stack.services}
     refusals = []
     for refusal in preview.refusals:
         names = ", ".join(sorted({holders[each] for each in wanted.get(refusal.name, ()) if each in holders}))
         advice = f". {names} is not in the files: --prune removes it" if names else ""
-        refusals.append(replace(refusal, message=refusal.message + advice))
-    check_refusals(stack, refusals)
-    raise InvalidArgument("\n".join(f"{each.kind} {each.name}: {each.message}" for each in refusals))
+        flag = "--prune" if names else refusal.flag
+        refusals.append(replace(refusal, message=refusal.message + advice, flag=flag if left_out else ""))
+    for flag in sorted({each.flag for each in refusals}):
+        error = _as_error(stack, [each for each in refusals if each.flag == flag])
+        obstacles.add(error.unless(flag) if flag else error)
+    obstacles.check()
+
+
+def _as_error(stack: Stack, refusals: Sequence[Refusal]) -> InvalidArgument:
+    try:
+        check_refusals(stack, refusals)
+    except ComposeError as error:
+        return error
+    return InvalidArgument("\n".join(f"{each.kind} {each.name}: {each.message}" for each in refusals))

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from cluster.api.deployments import Refusal
+from shoal.cli.typed_command import shoal_line
 from shoal.client.answers import NetworkJson, VolumesJson
 from shoal.client.engine.requests import Engine
 from shoal.compose.sections.networks import PREDEFINED
@@ -31,24 +32,23 @@ def check_refusals(stack: Stack, refusals: Sequence[Refusal]) -> None:
 
 
 def check_networks(engine: Engine, stack: Stack) -> None:
-    """Raise ComposeError for an external network that the cluster does not have."""
+    """Raise ComposeError for the external networks that the cluster does not have."""
+    wrong = []
     for name, node in stack.outside_networks.items():
         if name in PREDEFINED:
             continue
         listed: list[NetworkJson] = engine.get("/networks", filters={"name": [name]})
-        networks = [each for each in listed if each["Name"] == name]
-        if not networks:
-            raise ComposeError(
-                node,
-                f"network {name!r} is declared as external, but could not be found: create it with "
-                f"`shoal network create -d overlay {name}`",
-            )
-        if all(n["Scope"] != "swarm" for n in networks):
-            raise ComposeError(
-                node,
-                f"network {name!r} is declared as external, but it is not in the right scope: "
-                f"{networks[0]['Scope']} instead of swarm",
-            )
+        scopes = [each["Scope"] for each in listed if each["Name"] == name]
+        if "swarm" in scopes:
+            continue
+        if scopes:
+            fault = f"it is not in the right scope: {scopes[0]} instead of swarm"
+        else:
+            creation = shoal_line("network", "create", "-d", "overlay", name)
+            fault = f"could not be found: create it with `{creation}`"
+        wrong.append(ComposeError(node, f"network {name!r} is declared as external, but {fault}"))
+    if wrong:
+        raise ComposeError.of(wrong)
 
 
 def has_volume(engine: Engine, name: str) -> bool:

@@ -24,6 +24,7 @@ def advised_command(printed: str, words: str = "") -> str:
 
 def write_advised_yaml(printed: str, file: Path, words: str = "") -> None:
     """Merge each piece of YAML that has these words into the file, at the place that the advice names."""
+    printed = re.sub(r"in the Compose file, directly under service ([\w-]+)", r"under `services.\1`", printed)
     pieces = [(text, place) for text, place in dict.fromkeys(_YAML.findall(printed)) if words in text]
     assert pieces, f"no YAML with its place is advised in: {printed}"
     document = yaml.safe_load(file.read_text())

@@ -133,7 +133,10 @@ async def delete_node(request: web.Request) -> web.Response:
                 "One that was just switched off is down in seconds"
             )
         if (lost := " ".join(filter(None, (claimed_data(tx, node), loss(tx, node.id))))) and not force:
-            raise InvalidArgument(f"{lost} Use `--force` to remove the node all the same.")
+            raise InvalidArgument(
+                f"{lost} To keep the data, bring the node back and run `shoal node update --availability "
+                f"drain {node.id}`. `shoal node rm --force {node.id}` removes the node all the same."
+            )
         cluster = cluster_of(tx)
         tx.update(replace(cluster, removed_nodes=(*cluster.removed_nodes, node.id)))
         tx.delete(Node, node.id)

@@ -54,10 +54,17 @@ def following(
             return step
         there = hosts[""] if "" in hosts and step.host not in up else destination(now, hosts, up)
         if there == now and now not in up:
-            raise Conflict(f"volume {step.name} is on {now} now, which is not up: name a node with --node")
+            raise _needs_node([f"volume {step.name} is on {now} now"], up)
         return replace(step, destination=there)
 
     return tuple(follow(step) if step in volumes else step for step in steps)
+
+
+def _needs_node(volumes: Sequence[str], up: Collection[str]) -> Conflict:
+    """Return the refusal of volumes whose nodes are not up. Each of `volumes` says where one is."""
+    lines = (f"{each}, which is not up: bring that back, or name a node with --node" for each in volumes)
+    refusal = Conflict("\n".join(lines))
+    return refusal.unless(f"--node={min(up)}") if up else refusal
 
 
 def check_used(hosts: Mapping[str, str], known: Collection[str], up: Collection[str]) -> None:
@@ -104,9 +111,8 @@ def settled(
     """
     check_used(hosts, {step.host for step in local}.union(also), up)
     check_up(hosts, up)
-    for step in local:
-        if destination_of(step, hosts, up) not in up:
-            raise Conflict(f"volume {step.name} was on {step.host}, which is not up: name a node with --node")
+    if stranded := [step for step in local if destination_of(step, hosts, up) not in up]:
+        raise _needs_node([f"volume {step.name} was on {step.host}" for step in stranded], up)
     check_apart(local, hosts, up)
     return {step.host: destination(step.host, hosts, up) for step in local if not step.destination}
 

@@ -98,7 +98,8 @@ class Restorer:
         try:
             plan = restore_plan.volume_plan(backups, name, asked.from_node or "", target, users, state)
         except NotFound as error:
-            raise NotFound(f"{error}{await self._elsewhere(backups[0], name, asked.from_node)}") from error
+            other = await self._other_backup(backups[0], partial(_has_volume, name, asked.from_node))
+            raise _with_other_backup(error, other) from None
         outcome = await self._begin(plan, asked)
         if outcome["Errors"]:  # nothing was replaced, so the services need not wait
             await abort(self._swarm)
@@ -107,16 +108,17 @@ class Restorer:
 
     async def _elsewhere(self, chosen: Manifest, volume: str, host: str | None = None) -> str:
         """Return the end of a sentence that names the newest other backup with a volume, or ""."""
+        other = await self._other_backup(chosen, partial(_has_volume, volume, host))
+        return f". {_has_it(other)}: run `shoal restore volume {volume} --backup {other.id}`" if other else ""
+
+    async def _other_backup(self, chosen: Manifest, fits: Callable[[Manifest], bool]) -> Manifest | None:
+        """Return the newest other backup of the same cluster that fits."""
         for snapshot in reversed(await manifest_snapshots(self._repository)):
             if tag_of(snapshot, "cluster") != chosen.cluster_id or tag_of(snapshot, "backup") == chosen.id:
                 continue
-            other = await read_manifest(self._repository, snapshot.id)
-            if other and any(e.name == volume and host in (None, "", e.node) for e in other.volumes):
-                return (
-                    f". Backup {other.id}, {restore_plan.age(other.time, time.time_ns())}, has it: "
-                    f"run `shoal restore volume {volume} --backup {other.id}`"
-                )
-        return ""
+            if (other := await read_manifest(self._repository, snapshot.id)) and fits(other):
+                return other
+        return None
 
     async def _has_data(self, volume: str) -> bool:
         """Return whether any node has a volume of this name with content, used by a service or not."""
@@ -138,8 +140,12 @@ class Restorer:
         }
         present = [each.spec.name for each in services.values() if stack_in(each.spec.labels) == name]
         state = await self._state(backups[0])
-        plan = restore_plan.stack_plan(backups, state, name, present)
-        warnings = check_writers(state, name, services)
+        try:
+            plan = restore_plan.stack_plan(backups, state, name, present)
+        except NotFound as error:
+            other = await self._other_backup(backups[0], partial(_has_stack, name))
+            raise _with_other_backup(error, other) from None
+        warnings = check_writers(state, name, services, asked.backup or "")
         for volume, service in restore_plan.unrecorded(backups[0], state, name):
             warnings.append(
                 f"volume {volume} is not restored, so service {service} may have no data: backup "
@@ -223,20 +229,26 @@ class Restorer:
 
     async def _begin(self, plan: Restore, asked: ResumeRequest, warnings: Sequence[str] = ()) -> Json:
         """Run a restore in a working cluster, unless it is certain to leave services waiting."""
-        for step in plan.steps:
-            if not step.backup:
-                raise NotFound(
-                    f"volume {step.name} failed in backup {plan.backup}, and no earlier one has it: "
-                    "`shoal restore volume` brings back each of the others"
-                )
+        if lacking := [step.name for step in plan.steps if not step.backup]:
+            others = (step.name for step in plan.steps if step.kind is StepKind.VOLUME and step.backup)
+            lines = [
+                *(
+                    f"volume {name} failed in backup {plan.backup}, and no earlier one has it"
+                    for name in lacking
+                ),
+                *(f"`shoal restore volume {name} --backup {plan.backup}` restores {name}" for name in others),
+            ]
+            raise NotFound("\n".join(lines))
         local = await self._local(plan)
         present, up = await list_volumes(self._swarm), await ready_nodes(self._proxy)
         replicated = {each.name for each in present if each.driver == DRIVER}
-        for name in sorted(replicated & {step.name for step in local if not step.target}):
-            raise Conflict(
-                f"volume {name} is replicated now, and its services would not get the backup's local one: "
-                "choose a later backup, or restore the volume with --as"
-            )
+        if converted_since := [
+            f"volume {name} is replicated now, and its services would not get the backup's local one: "
+            "choose a later backup, or restore it beside that with "
+            f"`shoal restore volume {name} --as {name}-restored --backup {plan.backup}`"
+            for name in sorted(replicated & {step.name for step in local if not step.target})
+        ]:
+            raise Conflict("\n".join(converted_since))
         steps = following(plan.steps, present, asked.nodes, up)
         moved = {step.name for step in steps if step.destination}
         plan = replace(plan, steps=steps)
@@ -342,7 +354,8 @@ class Restorer:
                 manifests.append(each)
                 self._manifests[each.id] = each
         if not manifests:
-            raise NotFound(f"the repository has no backup {asked.backup or ''}".strip())
+            which = f" {asked.backup}: leave out --backup for the newest" if asked.backup else ""
+            raise NotFound(f"the repository has no backup{which}")
         chosen = manifests[0]
         self._report(f"restoring from backup {chosen.id}, {restore_plan.age(chosen.time, time.time_ns())}")
         if stack:
@@ -404,6 +417,25 @@ async def status(swarm: ThisNode) -> Json | None:
     if target := next((step.target for step in restore.steps if step.target), ""):
         shown["Target"] = target
     return shown | {"Steps": steps, "WaitingServices": sorted(restore.held), "Resume": restore.resume_command}
+
+
+def _has_volume(name: str, host: str | None, backup: Manifest) -> bool:
+    return any(each.name == name and host in (None, "", each.node) for each in backup.volumes)
+
+
+def _has_stack(name: str, backup: Manifest) -> bool:
+    return any(
+        each.stack == name for parts in (backup.volumes, backup.images, backup.dumps) for each in parts
+    )
+
+
+def _has_it(backup: Manifest) -> str:
+    return f"Backup {backup.id}, {restore_plan.age(backup.time, time.time_ns())}, has it"
+
+
+def _with_other_backup(error: NotFound, other: Manifest | None) -> NotFound:
+    """Advise a flag, not a new command: one without the user's --as would replace live data."""
+    return NotFound(f"{error}. {_has_it(other)}").unless(f"--backup={other.id}") if other else error
 
 
 def _hostnames(restore: Restore, state: View) -> set[str]:

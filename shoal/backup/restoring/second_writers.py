@@ -10,14 +10,16 @@ from manager.data.writers import stack_in
 from manager.store import View
 
 
-def check_writers(state: View, stack: str, present: Mapping[str, Service]) -> list[str]:
+def check_writers(state: View, stack: str, present: Mapping[str, Service], backup: str = "") -> list[str]:
     """Return a warning for each two services that a stack's restore would newly make write the same data.
 
     `state` is the backup's, and `present` has today's services by name. Raises Conflict if either of the two
-    has the data guard.
+    has the data guard. `backup` is the id that the user has chosen, if any.
     """
     restored = {each.spec.name: each for each in state.all(Service) if stack_in(each.spec.labels) == stack}
-    warnings = []
+    warnings: list[str] = []
+    refusals: list[str] = []
+    chosen = f" --backup {backup}" if backup else ""
     for name, service in sorted(restored.items()):
         returning = _newly_written(service, present.get(name))
         for other in (present[each] for each in sorted(present.keys() - restored.keys()) if returning):
@@ -26,15 +28,19 @@ def check_writers(state: View, stack: str, present: Mapping[str, Service]) -> li
                 data = returning[source]
                 if not _collide(service, data, other, taken[source]):
                     continue
+                volume = (
+                    f"NAME{chosen}` for each volume" if data.kind is DataKind.FOLDER else f"{source}{chosen}`"
+                )
                 message = (
                     f"the restore brings back service {name}, which writes {data}, and service "
-                    f"{other.spec.name} has written that since the backup: both would write it. Remove "
-                    f"{other.spec.name} first, or keep today's services and run `shoal restore volume "
-                    + ("NAME` for each volume" if data.kind is DataKind.FOLDER else f"{source}`")
+                    f"{other.spec.name} has written that since the backup: both would write it. Keep today's "
+                    f"services and run `shoal restore volume {volume}, or first run "
+                    f"`shoal service rm {other.spec.name}`"
                 )
-                if is_guarded(service.spec.labels) or is_guarded(other.spec.labels):
-                    raise Conflict(message)
-                warnings.append(message)
+                has_guard = is_guarded(service.spec.labels) or is_guarded(other.spec.labels)
+                (refusals if has_guard else warnings).append(message)
+    if refusals:
+        raise Conflict("\n".join(refusals))
     return warnings
 
 

@@ -218,7 +218,9 @@ def _follow(session: Session, path: str, body: Json) -> Json:
     with session.engine.stream("POST", f"{_PATH}/{path}", body=body) as response:
         for line in json_lines(response):
             if "Error" in line:
-                raise Unavailable(line["Error"])
+                error = Unavailable(line["Error"])
+                error.overrides = tuple(line.get("Overrides", ()))
+                raise error
             if "Status" not in line:
                 print_warnings(*line["Warnings"])
                 return line

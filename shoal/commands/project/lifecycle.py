@@ -148,8 +148,8 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
     """
     if names and volumes:
         raise InvalidArgument(
-            "--volumes is for the whole project: remove these services without it, and then their volumes "
-            "with `shoal volume rm`"
+            "--volumes is for the whole project: remove these services with "
+            f"`{compose_line(session, 'down', *names)}`, and then each volume with `shoal volume rm NAME`"
         )
     deployed = Deployed.of(session)
     stack = deployed.namespace.name

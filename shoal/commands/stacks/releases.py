@@ -13,6 +13,7 @@ from shoal.cli.forms import Count, flag, one, options
 from shoal.cli.obstacles import Obstacles, no_terminal
 from shoal.cli.output import eprint, print_json, print_line, table
 from shoal.cli.session import Session, pass_session
+from shoal.cli.typed_command import shoal_line
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks import deployments
 from shoal.client.stacks.namespace import Namespace
@@ -107,11 +108,11 @@ def cancel(session: Session, stack: str | None, detach: bool, yes: bool) -> int:
     listed = _listed(engine, name).releases
     running = next((each for each in listed if each.active), None)
     if running is None:
-        advice = "`shoal rollback` returns to an earlier release"
+        advice = f"`{shoal_line('rollback', '--stack', name)}` returns to an earlier release"
         if listed and listed[0].status == "canary":
             steps = deployments.inspect(engine, name, listed[0].number).steps
             if canary := next((step.name for step in steps if step.progress is Progress.CANARY), ""):
-                advice = f"A canary waits: `shoal release abort {canary}` ends it"
+                advice = f"A canary waits: `{shoal_line('release', 'abort', canary)}` ends it"
         raise Conflict(f"stack {name} is not being deployed. {advice}")
     release = deployments.cancel(engine, name, running.number)
     if detach:
@@ -140,7 +141,7 @@ def roll_back(
         raise Conflict(
             f"stack {name} is at release {last.number} ({_row(last)['Result']}), and has no good release "
             "before that; those from before a removal of the stack do not count. "
-            f"`shoal releases --stack {name}` lists them, and --release N takes any that ran. "
+            f"`{shoal_line('releases', '--stack', name)}` lists them, and --release N takes any that ran. "
             + _by_version(name)
         )
     wanted = WantedRelease(
@@ -182,10 +183,11 @@ def roll_back(
 def _check_free(last: Release) -> None:
     """Raise Conflict during a deployment, unless that is one which nothing else would take back."""
     if last.active and (last.rolls_back or last.restores or last.status != "running"):
+        cancellation = shoal_line("cancel", "--stack", last.stack)
         back = last.restores or last.status == "rolling-back"
         raise Conflict(
             f"stack {last.stack} is being {'rolled back' if back else 'deployed'}, as release {last.number}. "
-            + ("Wait for that" if back else f"`shoal cancel --stack {last.stack}` takes that back")
+            + ("Wait for that" if back else f"`{cancellation}` takes that back")
         )
 
 
@@ -200,7 +202,8 @@ def _print_runs_already(listed: Releases, number: int) -> None:
     if older and older[0] in failed:
         print_line(f"The rollback to release {older[0]} has not worked.")
     elif older:
-        print_line(f"`shoal rollback --stack {last.stack} --release {older[0]}` goes further back.")
+        further = shoal_line("rollback", "--stack", last.stack, "--release", str(older[0]))
+        print_line(f"`{further}` goes further back.")
 
 
 def _followed(engine: Engine, stack: str, wanted: WantedRelease) -> int:
@@ -251,6 +254,6 @@ def _without_releases(stack: str, listed: Releases) -> str:
 
 def _by_version(stack: str) -> str:
     return (
-        f"`shoal history --stack {stack}` lists its versions, and "
-        f"`shoal rollback --stack {stack} --to VERSION` returns to one"
+        f"`{shoal_line('history', '--stack', stack)}` lists its versions, and "
+        f"`{shoal_line('rollback', '--stack', stack, '--to', 'VERSION')}` returns to one"
     )

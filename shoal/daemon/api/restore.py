@@ -61,7 +61,7 @@ class _Handlers:
         """Restore a volume from a backup.
 
         Lines have a `Status`. The last has an `Error`, or `Warnings` and the `Errors` and `AbsentNodes` that
-        steps wait for, with the command that can `Resume`.
+        steps wait for, with the command that can `Resume`. `Overrides` are flags that get past the `Error`.
         """
         asked = await body(request, VolumeRequest)
         return await self._stream(request, lambda each: each.volume(request.match_info["name"], asked))
@@ -114,5 +114,5 @@ class _Handlers:
         except ShoalError as error:
             if not response.prepared:
                 raise
-            await send({"Error": str(error)})
+            await send({"Error": str(error)} | ({"Overrides": error.overrides} if error.overrides else {}))
         return response

@@ -304,7 +304,7 @@ async def test_a_restore_brings_no_service_back_beside_its_successor(world: Worl
     declared = replace(kv, spec=replace(kv.spec, labels={**kv.spec.labels, "shoal.data.shared": "/d"}))
     for harmless in ({}, {"re_db": db, "re_kv": kv}, {"re_kv": declared}):
         assert check_writers(state, "re", harmless) == []
-    advice = "Remove re_kv first, or keep today's services and run `shoal restore volume "
+    advice = ", or first run `shoal service rm re_kv`"
     if extra:
         (warning,) = check_writers(state, "re", {"re_kv": kv})
         assert advice in warning

@@ -33,7 +33,7 @@ class Shell:
 
     async def follow(self, refused: Ended, words: str = "", **variables: str) -> Ended:
         """Type the first advised command that has these words, or else the last one. It must succeed."""
-        program, *arguments = shlex.split(advised_command(refused.err, words))
+        program, *arguments = shlex.split(advised_command(refused.err or refused.out, words))
         assert program == "shoal"
         ended = await self._run(arguments, {"SHOAL_HOST": self.host, **variables})
         assert ended.code == 0, ended.err

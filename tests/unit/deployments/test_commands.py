@@ -166,7 +166,7 @@ async def test_a_refusal_has_its_line_and_names_prune(shoal: Shell) -> None:
     write(SHOP.replace("  web:", "  app:"))
     error = (await shoal.deploy(code=2))["Error"]
     assert error.startswith("compose.yml:4: services.app: ")
-    assert error.endswith("shop_web is not in the files: --prune removes it")
+    assert error.splitlines()[0].endswith("shop_web is not in the files: --prune removes it")
     assert (await shoal.deploy("--prune"))["Status"] == "deployed"
     write("services: {a: {image: v1:1, secrets: [s]}}\nsecrets: {s: {external: true}}")
     assert "compose.yml:2: secrets.s: secret 's' is declared as external" in (await shoal(STACK_DEPLOY)).err

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from cluster.extensions.storage.data import GUARD
 from cluster.objects import Node, Task, TaskStatus
-from cluster.values.stack_label import STACK
+from cluster.values.stack_label import ALLOW_EMPTY, STACK
 from cluster.volumes.empty_volumes import ALLOW, FLAG, HEADER
 from cluster.volumes.image_volumes import MARK
 from manager.explain.failover import left_data
@@ -59,10 +59,11 @@ async def assert_refused(live: Live, wanted: Json, text: str) -> None:
     plan = await live.api.ok("POST", "/shoal/plan", {"Services": [wanted["Spec"]]})
     assert text in plan["EmptyVolumes"][0]["Message"]
     deployed = await live.api("POST", PATH, {"Services": [wanted], "AsDocker": True})
-    for status, answer in (deployed, await update(live, wanted)):
+    for (status, answer), by_docker in ((deployed, False), (await update(live, wanted), True)):
         assert status == 409
         assert text in answer["message"]
-        assert FLAG in answer["message"]
+        assert (FLAG in answer["message"]) != by_docker
+        assert (ALLOW_EMPTY in answer["message"]) == by_docker
     status, answer = await update(live, wanted, **{HEADER: ALLOW})
     assert status == 200
     assert text in str(answer["Warnings"])

@@ -35,11 +35,12 @@ def shoal(
     monkeypatch.chdir(tmp_path)
     for name in ("DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH", "COMPOSE_PROJECT_NAME"):
         monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("SHOAL_HOST", f"tcp://127.0.0.1:{live.api.client.port}")
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "docker"))
 
     def call(*arguments: str) -> object:
         with pytest.raises(SystemExit) as ending:
-            main(["--host", f"tcp://127.0.0.1:{live.api.client.port}", *arguments])
+            main(list(arguments))
         return ending.value.code
 
     async def run(line: str, *more: str, ticking: bool = False) -> Ended:

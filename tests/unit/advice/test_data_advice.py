@@ -1,0 +1,122 @@
+"""What the data guard holds back goes on once its advice is followed literally."""
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.errors import Conflict
+from cluster.objects import Task, TaskStatus
+from cluster.states import NodeState, TaskState
+from cluster.volumes.catalog import LocalChange
+from manager.local_volumes.by_hand import permit
+from tests.support.advice import write_advised_yaml
+from tests.unit.advice.shop import DB, DEPLOY, FILE, deployed, fill, refused, running, set_state, write
+from tests.unit.deployments.command_line import Ended, Shell
+
+RUNS = {"db": {"v1:1"}}
+
+
+def nodes(shoal: Shell) -> list[str]:
+    return [task.node_id for task in shoal.live.view.all(Task) if task.running and task.service_id]
+
+
+async def test_a_renamed_volume_keeps_its_data(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    write(DB.replace("data:", "new:"))
+    write_advised_yaml((await refused(shoal)).err, FILE)
+    assert await deployed(shoal) == RUNS
+    assert shoal.live.service("db").spec.task_template.mounts[0].source == "shop_data"
+
+
+async def test_other_losses_are_named_together(shoal: Shell) -> None:
+    await deployed(
+        shoal,
+        "db: {image: v1:1, volumes: ['data:/d', 'new:/n', '/srv/db:/f']}, kv: {image: v3:1, volumes: [/k]}",
+    )
+    write("db: {image: v1:1, volumes: ['data:/d', '/d/in', 'new:/m']}, cache: {image: v3:1, volumes: [/k]}")
+    refusal = await refused(shoal, f"{DEPLOY} --prune")
+    for loss in ("/d/in hides", "would have it at /m", "folder /srv/db", "data of service shop_kv"):
+        assert loss in refusal.err
+    await shoal.follow(refusal)
+    assert await running(shoal) == RUNS | {"cache": {"v3:1"}}
+
+
+@pytest.mark.parametrize("words", ["order", "x-shoal"])
+async def test_start_first(shoal: Shell, words: str) -> None:
+    orders = "update_config: {order: start-first}, rollback_config: {order: start-first}"
+    write(DB.replace("}", f", deploy: {{{orders}}}}}"))
+    write_advised_yaml((await refused(shoal, code=2)).err, FILE, words)
+    assert await deployed(shoal) == RUNS
+
+
+async def test_more_replicas_on_one_volume(shoal: Shell) -> None:
+    write(DB)
+    line = "compose up -d --pull never --scale db=2"
+    write_advised_yaml((await refused(shoal, line, 2)).err, FILE)
+    assert (await shoal(line)).code == 0
+    assert len(nodes(shoal)) == 2
+
+
+async def test_a_second_server(shoal: Shell) -> None:
+    shoal.live.amend = lambda _, status: replace(status, databases={"shop_data": "PostgreSQL"})
+    await deployed(shoal, DB)
+    line = "service scale -d shop_db=2"
+    await shoal.follow(await refused(shoal, line), "--label-add")
+    assert (await shoal(line)).code == 0
+    assert await running(shoal) == RUNS
+
+
+async def test_another_stack_s_folder(shoal: Shell) -> None:
+    pinned = "deploy: {placement: {constraints: [node.hostname==host1]}}"
+    await deployed(shoal, f"db: {{image: v1:1, volumes: ['/srv/db:/d'], {pinned}}}")
+    write_advised_yaml((await refused(shoal, f"{DEPLOY} -p other", 2)).err, FILE)
+    assert (await shoal(f"{DEPLOY} -p other")).code == 0
+    assert await running(shoal) == RUNS | {"other_db": {"v1:1"}}
+
+
+@pytest.mark.parametrize(("words", "node"), [("active", "host1"), ("abandon", "host2")])
+async def test_a_folder_on_a_drained_node(shoal: Shell, words: str, node: str) -> None:
+    await deployed(shoal, DB.replace("data:", "/srv/db:"))
+    await shoal("node update --availability drain host1")
+    await shoal.live.run(10)
+    assert not nodes(shoal)
+    await shoal.follow(await shoal("service explain shop_db"), words)
+    await shoal.live.run(10)
+    assert nodes(shoal) == [node]
+
+
+async def test_a_volume_that_another_node_has(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    await fill(shoal, "host2", "shop_data")
+    missing = TaskStatus(state=TaskState.PREPARING, missing_data=("shop_data",))
+    shoal.live.amend = lambda task, status: (
+        missing if task.node_id == "host1" and not task.desired_state.stops else status
+    )
+    await shoal("service update -d --force shop_db")
+    await shoal.live.run(10)
+    await shoal.follow(await shoal("service explain shop_db"), "--to host2")
+    await shoal.live.run(10)
+    assert nodes(shoal) == ["host2"]
+
+
+@pytest.mark.parametrize("comes_back", [True, False])
+async def test_the_removal_of_a_node_with_data(shoal: Shell, comes_back: bool) -> None:
+    await deployed(shoal, DB)
+    await set_state(shoal, "host1", NodeState.DOWN)
+    refusal = await refused(shoal, "node rm host1")
+    if comes_back:
+        await set_state(shoal, "host1", NodeState.READY)
+    for words in ["drain"] if comes_back else ["node rm", "abandon"]:
+        await shoal.follow(refusal, words)
+    await shoal.live.run(20)
+    assert nodes(shoal) == ["host2"]
+
+
+async def test_the_removal_of_a_volume(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    removal = LocalChange(name="shop_data", node_id="host1", remove=True)
+    for words in ("service scale", "service rm"):
+        with pytest.raises(Conflict) as refusal:
+            permit(shoal.live.view, removal, 0)
+        await shoal.follow(Ended(1, "", str(refusal.value)), words)
+        await shoal.live.run(2)
+    assert permit(shoal.live.view, removal, 0) is not None

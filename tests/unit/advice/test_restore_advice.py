@@ -1,0 +1,160 @@
+"""A refused restore succeeds once its advice is followed. The repository and the nodes' disks are fakes."""
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+from msgspec.structs import replace
+
+from cluster.objects import Task
+from cluster.states import NodeState
+from cluster.volumes.backup import VolumeSource
+from shoal.backup.manifest import Manifest, Missing, VolumePart, tags
+from shoal.backup.restic import Stored
+from shoal.backup.restoring import restorer
+from shoal.daemon.api.restore import _Handlers
+from tests.support.advice import advised_command
+from tests.unit.advice.shop import DB, deployed, fill, refused, running, set_state
+from tests.unit.api.proxy import Proxy
+from tests.unit.deployments.command_line import Ended, Shell
+from tests.unit.deployments.live import remove
+
+STORED = Stored("snapshot", 1, "digest")
+DATA = VolumePart(
+    name="shop_data", kind="local", node="host1", time=1, stored=STORED, stack="shop", services=("shop_db",)
+)
+RUNS = {"db": {"v1:1"}}
+
+
+class Backups:
+    """`shoal restore` is typed against a daemon with these backups. `written` has volumes and their nodes."""
+
+    def __init__(self, shoal: Shell) -> None:
+        self.shoal, self.host = shoal, ""
+        self.manifests, self.states, self.snapshots, self.written = {}, {}, [], []
+        self.present = [VolumeSource(name="shop_data", hostname="host1", services=("shop_db",))]
+        self.failures: list[Exception] = []
+
+    def take(self, id: str, *volumes: VolumePart, failed: tuple[Missing, ...] = ()) -> None:
+        self.manifests[id] = Manifest(
+            id=id, cluster_id="c", time=1, state=STORED, volumes=volumes, failed=failed
+        )
+        self.states[id] = self.shoal.live.view
+        self.snapshots.append(SimpleNamespace(id=id, tags=tags("c", id)))
+
+    async def write(self, swarm, repository, part, name, node, report, *, force) -> str:
+        if self.failures:
+            raise self.failures.pop()
+        self.written.append((name, node["ID"]))
+        await fill(self.shoal, node["ID"], name)
+        return node["ID"]
+
+    async def restore(self, line: str, code: int = 1) -> Ended:
+        return await refused(self.shoal, f"-H {self.host} restore {line}", code)
+
+    async def follow(self, refusal: Ended, words: str = "") -> None:
+        await self.shoal.follow(refusal, words, SHOAL_HOST=self.host)
+        await self.shoal.live.run(10)
+
+
+@pytest.fixture
+async def backups(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Backups]:
+    await deployed(shoal, DB)
+    backups = Backups(shoal)
+    backups.take("b1", DATA)
+    manifest = AsyncMock(side_effect=lambda _, id: backups.manifests[id])
+    fakes = {
+        "manifest_snapshots": AsyncMock(return_value=backups.snapshots),
+        "read_manifest": manifest,
+        "find_manifest": manifest,
+        "list_volumes": AsyncMock(return_value=backups.present),
+        "claimed_data": AsyncMock(return_value=()),
+        "restore_volume": backups.write,
+        "open_own": AsyncMock(),
+        "read_record": AsyncMock(return_value=None),
+        "Restorer._has_data": AsyncMock(return_value=False),
+        "Restorer._state": AsyncMock(side_effect=lambda chosen: backups.states[chosen.id]),
+    }
+    for name, fake in fakes.items():
+        monkeypatch.setattr(f"{restorer.__name__}.{name}", fake)
+    monkeypatch.setattr("shoal.backup.restoring.run.PAUSE_SECONDS", 0.01)
+    handlers = _Handlers(
+        SimpleNamespace(
+            proxy=Proxy(shoal.live.api), membership=lambda: None, engine=SimpleNamespace(data_root=Path())
+        )
+    )
+    app = web.Application()
+
+    async def ping(_: web.Request) -> web.Response:
+        return web.Response(text="OK", headers={"Api-Version": "1.50"})
+
+    app.router.add_get("/_ping", ping)
+    for path, handler in (
+        ("volumes/{name}", handlers.volume),
+        ("stacks/{name}", handlers.stack),
+        ("resume", handlers.resume),
+    ):
+        app.router.add_post("/{version:.*}shoal/backup/restore/" + path, handler)
+    async with TestServer(app) as server:
+        backups.host = f"tcp://127.0.0.1:{server.port}"
+        yield backups
+
+
+async def test_a_copy_from_an_earlier_backup_replaces_nothing(backups: Backups) -> None:
+    backups.take("b2")
+    await backups.follow(await backups.restore("volume shop_data --as trial --backup b2"))
+    assert backups.written == [("trial", "host1")]
+
+
+async def test_a_stack_that_was_removed_before_the_last_backup(shoal: Shell, backups: Backups) -> None:
+    await remove(shoal.live)
+    backups.take("b2")
+    await backups.follow(await backups.restore("stack shop"))
+    assert shoal.live.images() == RUNS
+
+
+async def test_a_node_that_is_down(shoal: Shell, backups: Backups) -> None:
+    await set_state(shoal, "host1", NodeState.DOWN)
+    advised = advised_command((await shoal("service explain shop_db")).out, "restore")
+    await backups.follow(await backups.restore(advised.removeprefix("shoal restore ")))
+    assert backups.written == [("shop_data", "host2")]
+    assert [task.node_id for task in shoal.live.view.all(Task) if task.running] == ["host2"]
+
+
+async def test_two_volumes_of_one_name(backups: Backups) -> None:
+    backups.take("b2", DATA, replace(DATA, node="host2"))
+    line = "volume shop_data --as trial"
+    choice = (await backups.restore(line)).err.split()[-1]
+    await backups.restore(f"{line} {choice}", 0)
+    assert backups.written == [("trial", "host2")]
+
+
+async def test_a_successor_on_the_same_data(shoal: Shell, backups: Backups) -> None:
+    await shoal("service rm shop_db")
+    await deployed(shoal, DB.replace("db:", "pg:"))
+    await shoal.follow(await backups.restore("stack shop"))
+    await backups.restore("stack shop", 0)
+    assert await running(shoal) == RUNS
+
+
+async def test_volumes_that_a_stack_can_t_get_back(shoal: Shell, backups: Backups) -> None:
+    backups.take(
+        "b2", DATA, failed=(Missing("local shop_new host1", "volume shop_new", "full", stack="shop"),)
+    )
+    await backups.follow(await backups.restore("stack shop"))
+    backups.present[0] = replace(backups.present[0], driver="shoal")
+    await backups.follow(await backups.restore("stack shop --backup b1"))
+    assert backups.written == [("shop_data", "host1"), ("shop_data-restored", "host1")]
+    assert shoal.live.images() == RUNS
+
+
+async def test_an_unfinished_restore(shoal: Shell, backups: Backups) -> None:
+    backups.failures.append(OSError("no space left"))
+    failed, refusal = [await backups.restore("stack shop") for _ in range(2)]
+    assert advised_command(failed.err, "resume") == advised_command(refusal.err, "resume")
+    await backups.follow(refusal, "resume")
+    assert shoal.live.images() == RUNS
