@@ -56,7 +56,8 @@ def draft(tx: Transaction, context: Context, spec: NetworkSpec) -> DeploymentSte
     if stack_of(old) != context.deployment.stack or old.spec.ingress or spec.ingress:
         raise Conflict(
             f"network {spec.name} differs from the file ({keys_of(changes)}), and is not this stack's to "
-            "change: write `external: true` to use it as it is, or give the network another name"
+            f"change: write `{{external: true, name: {spec.name}}}` in place of its settings under "
+            "`networks` to use it as it is, or give the network another name"
         )
     step = replace(step, changes=changes, old_id=old.id, old_network=old.spec)
     if not is_remade(old, spec):

@@ -235,7 +235,8 @@ def _existing(deployed: Deployed, names: Sequence[str]) -> list[str]:
     absent = [name for name in names if name not in chosen]
     if absent or not chosen:
         subject = f"service {absent[0]}" if absent else f"stack {deployed.namespace.name}"
-        raise NotFound(f"{subject} is not deployed: `{compose_line(deployed.session, 'up')}` deploys it")
+        line = compose_line(deployed.session, "up", "-d")
+        raise NotFound(f"{subject} is not deployed: `{line}` deploys it")
     return chosen
 
 

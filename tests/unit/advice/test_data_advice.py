@@ -89,10 +89,11 @@ async def test_a_volume_that_another_node_has(shoal: Shell) -> None:
     await fill(shoal, "host2", "shop_data")
     missing = TaskStatus(state=TaskState.PREPARING, missing_data=("shop_data",))
     shoal.live.amend = lambda task, status: (
-        missing if task.node_id == "host1" and not task.desired_state.stops else status
+        missing if task.node_id == "host1" and not (task.running_at or task.desired_state.stops) else status
     )
-    await shoal("service update -d --force shop_db")
-    await shoal.live.run(10)
+    for count in (0, 1):
+        await shoal(f"service scale -d shop_db={count}")
+        await shoal.live.run(3)
     await shoal.follow(await shoal("service explain shop_db"), "--to host2")
     await shoal.live.run(10)
     assert nodes(shoal) == ["host2"]
@@ -120,3 +121,36 @@ async def test_the_removal_of_a_volume(shoal: Shell) -> None:
         await shoal.follow(Ended(1, "", str(refusal.value)), words)
         await shoal.live.run(2)
     assert permit(shoal.live.view, removal, 0) is not None
+
+
+async def test_abandoning_data_that_is_in_use(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    line = "volume abandon shop_data"
+    refusal = await refused(shoal, line)
+    await shoal.follow(refusal)
+    await shoal.live.run(2)
+    assert (await shoal(line)).code == 0
+
+
+async def test_losses_by_files_and_anonymous_volumes(shoal: Shell) -> None:
+    reports = {"anonymous_volumes": ("/a",)}
+    shoal.live.amend = lambda _, now: replace(
+        now, container=now.container and replace(now.container, **reports)
+    )
+    db = "image: v1:1, volumes: ['data:/d', '/srv/db:/f']"
+    await deployed(shoal, f"db: {{{db}}}")
+    write(f"db: {{{db}, configs: [{{source: c, target: /d/c}}]}}", "configs: {c: {content: x}}")
+    refusal = await refused(shoal)
+    for loss in ("have written to /d/c", "what its tasks have in /a"):
+        assert loss in refusal.err
+    await shoal.follow(refusal)
+    assert await running(shoal) == RUNS
+
+
+async def test_a_constraint_away_from_a_folder(shoal: Shell) -> None:
+    db = "image: v1:1, volumes: ['/srv/db:/f']"
+    await deployed(shoal, f"db: {{{db}}}")
+    write(f"db: {{{db}, deploy: {{placement: {{constraints: [node.hostname==host2]}}}}}}")
+    await shoal.follow(await refused(shoal))
+    await running(shoal)
+    assert nodes(shoal) == ["host2"]

@@ -8,7 +8,7 @@ import pytest
 from cluster.errors import Conflict
 from shoal.cli.typed_command import with_command
 from tests.support.advice import advised_command
-from tests.unit.advice.shop import DB, FILE, deployed, refused, running, write
+from tests.unit.advice.shop import DB, DEPLOY, FILE, deployed, refused, running, write
 from tests.unit.deployments.command_line import Shell
 from tests.unit.deployments.live import service
 
@@ -147,3 +147,35 @@ async def test_nothing_to_start(shoal: Shell) -> None:
     await deployed(shoal)
     await shoal.follow(await refused(shoal, "compose start web"))
     assert await running(shoal) == {"web": V1}
+
+
+async def test_a_project_that_is_not_deployed(shoal: Shell) -> None:
+    write("web: {image: v1:1, pull_policy: never}")
+    await shoal.follow(await refused(shoal, "compose start"))
+    assert await running(shoal) == {"web": V1}
+
+
+async def test_an_external_volume_that_no_node_reports(shoal: Shell) -> None:
+    FILE.write_text(f"name: shop\nservices: {{{DB}}}\nvolumes: {{data: {{external: true}}}}")
+    await shoal.follow(await refused(shoal, code=2))
+    assert await running(shoal) == {"db": V1}
+
+
+async def test_a_network_of_somebody_else(shoal: Shell) -> None:
+    await shoal("network create -d overlay shop_n")
+    write("web: {image: v1:1, networks: [n]}", "networks: {n: {internal: true}}")
+    advice = (await refused(shoal, code=2)).err
+    write("web: {image: v1:1, networks: [n]}", f"networks: {{n: {advice.split('`')[1]}}}")
+    assert await deployed(shoal) == {"web": V1}
+
+
+async def test_a_database_that_is_being_set_up(shoal: Shell) -> None:
+    db = DB.replace("}", ", ports: ['80:80']}")
+    write(db.replace("v1", "deaf"))
+    await shoal(DEPLOY)
+    await shoal.live.run(5)
+    write(db)
+    refusal = await refused(shoal, STACK_DEPLOY)
+    assert "may be setting up" in refusal.err
+    await shoal.follow(refusal)
+    assert await deployed(shoal) == {"db": V1}

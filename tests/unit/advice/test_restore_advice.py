@@ -10,6 +10,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from msgspec.structs import replace
 
+from cluster.errors import ShoalError
 from cluster.objects import Task
 from cluster.states import NodeState
 from cluster.volumes.backup import VolumeSource
@@ -22,6 +23,7 @@ from tests.unit.advice.shop import DB, deployed, fill, refused, running, set_sta
 from tests.unit.api.proxy import Proxy
 from tests.unit.deployments.command_line import Ended, Shell
 from tests.unit.deployments.live import remove
+from worker.api.http import failure
 
 STORED = Stored("snapshot", 1, "digest")
 DATA = VolumePart(
@@ -61,6 +63,14 @@ class Backups:
         await self.shoal.live.run(10)
 
 
+@web.middleware
+async def refusing(request: web.Request, handler) -> web.StreamResponse:
+    try:
+        return await handler(request)
+    except ShoalError as error:
+        return failure(error.status, str(error))
+
+
 @pytest.fixture
 async def backups(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Backups]:
     await deployed(shoal, DB)
@@ -87,7 +97,7 @@ async def backups(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
             proxy=Proxy(shoal.live.api), membership=lambda: None, engine=SimpleNamespace(data_root=Path())
         )
     )
-    app = web.Application()
+    app = web.Application(middlewares=[refusing])
 
     async def ping(_: web.Request) -> web.Response:
         return web.Response(text="OK", headers={"Api-Version": "1.50"})
@@ -142,6 +152,7 @@ async def test_a_successor_on_the_same_data(shoal: Shell, backups: Backups) -> N
 
 
 async def test_volumes_that_a_stack_can_t_get_back(shoal: Shell, backups: Backups) -> None:
+    await deployed(shoal, DB.replace("]", ", 'new:/n']"))
     backups.take(
         "b2", DATA, failed=(Missing("local shop_new host1", "volume shop_new", "full", stack="shop"),)
     )
@@ -158,3 +169,13 @@ async def test_an_unfinished_restore(shoal: Shell, backups: Backups) -> None:
     assert advised_command(failed.err, "resume") == advised_command(refusal.err, "resume")
     await backups.follow(refusal, "resume")
     assert shoal.live.images() == RUNS
+
+
+async def test_flags_that_are_to_be_left_out(shoal: Shell, backups: Backups) -> None:
+    backups.take("point", DATA)
+    backups.manifests["point"] = replace(backups.manifests["point"], stack="other")
+    backups.take("b2", DATA)
+    for flag in ("--backup gone", "--backup point", "--node host2"):
+        assert "leave" in (await backups.restore(f"stack shop {flag}")).err.lower()
+    await backups.restore("stack shop", 0)
+    assert await running(shoal) == RUNS

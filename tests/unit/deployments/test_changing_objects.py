@@ -138,7 +138,7 @@ async def test_a_network_of_others_is_not_made_anew(live: Live) -> None:
     await live.api.ok("POST", "/networks/create", {"Name": "proxy", "Labels": {"a": "b"}})
     assert (await preview(live, Networks=[{"Name": "proxy"}]))["Refusals"] == []
     (refusal,) = (await preview(live, Networks=[{"Name": "proxy", "Internal": True}]))["Refusals"]
-    assert "(internal), and is not this stack's to change: write `external: true`" in refusal["Message"]
+    assert "(internal), and is not this stack's to change: write `{external: true" in refusal["Message"]
     await live.deploy(*shop(), **net())
     await live.api.ok("POST", "/services/create", service("x", Template=ON, Spec={"Name": "other"})["Spec"])
     (refusal,) = (await preview(live, *shop(), **net(Internal=True)))["Refusals"]
