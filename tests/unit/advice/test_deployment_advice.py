@@ -4,8 +4,10 @@ import io
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from cluster.errors import Conflict
+from cluster.states import TaskReason, TaskState
 from shoal.cli.typed_command import with_command
 from tests.support.advice import advised_command
 from tests.unit.advice.shop import DB, DEPLOY, FILE, deployed, refused, running, write
@@ -170,11 +172,14 @@ async def test_a_network_of_somebody_else(shoal: Shell) -> None:
 
 
 async def test_a_database_that_is_being_set_up(shoal: Shell) -> None:
-    db = DB.replace("}", ", ports: ['80:80']}")
-    write(db.replace("v1", "deaf"))
+    starting = {"state": TaskState.STARTING, "reason": TaskReason.WARMING_UP}
+    shoal.live.amend = lambda task, now: (
+        replace(now, **starting) if now.container and "v0" in task.spec.image else now
+    )
+    write(DB.replace("v1", "v0"))
     await shoal(DEPLOY)
     await shoal.live.run(5)
-    write(db)
+    write(DB)
     refusal = await refused(shoal, STACK_DEPLOY)
     assert "may be setting up" in refusal.err
     await shoal.follow(refusal)

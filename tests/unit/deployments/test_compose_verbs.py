@@ -445,7 +445,7 @@ async def test_the_way_to_run_a_service_with_a_profile_does_not_run_it(
     up, run = "compose -e staging up -d --pull never", "compose -e staging run -T seed"
     await ok(shoal, up)
     line = (await shoal(run)).err.split("`")[1]
-    assert line == "shoal compose -e staging --profile '*' up -d --scale seed=0 seed"
+    assert line == f"shoal -H {shoal.host} compose -e staging --profile '*' up -d --scale seed=0 seed"
     await ok(shoal, " ".join([*shlex.split(line)[1:], "--pull", "never"]))
     await ok(shoal, up)
     await live.run(5)
