@@ -1,5 +1,6 @@
 """The cluster remembers a stack for as long as something of it remains, whichever client removes it. Pure."""
 
+from collections.abc import Sequence
 from enum import Enum, auto
 from functools import cached_property
 
@@ -19,12 +20,15 @@ from cluster.objects import (
     Volume,
 )
 from cluster.objects.deployment import RemovalPhase
-from cluster.objects.stacks.project import ProjectIdentity
 from cluster.objects.stacks.stack import Defaults
-from cluster.values.stack_label import STACK
+from cluster.spec import ServiceSpec
+from cluster.values.stack_label import IMAGE, STACK
+from manager.deployments.releases import newest
 from manager.stacks.records import emptied
 from manager.store import View
 from manager.store.tables import stack_of
+
+_MAX_SERVICES = 50
 
 
 class Presence(Enum):
@@ -32,8 +36,10 @@ class Presence(Enum):
 
     ACTIVE = auto()
     """It has services, or is being deployed or removed."""
-    REMAINS = auto()
-    """It has data, networks, secrets or configs."""
+    DATA = auto()
+    """It has volumes, or claims on data."""
+    OBJECTS = auto()
+    """It has only networks, secrets or configs."""
     GONE = auto()
 
 
@@ -71,23 +77,49 @@ class Survey:
         """Return how much of a stack exists."""
         if is_active(self.view, name):
             return Presence.ACTIVE
-        has_remains = self.view.has_in_stack(Network, name) or name in self._with_remains
-        return Presence.REMAINS if has_remains else Presence.GONE
+        if name in self._with_data:
+            return Presence.DATA
+        has_objects = self.view.has_in_stack(Network, name) or name in self._with_payloads
+        return Presence.OBJECTS if has_objects else Presence.GONE
 
     @cached_property
-    def _with_remains(self) -> set[str]:
-        kinds = (Secret, Config, Volume, ReplicatedVolume, DataClaim)
-        owners = {owner_of(each) for kind in kinds for each in self.view.all(kind)}
+    def _with_data(self) -> set[str]:
+        owners = self._owners(Volume, ReplicatedVolume, DataClaim)
         return owners.union(*map(stacks_with_volumes_on, self.view.all(Node)))
 
+    @cached_property
+    def _with_payloads(self) -> set[str]:
+        return self._owners(Secret, Config)
 
-def remembered(stack: Stack, presence: Presence) -> Stack:
+    def _owners(self, *kinds: type[StoreObject]) -> set[str]:
+        return {owner_of(each) for kind in kinds for each in self.view.all(kind)}
+
+
+def with_removed_services(stack: Stack, specs: Sequence[ServiceSpec]) -> Stack:
+    """Note the services whose data a project leaves, so that no other project gets it unasked."""
+    if not specs or not stack.project.origin:
+        return stack
+    images = {
+        each.name.removeprefix(f"{stack.id}_"): (each.labels or {}).get(IMAGE, "")
+        for each in specs[:_MAX_SERVICES]
+    }
+    return replace(stack, project=replace(stack.project, removed_services=images))
+
+
+def remembered(view: View, stack: Stack, presence: Presence) -> Stack:
     """Return what is still true of a stack, and so what a later stack of its name inherits."""
     if presence is Presence.ACTIVE:
         return stack
-    if presence is Presence.REMAINS:
+    if presence is Presence.DATA and not stack.project.removed_services and (last := newest(view, stack.id)):
+        # docker's client has removed the services one by one, so only the last release still knows them.
+        stack = with_removed_services(
+            stack, [each.service for each in view.steps_of(last.id) if each.service]
+        )
+    if presence is not Presence.GONE:
         # Guarded data stays guarded. A plain stack has no guard to pass on, so its successor chooses anew.
         defaults = Defaults.UNDECIDED if stack.defaults is Defaults.PLAIN else stack.defaults
         return replace(stack, defaults=defaults, inputs={})
-    owner = stack.project if stack.variables else ProjectIdentity()
-    return replace(emptied(stack), variables=stack.variables, project=owner, expiry=stack.expiry)
+    left = replace(emptied(stack), expiry=stack.expiry)
+    if not stack.variables:
+        return left
+    return replace(left, variables=stack.variables, project=stack.project, environment=stack.environment)

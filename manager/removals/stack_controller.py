@@ -65,7 +65,7 @@ class _Forget(Change):
 
     def apply(self, tx: Transaction) -> None:
         """Write the change."""
-        write_stack(tx, remembered(read_stack(tx, self.name), self.presence))
+        write_stack(tx, remembered(tx, read_stack(tx, self.name), self.presence))
 
 
 class StackController(Controller):
@@ -136,7 +136,7 @@ class StackController(Controller):
             return plan
         self._survey = self._survey or Survey(view)
         presence = self._survey.presence(subject)
-        if remembered(stack, presence) == stack:
+        if remembered(view, stack, presence) == stack:
             return plan
         # A client of 0.3.0 takes the lease, and records its project before it creates anything.
         if monotonic < paused_until or self.board.leases.is_held(subject, monotonic):

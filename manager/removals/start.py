@@ -23,17 +23,16 @@ from cluster.objects import (
 from cluster.objects.deployment import DeploymentStatus, Fate, RemovalPhase
 from cluster.rbac import STACK, Caller
 from cluster.seams import Random
-from cluster.values.stack_label import IMAGE
 from manager.audit.records import record_removal
 from manager.deployments.own_volumes import mounted
 from manager.deployments.releases import is_unfinished, newest
 from manager.images.needs import in_use
+from manager.removals.lifetime import with_removed_services
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction, View
 from manager.store.tables import name_of, stack_of
 
 Removable = Service | Secret | Config | Network | Volume | ReplicatedVolume
-_MAX_REMEMBERED = 50
 
 
 def planned(view: View, stack: str, caller: Caller, wanted: WantedRemoval, now: int) -> StackRemoval:
@@ -84,15 +83,9 @@ def _as_removed(view: View, stack: Stack, removal: StackRemoval) -> Stack:
     deployment is of the same project."""
     if stack.expiry is not None and (removal.volumes or not stack.expiry.volumes):
         stack = replace(stack, expiry=None)
-    specs = [each.spec for each in view.of_stack(Service, stack.id)[:_MAX_REMEMBERED]]
     if removal.volumes and (removal.variables or not stack.variables):  # nothing is left to protect
         return replace(stack, project=replace(stack.project, removed_services={}))
-    if specs and stack.project.origin:
-        images = {
-            each.name.removeprefix(f"{stack.id}_"): (each.labels or {}).get(IMAGE, "") for each in specs
-        }
-        stack = replace(stack, project=replace(stack.project, removed_services=images))
-    return stack
+    return with_removed_services(stack, [each.spec for each in view.of_stack(Service, stack.id)])
 
 
 def name(obj: Removable) -> str:

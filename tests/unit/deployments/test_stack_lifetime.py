@@ -160,6 +160,7 @@ async def test_a_stack_is_remembered_while_its_data_remains(
     await later(live, PAUSE)
     stack = read_stack(live.view, "shop")
     assert (stack.defaults, stack.project.marks, stack.environment) == (inherited, PROJECT.marks, "staging")
+    assert list(stack.project.removed_services) == ["db"]
     await live.store.update_retrying(lambda tx: nodes.forget(tx, node_id, ["shop_data"]))
     await live.run(1)
     assert not live.view.count(Stack)
@@ -179,7 +180,7 @@ async def test_variables_outlive_a_stack_and_show_nowhere(
     await live.run(1)
     assert "hunter2" not in repr([shown, list(live.view.all(AuditRecord)), list(map(vars, caplog.records))])
     owner = replace(PROJECT, removed_services={"web": ""})
-    kept = Stack(id="shop", variables={"KEY": "hunter2"}, project=owner)
+    kept = Stack(id="shop", environment="staging", variables={"KEY": "hunter2"}, project=owner)
     assert unstamped(read_stack(live.view, "shop")) == kept
     assert all_stacks(Visible().of(live.view, ("bank",))) == []
 
