@@ -93,7 +93,7 @@ ROUTES = (
     Route("POST", "/shoal/services/{id}/promote", DEPLOYER, Where.LEADER, "workloads.rollouts:promote"),
     Route("POST", "/shoal/services/{id}/abort", DEPLOYER, Where.LEADER, "workloads.rollouts:abort"),
     Route("DELETE", "/shoal/services/{id}/logins", DEPLOYER, Where.LEADER, "registries.logins:forget"),
-    Route("POST", "/shoal/stacks/{stack}/pulls", DEPLOYER, Where.LEADER, "registries.pulls:pull"),
+    Route("POST", "/shoal/stacks/{stack}/pulls", DEPLOYER, Where.LEADER, "workloads.pulls:pull"),
     Route("POST", "/shoal/services/{id}/stop", DEPLOYER, Where.LEADER, "workloads.stopping:stop"),
     Route("POST", "/shoal/services/{id}/start", DEPLOYER, Where.LEADER, "workloads.stopping:start"),
     Route("POST", "/shoal/services/{id}/restart", DEPLOYER, Where.LEADER, "workloads.stopping:restart"),

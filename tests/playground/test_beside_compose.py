@@ -112,6 +112,7 @@ TABLE = [
     Row("up -d --build --scale web=2", read=nothing, run="db web web", starts="db migrate web"),
     Row("ps", COLUMNS, heading, shoal={"out": [*COLUMNS, "NODE"]}, manual="has a column NODE"),
     Row("ps -q web", 2, count),
+    Row("pull --include-deps web", read=nothing),
     Row("ps --format '{{.Service}} {{.State}}'", ["db running", "web running", "web running"]),
     Row("ps -a --format json migrate db", [("db", "running", 0), ("migrate", "exited", 0)], states),
     Row("ps nothing", [], code=1),
