@@ -108,7 +108,7 @@ class NodeExaminer:
         return NodeReport(trace=msgspec.to_builtins(trace))
 
     async def _vacant(self, paths: tuple[DataPath, ...]) -> NodeReport:
-        from worker.runtime.mounts.vacancy import vacant_paths
+        from shoal.daemon.agent.vacancy import vacant_paths
 
         own = [each for each in paths if each.node_id == self._node_id]
         return NodeReport(vacant=await asyncio.to_thread(vacant_paths, own, self._volumes()))

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from cluster.protocol.diagnosis import DataPath
+from shoal.daemon.agent.vacancy import vacant_paths
 from worker.runtime.mounts.seeding import RECORD
-from worker.runtime.mounts.vacancy import vacant_paths
 from worker.volumes.store import Volume
 
 
