@@ -131,6 +131,11 @@ PARTS = (
     _apps("apps-outages", "outages", "postgres_ha"),
     _apps("apps-restores", "restore", "dump_restore"),
     Part("apps-large-volume", f"MEBIBYTES=1024 {RUN} --tier 2 tests/apps/test_plain_volume.py"),
+    Part(
+        "checkouts",
+        _tier_3("tests", "host/manager/test_clients_and_checkouts.py", "apps/real/test_checkouts.py"),
+        (MICROMAMBA,),
+    ),
     _life("django", MICROMAMBA),
     _life("wordpress"),
     _life("rabbitmq", MICROMAMBA),

@@ -145,12 +145,16 @@ class Project:
         return self.cluster.docker("exec", container, *command, host=self.cluster.host_of(task))
 
 
+def prepared(application: Application, cluster: Cluster) -> Project:
+    """Give a cluster the ingress and all images of the application, and return the undeployed project."""
+    for image in (*application.first_images, *application.newer_images):
+        cluster.load(image.archive())
+    cluster.playground.engine("host1").post("/shoal/ingress/update", {"Enabled": True})
+    return Project(application, cluster, cluster.playground.layout.directory.with_name(application.name))
+
+
 @contextmanager
 def on_new_cluster(application: Application, hosts: int = 2) -> Iterator[Project]:
-    """Yield the project, not yet deployed. Its cluster has default timers, the ingress and all its images."""
-    archives = [image.archive() for image in (*application.first_images, *application.newer_images)]
+    """Yield the `prepared` project on a cluster with default timers."""
     with daemon_with_haproxy() as daemon, playground(hosts=hosts, managers=1, daemon=daemon) as cluster:
-        for archive in archives:
-            cluster.load(archive)
-        cluster.playground.engine("host1").post("/shoal/ingress/update", {"Enabled": True})
-        yield Project(application, cluster, cluster.playground.layout.directory.with_name(application.name))
+        yield prepared(application, cluster)
