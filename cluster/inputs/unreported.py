@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from cluster.inputs.history import Running, text_hash
 from cluster.inputs.specs import container_of, environment_of, with_container, with_variables
-from cluster.objects.stacks.inputs import CLUSTER, ENVIRONMENT, InputKind
+from cluster.objects.stacks.inputs import CLUSTER, ENVIRONMENT, GIT, InputKind
 from cluster.spec import ServiceSpec
 
 COMMAND_FIELDS = {"command": "args", "entrypoint": "command"}
@@ -63,7 +63,8 @@ def _lacking(entries: dict[str, str], running: Running, cluster_values: Collecti
                 ):
                     yield name
         elif had.kind is InputKind.ENV_FILE:
-            from_file = {name for name, sources in had.feeds.items() if CLUSTER not in sources}
-            if from_file.isdisjoint(entries):
-                yield from from_file
-            yield from (name for name in had.feeds.keys() - entries.keys() if name in cluster_values)
+            for name in had.feeds.keys() - entries.keys():
+                # Only Git and the cluster are the same for every client, so only they can show a deletion.
+                is_shared = any(each == CLUSTER or each.endswith(f"@{GIT}") for each in had.feeds[name])
+                if name in cluster_values or not is_shared:
+                    yield name
