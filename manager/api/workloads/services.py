@@ -228,10 +228,13 @@ async def settled_logins(
 
     A write has the service's name or id ("" if it is new), the spec and the client's login.
     """
-    has_login = any(login for _, _, login in wanted)
-    if not has_login and not any(STACK in (spec.labels or ()) for _, spec, _ in wanted):
-        return [("", []) for _ in wanted]
-    view = (await confirm(request)).view if has_login else request.app[ACCESS].store.view()
+    if any(login for _, _, login in wanted):
+        view = (await confirm(request)).view
+    else:  # a service may still get a login from another of its stack
+        view = request.app[ACCESS].store.view()
+        stacks = {spec.labels[STACK] for _, spec, _ in wanted if spec.labels and STACK in spec.labels}
+        if not [each for stack in stacks for each in view.of_stack(Service, stack) if each.registry_auth]:
+            return [("", [])] * len(wanted)
     visible, offers = scoped(Transaction(view), caller(request)), []
     for name, spec, login in wanted:
         old = None
