@@ -28,7 +28,7 @@ from cluster.volumes.task_data import data_of
 from manager.admission.data_nodes import MAX_TOLD, DataNodes, how_to_convert, is_local
 from manager.data.location import holds
 from manager.data.writers import stack_in
-from manager.stacks.defaults import is_safe
+from manager.stacks.records import is_safe
 from manager.store import View
 from manager.task_versions import dirty
 

@@ -32,7 +32,8 @@ from manager.admission.safe_defaults import (
 )
 from manager.data.overlap import may_overlap, with_overlap
 from manager.orchestrator.jobs.job import is_job
-from manager.stacks.defaults import has_defaults, is_safe
+from manager.stacks.defaults import has_defaults
+from manager.stacks.records import is_safe
 from manager.store import View
 from manager.store.service_keys import awaited_key
 from manager.store.tables import stack_of

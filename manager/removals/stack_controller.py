@@ -92,6 +92,8 @@ class StackController(Controller):
     def touched(self, view: View, event: Event) -> set[str]:
         """Return the stacks to migrate, and those without services of which something has changed."""
         old, new = event.old, event.new
+        if isinstance(new, Service) and (not isinstance(old, Service) or old.spec.labels == new.spec.labels):
+            return set()  # no stack has lost a service
         if isinstance(old, Cluster) and isinstance(new, Cluster):
             return self.subjects(view) if old.format != new.format else set()
         if isinstance(old, Node):

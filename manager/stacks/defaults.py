@@ -11,13 +11,8 @@ from cluster.objects.deployment import DeploymentStatus
 from cluster.objects.stacks.stack import Defaults
 from cluster.spec import ServiceSpec
 from cluster.values.stack_label import DEFAULTS
-from manager.stacks.records import read_stack, write_stack
+from manager.stacks.records import is_safe, read_stack, write_stack
 from manager.store import Transaction, View
-
-
-def is_safe(view: View, stack: str) -> bool:
-    """Return whether a stack has the safe defaults. "" stands for no stack."""
-    return bool(stack) and read_stack(view, stack).defaults is Defaults.SAFE
 
 
 def has_defaults(spec: ServiceSpec) -> bool:

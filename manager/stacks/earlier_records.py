@@ -72,7 +72,12 @@ def _defaults(view: View, name: str) -> Defaults:
     run without the safe defaults, and an upgrade must not change that."""
     if not view.has_in_stack(Service, name):
         return Defaults.UNDECIDED
-    return Defaults.SAFE if any(view.services_with(safe_key(name))) else Defaults.PLAIN
+    return Defaults.SAFE if has_safe_label(view, name) else Defaults.PLAIN
+
+
+def has_safe_label(view: View, name: str) -> bool:
+    """Return whether a service of the stack has the label of the safe defaults."""
+    return any(view.services_with(safe_key(name)))
 
 
 def _with_marks(project: ProjectIdentity, of_variables: tuple[str, ...]) -> ProjectIdentity:

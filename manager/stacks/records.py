@@ -3,6 +3,7 @@
 from cluster.objects import Stack, StackExpiry
 from cluster.objects.formats import STORED_STACKS
 from cluster.objects.stacks.expiry import ScheduledExpiry
+from cluster.objects.stacks.stack import Defaults
 from manager.stacks import earlier_records
 from manager.store import Transaction, View
 from manager.store.format import allows
@@ -22,6 +23,14 @@ def all_stacks(view: View) -> list[Stack]:
     """Return the stacks that have services, or of which the cluster remembers anything, sorted by name."""
     names = earlier_records.stack_names(view).union(view.by_id(Stack))
     return [read_stack(view, name) for name in sorted(names)]
+
+
+def is_safe(view: View, name: str) -> bool:
+    """Return whether a stack has the safe defaults. This is cheap enough to ask for every write."""
+    if not name:
+        return False
+    stored = view.get(Stack, name)
+    return stored.defaults is Defaults.SAFE if stored else earlier_records.has_safe_label(view, name)
 
 
 def read_expiry(view: View, name: str) -> ScheduledExpiry | None:

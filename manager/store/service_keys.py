@@ -71,6 +71,11 @@ def safe_key(stack: str) -> str:
     return f"safe {stack}"
 
 
+def login_key(stack: str) -> str:
+    """Return the key of a stack's services that have a registry login."""
+    return f"login {stack}"
+
+
 def in_stack(key: str, stack: str) -> str:
     """Return the key of one stack's services with a key."""
     return f"{key}\0{stack}"
@@ -93,6 +98,8 @@ def claim_keys(service: Service) -> set[str]:
         keys |= {in_stack(key, stack) for key in keys}
     if (labels := service.spec.labels) and labels.get(DEFAULTS) == Defaults.SAFE:
         keys.add(safe_key(labels.get(STACK, "")))
+    if labels and service.registry_auth:
+        keys.add(login_key(labels.get(STACK, "")))
     return keys
 
 

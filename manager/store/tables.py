@@ -118,7 +118,7 @@ def _service_claims(service: Service) -> Iterable[str]:
 def _claiming(service: Service) -> object:
     """Return what `_service_claims` follow from; addresses are no part of that."""
     ports = service.endpoint.ports if service.endpoint else ()
-    return service.spec, service.last_good, service.previous_spec, ports
+    return service.spec, service.last_good, service.previous_spec, ports, bool(service.registry_auth)
 
 
 def _updating(service: Service) -> Iterable[str]:

@@ -39,8 +39,7 @@ from manager.deployments.rollback import Rollback, rollback
 from manager.deployments.steps import kind_of
 from manager.planning.comparison import printable
 from manager.planning.proposal import Applied
-from manager.stacks.defaults import is_safe
-from manager.stacks.records import read_expiry
+from manager.stacks.records import is_safe, read_expiry
 from manager.store import Transaction, View
 from manager.store.format import check_allows, managers_know
 from manager.versions.payloads import number as version_number

@@ -33,7 +33,7 @@ from manager.planning.sentences import sentences, warning_sentences
 from manager.planning.volumes import emptied
 from manager.rbac import check_changes
 from manager.rbac.scoped import scoped
-from manager.stacks.defaults import is_safe
+from manager.stacks.records import is_safe
 from manager.store import Transaction, View
 from manager.store.tables import stack_of
 

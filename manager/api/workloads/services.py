@@ -44,6 +44,7 @@ from manager.orchestrator.jobs.replicated_job import is_replicated_job, max_conc
 from manager.rbac import check_changes
 from manager.rbac.scoped import scoped
 from manager.store import Transaction, View
+from manager.store.service_keys import login_key
 from manager.task_versions import dirty
 from manager.versions.payloads import outdated_warnings, route_warnings
 
@@ -233,7 +234,7 @@ async def settled_logins(
     else:  # a service may still get a login from another of its stack
         view = request.app[ACCESS].store.view()
         stacks = {spec.labels[STACK] for _, spec, _ in wanted if spec.labels and STACK in spec.labels}
-        if not [each for stack in stacks for each in view.of_stack(Service, stack) if each.registry_auth]:
+        if not any(any(view.services_with(login_key(stack))) for stack in stacks):
             return [("", [])] * len(wanted)
     visible, offers = scoped(Transaction(view), caller(request)), []
     for name, spec, login in wanted:

@@ -21,9 +21,8 @@ from cluster.values.logins import bound
 from cluster.values.timestamps import rfc3339
 from manager.deployments.releases import history, services_of
 from manager.orchestrator.rollout import as_good
-from manager.stacks.defaults import is_safe
 from manager.stacks.earlier_records import is_record
-from manager.stacks.records import read_stack
+from manager.stacks.records import is_safe, read_stack
 from manager.stacks.restoring import packed
 from manager.store import View
 from manager.store.tables import references, stack_of

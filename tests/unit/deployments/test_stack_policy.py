@@ -12,7 +12,7 @@ from cluster.objects import Service
 from cluster.values.stack_label import ALLOW_EMPTY, DEFAULTS, STACK
 from cluster.volumes.empty_volumes import HEADER, REFUSE
 from cluster.volumes.image_volumes import MARK, anonymous_name
-from manager.stacks.defaults import is_safe
+from manager.stacks.records import is_safe
 from tests.unit.deployments.command_line import Shell
 from tests.unit.deployments.live import CI, PATH, Json, Live, service
 
