@@ -12,6 +12,7 @@ from cluster.protocol.diagnosis import DataPath
 from cluster.spec import ContainerSpec, Mount
 from cluster.states import Availability
 from cluster.volumes.local_data import last_use, local_volumes
+from cluster.volumes.replicated import DRIVER
 from cluster.volumes.task_data import data_of
 from manager.constraint.enforcer import unfit
 from manager.data.bundles import bundles
@@ -107,8 +108,7 @@ class DataNodes:
             elif lost:
                 yield (
                     f"without the data of its local volume {name}: that is on {lost.display_name}, and "
-                    f"{self._unfit(lost)}. Keep the task there, or let the data follow it: "
-                    f"`shoal volume convert {name}`"
+                    f"{self._unfit(lost)}. Keep the task there, or {_how_to_follow(self._old, name)}"
                 )
 
     def immovable(self) -> Iterator[str]:
@@ -139,7 +139,7 @@ class DataNodes:
             if all(reasons):
                 yield (
                     f"on an empty volume {name}: its data is on {holders[0].display_name}, and {reasons[0]}. "
-                    f"Run the task there, or let the data follow it: `shoal volume convert {name}`"
+                    f"Run the task there, or {_how_to_follow(None, name)}"
                 )
             elif replicas(spec) <= 1 or "{{" in mount.source or affinity(spec.labels):  # else they spread
                 yield from self._other_copy(name, holders, placed)
@@ -151,13 +151,15 @@ class DataNodes:
             if reason := self._why_not_on(last, placed):
                 yield (
                     f"on older data in volume {name}: it was last used on {last.display_name}, and {reason}. "
-                    "Run the task there, or remove that volume"
+                    "Run the task there, or remove that volume with "
+                    f"`shoal volume rm --node {last.display_name} {name}`"
                 )
         elif sum(not self._unfit(node) for node in holders) > 1:
+            removals = (f"`shoal volume rm --node {each.display_name} {name}`" for each in holders[:MAX_TOLD])
             yield (
                 f"on data that may be old: {self.where(name)} each have a volume {name}, and it is not known "
                 "which was used last. Constrain the service to the node with the right data, or remove the "
-                "other volume"
+                f"other volume with {' or '.join(removals)}"
             )
 
     def _why_not_on(self, node: Node, placed: Collection[str]) -> str:
@@ -181,6 +183,10 @@ class DataNodes:
                     f"without the data of its local volume {name}: that is on {self.where(name)}, where no "
                     "task would be placed. Wait until that node can take the task"
                 )
+
+
+def _how_to_follow(user: Service | None, volume: str) -> str:
+    return f"give the volume the driver {DRIVER}, so that the data follows it. {how_to_convert(user, volume)}"
 
 
 def how_to_convert(user: Service | None, volume: str) -> str:

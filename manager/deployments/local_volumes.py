@@ -10,6 +10,7 @@ from cluster.objects import Deployment, Node, Service
 from cluster.spec import Mount, ServiceSpec
 from cluster.states import NodeState
 from cluster.values.stack_label import AS_MOUNTED, STACK
+from cluster.volumes.empty_volumes import FLAG
 from cluster.volumes.local_options import local_settings, with_mark
 from manager.constraint.enforcer import unfit
 from manager.replicated_volumes.users import volume_names
@@ -52,7 +53,8 @@ def _marked(view: View, spec: ServiceSpec, mount: Mount, old: Mount | None) -> M
         if had is not None and not knows:
             raise FailedPrecondition(
                 f"volume {mount.source} has other settings, but {node.display_name} has an earlier release, "
-                "and would keep the old ones: upgrade it first, or give the volume another name in the file"
+                "and would keep the old ones: upgrade it first, or give the volume another name in the file "
+                f"and deploy with {FLAG}"
             )
     return with_mark(mount, marked=True)
 
@@ -60,5 +62,6 @@ def _marked(view: View, spec: ServiceSpec, mount: Mount, old: Mount | None) -> M
 def _hidden(name: str, where: str) -> str:
     return (
         f"volume {name} would no longer show the data that it has {where}, as its driver_opts are others. "
-        "Give the volume another name in the file, and copy the data if the service needs it"
+        "Give the volume another name in the file, copy the data if the service needs it, and deploy with "
+        f"{FLAG}"
     )

@@ -115,14 +115,16 @@ class Planner:
             yield from self._add(
                 "volume", volume.name, partial(volumes.draft, context=context, spec=self._own(volume))
             )
-        if self.refusals:  # the services would only repeat them
-            return
+        refused_objects = len(self.refusals)
         yield from self._record_services()
         yield from self._followers(Stage.MIGRATE, lambda old: old.spec.name in awaited)
         yield from self._services(first, Stage.MIGRATE)
         yield from self._remove(left_out, rest if context.deployment.safe else None, Stage.PRUNE, rest)
         yield from self._payloads(Stage.ROTATE, lambda *_: True)
         yield from self._services(rest, Stage.UPDATE)
+        if refused_objects:  # the services were planned for their data; their refusals would repeat these
+            del self.refusals[refused_objects:]
+            return
         yield from self._followers(Stage.UPDATE, lambda old: old.id not in leaving)
         yield from self._record_payloads()
         yield from self._remove(left_out, None, Stage.CLEAN_UP)

@@ -142,8 +142,11 @@ def _planned(
     left_out = [each for each in present if whole_stack and each.spec.name not in in_files]
     judged = () if wanted.backup else written
     losses = planned_losses(view, planner.view, judged, left_out, vacant)
-    empty = [each for level, each in losses if level is Level.EMPTY]
-    told = [each.message for level, each in losses if level is not Level.EMPTY]
+    # `shoal deploy` finds a plain stack's lesser losses in the simulation, which a refused plan does not get.
+    lacks_simulation = bool(planner.refusals) and not (wanted.as_docker or restores)
+    least = Level.DEPLOY if lacks_simulation else Level.EMPTY
+    empty = [each for level, each in losses if level >= least]
+    told = [each.message for level, each in losses if level < least]
     told += (*unmounted(planner.view, left_out), *planner.warnings)
     steps, refusals = with_earlier_images(view, stack, planner.steps), planner.refusals
     told += downgrade_warnings(view, deployment, steps)

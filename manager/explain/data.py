@@ -70,13 +70,27 @@ def advice_for(view: View, task: Task) -> str:
     elif node.spec.availability is not Availability.ACTIVE:
         first = f"`shoal node update --availability active {name}` lets it start there."
     elif len(there) < len(located):
-        return (
-            "Scale the service to 0, and bring its data to one node: `shoal volume export NAME | "
-            "shoal volume import NAME --node NODE`."
-        )
+        return _gathering_advice(view, task, located)
     else:
         first = f"Let node {name} take the task."
     return f"{first} {abandon_advice(there)}"
+
+
+def _gathering_advice(view: View, task: Task, located: Sequence[Location]) -> str:
+    """Say how a task's data gets to one node. A bound folder can't be exported, so its node is chosen."""
+    home = max(located, key=lambda each: each.data.kind is DataKind.FOLDER)
+    service, name = view.get(Service, task.service_id), task.service_name
+    steps = [f"run `shoal service scale {name}=0`"]
+    for each in (each for each in located if each.node_id != home.node_id):
+        source, old, new = shlex.quote(each.data.source), each.hostname, home.hostname
+        if each.data.kind is DataKind.FOLDER:
+            steps.append(f"copy {source} there and run `{ABANDON} --node {old} --to {new} {source}`")
+        else:
+            steps.append(
+                f"`shoal volume export {source} --node {old} | shoal volume import {source} --node {new}`"
+            )
+    steps.append(f"`shoal service scale {name}={replicas(service.spec) if service else 1}`")
+    return f"Bring its data to node {home.hostname}: {', then '.join(steps)}."
 
 
 def missing_data_advice(view: View, task: Task) -> str:
@@ -112,7 +126,10 @@ def writer_advice(view: View, task: Task) -> str:
     writers = (each for node_id in rule.barred for each in other_writers(view, task, node_id))
     if all(each.task.desired_state.stops for each in writers):
         return "It starts when that has ended." if rule.barred else ""
-    return f"Remove one of the services. If both are to write it, list the mount in the label {SHARED.label}."
+    return (
+        f"Remove one of the services, as by `shoal service rm {task.service_name}`. If both are to write it, "
+        f"list the mount in the label {SHARED.label}."
+    )
 
 
 def second_server_advice(view: View, task: Task) -> str:

@@ -78,10 +78,11 @@ def _replaced_node(uses: Uses, change: LocalChange) -> str | None:
     if not lost and tasks:
         raise _in_use(view, name, tasks[0])
     if others:
-        hosts = ", ".join(sorted(host(nodes, id) for id in (old, *others)))
+        hosts = sorted(host(nodes, id) for id in (old, *others))
+        commands = " or ".join(f"`shoal volume abandon {name} --node {each}`" for each in hosts)
         raise Conflict(
-            f"{hosts} each have their own volume {name}: import it on one of them, or first give one up by "
-            f"`shoal volume abandon {name} --node NODE`"
+            f"{', '.join(hosts)} each have their own volume {name}: import it on one of them, or first give "
+            f"one up by {commands}"
         )
     if lost and nodes.get(old) is not None and not change.force:
         raise Conflict(

@@ -50,9 +50,11 @@ def paths_at_stake(
     )
 
 
-def emptied(before: View, after: View, ids: Collection[str]) -> list[Refused]:
+def emptied(
+    before: View, after: View, ids: Collection[str], vacant: Collection[DataPath] = ()
+) -> list[Refused]:
     """Return where these services would start on an empty volume in place of their data."""
-    return [each for level, each in planned_losses(before, after, ids) if level is Level.EMPTY]
+    return [each for level, each in planned_losses(before, after, ids, (), vacant) if level is Level.EMPTY]
 
 
 def unmounted(after: View, left_out: Collection[Service]) -> Iterator[str]:

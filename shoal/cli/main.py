@@ -102,6 +102,16 @@ class LazyGroup(click.Group):
         ctx.meta[ARGUMENTS] = tuple(args)
         return super().parse_args(ctx, args)
 
+    def invoke(self, ctx: click.Context) -> object:
+        """Run the command. An error is printed when the options are gone, so its advice gets them here."""
+        try:
+            return super().invoke(ctx)
+        except ShoalError as error:
+            from shoal.cli.advised import addressed
+
+            error.args = (addressed(str(error)),)
+            raise
+
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of all commands, sorted."""
         return sorted(_COMMANDS)

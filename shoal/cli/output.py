@@ -40,7 +40,18 @@ def print_marked(before: str, mark: str, after: str = "", *, colour: str | None 
 
 def eprint(sentence: str) -> None:
     """Print a remark for the user on standard error, apart from the command's output."""
-    click.echo(plain(sentence), err=True)
+    click.echo(plain(_addressed(sentence)), err=True)
+
+
+def print_advice(*sentences: str) -> None:
+    """Print lines of the output that may advise commands. Users' data goes through `print_line`."""
+    print_line(*map(_addressed, sentences))
+
+
+def _addressed(sentence: str) -> str:
+    from shoal.cli.advised import addressed  # a command without remarks need not load it
+
+    return addressed(sentence)
 
 
 def print_warnings(*sentences: str) -> None:

@@ -1,6 +1,5 @@
 """Advice repeats what the user has typed, so that it reaches the same cluster, project and environment."""
 
-import re
 import shlex
 from collections.abc import Sequence
 from itertools import pairwise
@@ -8,21 +7,8 @@ from itertools import pairwise
 import click
 
 from cluster.errors import ShoalError
+from shoal.cli.advised import SECRET, connection_options
 from shoal.cli.session import ARGUMENTS
-
-_CONNECTION_OPTIONS = {
-    "host": "-H",
-    "docker_context": "-c",
-    "tlscacert": "--tlscacert",
-    "tlscert": "--tlscert",
-    "tlskey": "--tlskey",
-}
-_SECRET = re.compile(
-    r"://[^/@\s]*:[^/@\s]*@"  # a password in a URL
-    r"|\s(-e|--env|--env-add)[\s=]?\w+="  # the value of a variable
-    r"|(password|passwd|pass|token)[\s=]|\w(secret|_key)=",
-    re.IGNORECASE,
-)
 
 
 def with_command(error: ShoalError, arguments: Sequence[str] | None = None) -> str:
@@ -33,11 +19,20 @@ def with_command(error: ShoalError, arguments: Sequence[str] | None = None) -> s
     if arguments is None:
         context = click.get_current_context(silent=True)
         arguments = context.meta.get(ARGUMENTS, ()) if context else ()
+    if any(flag.startswith("--node=") for flag in error.overrides):  # these are the whole choice of nodes
+        arguments = _without_option(arguments, "--node")
     flags = [flag for flag in error.overrides if flag not in arguments]
-    if not flags or not arguments or _SECRET.search(" ".join(arguments)):
+    if not flags or not arguments or SECRET.search(" ".join(arguments)):
         return str(error)
     end = _end_of_options(arguments)
+    if "compose" in arguments and all(flag.startswith("--profile=") for flag in flags):
+        end = arguments.index("compose") + 1  # the project's options come before the verb
     return f"{error}:\n`{shlex.join(['shoal', *arguments[:end], *flags, *arguments[end:]])}`"
+
+
+def _without_option(arguments: Sequence[str], option: str) -> list[str]:
+    pairs = pairwise(["", *arguments])
+    return [word for before, word in pairs if option not in (before, word.partition("=")[0])]
 
 
 def _end_of_options(arguments: Sequence[str]) -> int:
@@ -49,10 +44,4 @@ def _end_of_options(arguments: Sequence[str]) -> int:
 
 def shoal_line(*arguments: str) -> str:
     """Return the `shoal` command with these arguments, after the options that chose the cluster."""
-    context = click.get_current_context(silent=True)
-    given = context.find_root().params if context else {}
-    words = ["shoal", "--tlsverify"] if given.get("tlsverify") else ["shoal"]
-    for name, option in _CONNECTION_OPTIONS.items():
-        if given.get(name) and not _SECRET.search(str(given[name])):
-            words += [option, str(given[name])]
-    return shlex.join([*words, *arguments])
+    return shlex.join(["shoal", *connection_options(), *arguments])

@@ -200,7 +200,7 @@ def check_owner(
     _, verdict = ownership.judged(session.engine, stack, place, checkout, purpose, completed)
     if verdict.needs_environment:
         raise NoEnvironment(verdict.objections[0])
-    ownership.check(verdict, session.project.files)
+    ownership.check(verdict)
 
 
 def cluster_of(session: Session) -> tuple[str | None, str | None]:
@@ -213,6 +213,9 @@ def cluster_of(session: Session) -> tuple[str | None, str | None]:
         raise InvalidArgument(
             f"environment {named.name} is at {named.host or named.context}: leave out --host and --context"
         )
+    from shoal.cli.advised import note_cluster
+
+    note_cluster(*own)
     return own
 
 

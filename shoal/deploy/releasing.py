@@ -106,7 +106,7 @@ class Releasing(Preparation):
         if running := self._running():  # so that the same command wants the same again
             present -= {step.name for step in running.steps if step.action == "create"}
         choices = self._choices
-        names, inactive = list(choices.services), self._project.inactive
+        names, inactive = list(choices.services), self._project.wanted_profiles
         chosen = selected(stack, names, present, inactive, no_deps=choices.no_deps)
         for each in moving_along(stack.services, chosen, choices.resolve, self._pulled):
             if each.spec.name in present and not each.is_step:

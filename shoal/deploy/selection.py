@@ -23,16 +23,18 @@ def selected(
     stack: Stack,
     names: Sequence[str],
     present: Collection[str],
-    inactive: Collection[str],
+    inactive: Mapping[str, str],
     *,
     no_deps: bool = False,
 ) -> set[str]:
     """Return these services, with their migrations and those dependencies that are not `present` by their
-    full names. Raises InvalidArgument."""
+    full names. `inactive` has a profile of each service that is left out. Raises InvalidArgument."""
     services = {each.name: each for each in stack.services}
     for name in names:
         if name in inactive:
-            raise InvalidArgument(f"no profile of service {name} is active: add --profile")
+            raise InvalidArgument(f"no profile of service {name} is active").unless(
+                f"--profile={inactive[name]}"
+            )
         if name not in services:
             raise InvalidArgument(f"the project has no service {name!r}, only {', '.join(sorted(services))}")
     chosen = set(names)

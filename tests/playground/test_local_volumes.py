@@ -271,7 +271,7 @@ def test_after_a_short_delay_the_task_starts_elsewhere_and_top_says_where_its_da
     eventually("top tells", lambda: lies_there in problems(cluster))
     cluster.playground.heal()
     cluster.wait_ready(1)
-    assert f"shoal task move db.1 {host}" in " ".join(shoal(cluster, "service", "explain", "db").split())
+    assert f" task move db.1 {host}" in " ".join(shoal(cluster, "service", "explain", "db").split())
 
     shoal(cluster, "task", "move", "db.1", host)
     back = cluster.replaced("db", elsewhere)

@@ -93,7 +93,7 @@ def test_a_local_volume_becomes_the_cluster_s(fragile: Cluster, tmp_path: Path) 
 
     change = ("service", "update", "--detach", "--mount-add", REPLICATED, "--replicas", "1", "db")
     eventually("the plan is refused", lambda: attempt(fragile, "plan", *change).returncode, seconds=60)
-    assert "shoal volume convert notes" in attempt(fragile, *change).stderr
+    assert " volume convert notes`" in attempt(fragile, *change).stderr
     shoal(fragile, "service", "scale", "db=0")
     convert = ("volume", "convert", "notes", "--opt", "every=5s")
     eventually("it is converted", lambda: not attempt(fragile, *convert).returncode)

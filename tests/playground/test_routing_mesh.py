@@ -142,7 +142,8 @@ def test_a_canary_holds_an_update_until_it_is_promoted_and_no_request_fails(web:
         eventually("one task has the new version", lambda: new_ones() == 1)
         kill_leader(web)
         told = " ".join(shoal(web, "service", "explain", "web").split())
-        assert "1 of 4 tasks have the new version: go on with `shoal release promote web`" in told
+        promotion = f"`shoal -H {web.playground.host('host1').docker_host} release promote web`"
+        assert f"1 of 4 tasks have the new version: go on with {promotion}" in told
         assert new_ones() == 1
         shoal(web, "release", "promote", "web")
         eventually("all have it", lambda: new_ones() == 4, seconds=60)

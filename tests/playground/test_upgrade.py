@@ -100,7 +100,7 @@ def check_commands(old: MixedCluster, capfd: pytest.CaptureFixture[str], folder:
     with mock.patch("shoal.tools.upgrade.machine.check", return_value=Checked()):  # these hosts have no sshd
         status, said = typed(old, capfd, "upgrade", "--dry-run", str(wheel))
     assert status == 0, said
-    assert ("shoal cluster finalize" in said.splitlines()[-1]) == (FORMATS[old.release] < NEWEST_FORMAT)
+    assert (" cluster finalize" in said.splitlines()[-1]) == (FORMATS[old.release] < NEWEST_FORMAT)
     if old.release in since(THIRD):
         assert ("service examples: label shoal.discovery.early=" in said) == (old.release == THIRD)
         assert "service working:" not in said
@@ -120,7 +120,7 @@ def check_the_client_deploys(old: MixedCluster, capfd: pytest.CaptureFixture[str
     assert "Release" not in said, said
     status, said = typed(old, capfd, *deploy, "one")
     assert status == 1, said
-    assert "shoal cluster finalize" in said, said
+    assert " cluster finalize" in said, said
     status, said = typed(old, capfd, "stack", "deploy", "--wait", "--resolve-image=never", str(file), "early")
     assert status == 0, said
     assert "service early_one: " in said, said
@@ -387,7 +387,7 @@ def upgrade_every_machine_in_turn_while_containers_run(operator: Operator) -> No
     assert status == 0, said
     assert operator.installed() == [f"{name} new" for name in order]
     assert said.splitlines()[-2] == f"upgraded: {', '.join(order)}"
-    assert "shoal cluster finalize" in said.splitlines()[-1]
+    assert " cluster finalize" in said.splitlines()[-1]
     assert {task["ID"] for task in (*cluster.running("web", 3), counter(cluster))} == before
     eventually("the task is fenced again", lambda: fenced(cluster, cluster.host_of(counter(cluster))))
 

@@ -184,7 +184,8 @@ class _Handlers:
         if service := claimed.services.get(name):
             raise Conflict(
                 f"remove {name}: volume is in use - it has the data of service {service}: remove the service "
-                f"first, or have it start empty by `shoal volume rm --force --node {claimed.hostname} {name}`"
+                f"first, with `shoal service rm {service}`, or have it start empty by "
+                f"`shoal volume rm --force --node {claimed.hostname} {name}`"
             )
         self._volumes.remove(name, force=force)
         await self._report_removed([name] if here else [])

@@ -175,7 +175,7 @@ def _misplaced_values(checkout: Checkout, stack: Holding, others: Holdings) -> I
         if environment != file and other is not None and other.environment == environment:
             yield (
                 f"{file} has the values of environment {environment}, and stack {stack.name} would get them: "
-                f"deploy them with -e {environment}"
+                f"deploy them with -e {environment} in place of --env-file"
             )
 
 

@@ -1,6 +1,7 @@
 """These routes say what a drain would do to data, and give data up."""
 
 import posixpath
+import shlex
 
 import msgspec
 from aiohttp import web
@@ -90,8 +91,10 @@ def _meant(located: list[Location], wanted: _Abandoned) -> list[Location]:
         if not named:
             raise NotFound(f"no service with the data guard has {source}{where}: see `shoal volume ls`")
         if len(named) > 1:
-            hosts = ", ".join(sorted(each.hostname for each in named))
-            raise Conflict(f"{source} is on the nodes {hosts}: choose one with --node")
+            hosts = sorted(each.hostname for each in named)
+            rest = shlex.join(["--to", wanted.to, source] if wanted.to else [source])
+            commands = " or ".join(f"`shoal volume abandon --node {host} {rest}`" for host in hosts)
+            raise Conflict(f"{source} is on the nodes {', '.join(hosts)}: choose one with {commands}")
         meant += named
     return meant or there
 

@@ -30,7 +30,7 @@ from manager.history.rollback import Subject, go, rollback_plan, route_notes, su
 from manager.history.steps import check_lost_runs, step_notes
 from manager.planning.proposal import Applied
 from manager.planning.sentences import sentences, warning_sentences
-from manager.planning.volumes import emptied
+from manager.planning.volumes import emptied, paths_at_stake
 from manager.rbac import check_changes
 from manager.rbac.scoped import scoped
 from manager.stacks.records import is_safe
@@ -136,7 +136,7 @@ async def roll_back(request: web.Request) -> web.Response:
     access = request.app[ACCESS]
     asked = await _asked(request)
     if asked.safe_stacks and request.headers.get(HEADER) != ALLOW:
-        await pace(request).run(_check_data(request, asked))
+        await _check_data(request, asked)
 
     def write(part: list[Subject], tx: Transaction) -> tuple[tuple[str, ...], Applied]:
         for stack in asked.stacks:
@@ -166,11 +166,25 @@ async def roll_back(request: web.Request) -> web.Response:
     )
 
 
-def _check_data(request: web.Request, asked: _Rollback) -> Iterator[None]:
-    """Try the rollback on a copy, in steps. Raises Conflict if a safe stack would leave data behind."""
+async def _check_data(request: web.Request, asked: _Rollback) -> None:
+    """Raise Conflict if a safe stack would leave data behind. The nodes say where there is none."""
+    losing: list[tuple[View, list[str]]] = []
+    await pace(request).run(_try_on_a_copy(request, asked, losing))
+    messages: list[str] = []
+    for after, ids in losing:
+        paths = paths_at_stake(asked.now, after, ids)
+        vacant = await request.app[ACCESS].agents.vacant(paths) if paths else frozenset()
+        messages += (loss.message for loss in emptied(asked.now, after, ids, vacant))
+    if messages:
+        raise Conflict("\n".join(messages)).unless(FLAG)
+
+
+def _try_on_a_copy(
+    request: web.Request, asked: _Rollback, losing: list[tuple[View, list[str]]]
+) -> Iterator[None]:
+    """Try the rollback in steps. Add the state and the services of each that may lose data to `losing`."""
     access, who = request.app[ACCESS], caller(request)
     view, now = asked.now, access.clock.now()
-    messages: list[str] = []
     for part in asked.parts:
         yield
         tx = Transaction(view)
@@ -181,9 +195,8 @@ def _check_data(request: web.Request, asked: _Rollback) -> Iterator[None]:
             view, _ = tx.commit(view.index + 1, now)
         written = (view.get(Service, id) for id, action in applied.services.items() if action != "keep")
         ids = [service.id for service in written if service and stack_of(service) in asked.safe_stacks]
-        messages += (loss.message for loss in emptied(asked.now, view, ids))
-    if messages:
-        raise Conflict("\n".join(messages)).unless(FLAG)
+        if emptied(asked.now, view, ids):
+            losing.append((view, ids))
 
 
 async def _record(request: web.Request, asked: _Rollback) -> None:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from cluster.api.request_body import converted
 from cluster.engine_json import Json
-from cluster.errors import Conflict, InvalidArgument, NotFound
+from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.extensions.failover import AFTER
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, NodeStatus
@@ -54,17 +54,28 @@ def following(
             return step
         there = hosts[""] if "" in hosts and step.host not in up else destination(now, hosts, up)
         if there == now and now not in up:
-            raise _needs_node([f"volume {step.name} is on {now} now"], up)
+            raise _needs_node([f"volume {step.name} is on {now} now"], hosts, up)
         return replace(step, destination=there)
 
     return tuple(follow(step) if step in volumes else step for step in steps)
 
 
-def _needs_node(volumes: Sequence[str], up: Collection[str]) -> Conflict:
+def _needs_node(volumes: Sequence[str], hosts: Mapping[str, str], up: Collection[str]) -> ShoalError:
     """Return the refusal of volumes whose nodes are not up. Each of `volumes` says where one is."""
     lines = (f"{each}, which is not up: bring that back, or name a node with --node" for each in volumes)
     refusal = Conflict("\n".join(lines))
-    return refusal.unless(f"--node={min(up)}") if up else refusal
+    return _with_choice(refusal, {**hosts, "": min(up)}) if up else refusal
+
+
+def _node_flags(hosts: Mapping[str, str]) -> list[str]:
+    return [f"--node={old}={new}" if old else f"--node={new}" for old, new in sorted(hosts.items())]
+
+
+def _with_choice(refusal: ShoalError, hosts: Mapping[str, str]) -> ShoalError:
+    """Let a refusal end with the typed command, with this choice of nodes in place of the typed one."""
+    flags = _node_flags(hosts)
+    refusal.unless(" ".join(flags)).overrides = tuple(flags)
+    return refusal
 
 
 def check_used(hosts: Mapping[str, str], known: Collection[str], up: Collection[str]) -> None:
@@ -74,10 +85,13 @@ def check_used(hosts: Mapping[str, str], known: Collection[str], up: Collection[
         if old and old not in known:
             raise InvalidArgument(f"--node {old}={new} has no effect: {why}")
         if not old and all(host in up or host in hosts for host in known):
-            raise InvalidArgument(
+            moves = {host: new for host in known if host != new and host not in hosts}
+            refusal = InvalidArgument(
                 f"--node {new} has no effect, as it stands for nodes with local data that are not up: "
-                f"leave it out, or write --node OLD={new}"
+                "leave it out" + (f", unless the data is to move to {new}" if moves else "")
             )
+            named = {host: there for host, there in hosts.items() if host}
+            raise _with_choice(refusal, named | moves) if moves else refusal
 
 
 def check_up(hosts: Mapping[str, str], up: Collection[str]) -> None:
@@ -90,15 +104,36 @@ def check_apart(local: Iterable[RestoreStep], hosts: Mapping[str, str], up: Mapp
     """Refuse to write two nodes' local volumes of one name on one node. Raises Conflict."""
     hostnames = {node["ID"]: hostname for hostname, node in up.items()}
     sources = defaultdict(list)
+    placed = []
     for step in (each for each in local if each.node_id or not each.done):  # not those passed over
         there = hostnames.get(step.node_id, step.node_id) if step.done else destination_of(step, hosts, up)
         sources[step.target or step.name, there].append(step.host)
+        placed.append((step, there))
     for (name, there), olds in sorted(sources.items()):
         if len(olds) > 1:
-            raise Conflict(
-                f"the volumes {name} of {' and '.join(sorted(olds))} would replace each other on {there}: "
-                "give each its own node with --node OLD=NEW"
-            )
+            text = f"the volumes {name} of {' and '.join(sorted(olds))} would replace each other on {there}"
+            choice, has_begun = _apart(placed, up), any(step.done for step, _ in placed)
+            if absent := sorted(set(choice.values()).difference(up)) if up else []:
+                text += f", and no other node is free. Join or bring back {', '.join(absent)}"
+            text += ": give each its own node"
+            if has_begun:
+                text += f" with `shoal restore resume {shlex.join(_node_flags(choice))}`"
+            refusal = Conflict(text)
+            raise refusal if has_begun else _with_choice(refusal, choice)
+
+
+def _apart(placed: Sequence[tuple[RestoreStep, str]], up: Collection[str]) -> dict[str, str]:
+    """Return a node for each host with volumes to come, on which none meets another of its name."""
+    taken = {(step.target or step.name, there) for step, there in placed if step.done}
+    wishes = {step.host: there for step, there in placed if not step.done}
+    choice = {}
+    for host in sorted(wishes, key=lambda host: (wishes[host] != host, host)):  # a node keeps its own data
+        names = {step.target or step.name for step, _ in placed if step.host == host and not step.done}
+        candidates = (wishes[host], *sorted(up, key=lambda node: (node != host, node)))
+        free = (node for node in candidates if taken.isdisjoint((name, node) for name in names))
+        choice[host] = next(free, host)
+        taken.update((name, choice[host]) for name in names)
+    return choice
 
 
 def settled(
@@ -112,7 +147,7 @@ def settled(
     check_used(hosts, {step.host for step in local}.union(also), up)
     check_up(hosts, up)
     if stranded := [step for step in local if destination_of(step, hosts, up) not in up]:
-        raise _needs_node([f"volume {step.name} was on {step.host}" for step in stranded], up)
+        raise _needs_node([f"volume {step.name} was on {step.host}" for step in stranded], hosts, up)
     check_apart(local, hosts, up)
     return {step.host: destination(step.host, hosts, up) for step in local if not step.destination}
 

@@ -333,8 +333,10 @@ class Restorer:
             ]
             snapshots = own or snapshots
             if len({tag_of(each, "cluster") for each in snapshots}) > 1:
+                newest = {tag_of(each, "cluster"): tag_of(each, "backup") for each in snapshots}
+                choices = (f"`--backup {id}` for cluster {cluster}" for cluster, id in newest.items())
                 raise InvalidArgument(
-                    "the repository has backups of several clusters: choose one with --backup"
+                    f"the repository has backups of several clusters: add {', or '.join(choices)}"
                 )
         manifests: list[Manifest] = []
         lacking: set[str] = set()

@@ -183,7 +183,8 @@ def _restore(session: Session, path: str, common: Json, own: Json, detach: bool 
         address = session.engine.get("/info")["Swarm"]["RemoteManagers"][0]["Addr"]
         eprint(f"the restore waits for nodes with the hostnames {', '.join(absent)}. Join them with:")
         print_line(f"    docker swarm join --token {token} {address}")
-        eprint("for other hostnames, run `shoal restore resume --node OLD=NEW`")
+        choice = " ".join(f"--node {host}=HOSTNAME" for host in absent)
+        eprint(f"for machines with other hostnames, run `shoal restore resume {choice}`")
         if left["Errors"]:
             break
         if detach:

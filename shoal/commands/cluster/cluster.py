@@ -13,7 +13,7 @@ import click
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.seams import MILLISECOND, SECOND
 from shoal.cli.forms import flag
-from shoal.cli.output import eprint, print_json, print_line, size, table
+from shoal.cli.output import eprint, print_advice, print_json, print_line, size, table
 from shoal.cli.problem_mark import with_details
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
 from shoal.client.engine.requests import EngineError, Json
@@ -60,7 +60,7 @@ def health(session: Session, form: str, managers: bool = False) -> int:
         f"{quorum['Needed']} are needed; {standing}",
     )
     for problem, details in with_details(report):
-        print_line(f"{'  ' if details.get('PartOf') else ''}- {problem}")
+        print_advice(f"{'  ' if details.get('PartOf') else ''}- {problem}")
     for advice in report["Advice"]:
         print_line(f"(advice: {advice})")
     return EXIT[report["Status"]]

@@ -116,7 +116,8 @@ def scale(session: Session, targets: tuple[str, ...], no_deps: bool, wait_timeou
         check_one_writer(name, spec_of(service), counts[name], safe=False, project=project)
         if is_job(service) and not is_scheduled(service):
             raise InvalidArgument(
-                f"service {name} is a job, which would run again: set `deploy.replicas`, and deploy"
+                f"service {name} is a job, which would run again: write `replicas: {counts[name]}` under "
+                f"`services.{name}.deploy`, and deploy"
             )
     needed = [each.name for name in counts if counts[name] for each in deployed.dependencies(name)]
     started = [] if no_deps else _start(deployed, needed)

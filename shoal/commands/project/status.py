@@ -7,7 +7,7 @@ from cluster.api.deployments import PLAIN, SAFE, Release
 from cluster.errors import NotFound
 from shoal.cli.formats import json_option
 from shoal.cli.forms import Command
-from shoal.cli.output import ago, parse_time, print_json, print_line, table
+from shoal.cli.output import ago, parse_time, print_advice, print_json, print_line, table
 from shoal.cli.service_state import service_state
 from shoal.cli.session import Session, pass_session
 from shoal.client.answers import AddressesJson
@@ -65,15 +65,15 @@ def status(session: Session, as_json: bool) -> None:
         [[descope(e["Name"]), service_state(e), str(e["Restarts"]), e["Image"]] for e in services],
     )
     if waits:
-        print_line("", "Not ready yet:", *(f"  {descope(name)}: {why}" for name, why in waits.items()))
+        print_advice("", "Not ready yet:", *(f"  {descope(name)}: {why}" for name, why in waits.items()))
     print_line("", "Problems:" if problems else "No other problems." if waits else "No problems.")
     advised = {each["Key"]: each["Advice"] for each in problems}
     printed = ""
     for each in problems:
-        print_line(f"  {each['Text']}")
+        print_advice(f"  {each['Text']}")
         if each["Advice"] not in ("", advised.get(each["PartOf"])) and not printed.endswith(each["Advice"]):
             printed = each["Advice"]
-            print_line(f"    {printed}")
+            print_advice(f"    {printed}")
 
 
 def _waits(tasks: list[Json], services: list[Json]) -> dict[str, str]:

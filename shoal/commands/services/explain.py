@@ -6,6 +6,7 @@ import time
 
 import click
 
+from shoal.cli.advised import addressed
 from shoal.cli.formats import json_option
 from shoal.cli.output import print_json, print_line
 from shoal.cli.problem_mark import problem_mark
@@ -106,6 +107,18 @@ def _print_sections(report: Json) -> None:
     for key, label in _SECTIONS:
         for number, sentence in enumerate(report.get(key) or ()):
             head = f"  {(label + ':') if not number else '':8}"
-            print_line(
-                *textwrap.wrap(sentence, _WIDTH, initial_indent=head, subsequent_indent=" " * len(head))
-            )
+            print_line(*_wrapped(addressed(sentence), head))
+
+
+def _wrapped(sentence: str, head: str) -> list[str]:
+    """Break a sentence into lines, but no command in it: that must work when it is pasted."""
+    glued = re.sub(r"`shoal [^`]+`", lambda command: command[0].replace(" ", "\0"), sentence)
+    lines = textwrap.wrap(
+        glued,
+        _WIDTH,
+        initial_indent=head,
+        subsequent_indent=" " * len(head),
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    return [line.replace("\0", " ") for line in lines]

@@ -14,8 +14,9 @@ from cluster.api.stacks.checkout import TAKE_OVER, Checkout, Purpose
 from cluster.api.stacks.inputs import ALLOW_UNSET, DROP_INPUT
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from cluster.values.quantities import lifetime
+from shoal.cli.advised import addressed
 from shoal.cli.forms import flag, many
-from shoal.cli.output import eprint, eprint_lines, print_json, print_line
+from shoal.cli.output import eprint, eprint_lines, print_advice, print_json
 from shoal.cli.seconds import is_given, wait_option
 from shoal.cli.session import ProjectChoice, Session, empty_volumes_option, pass_session
 from shoal.cli.signals import exit_on_signals
@@ -126,7 +127,7 @@ def deploy(
     choices = Choices(
         allow_empty_volumes=session.allow_empty_volumes, has_timeout=is_given("timeout"), **chosen
     )
-    result, show = Result(), eprint if as_json else print_line
+    result, show = Result(), eprint if as_json else print_advice
     warned: set[str] = set()
     run: Preparation | None = None
 
@@ -156,7 +157,7 @@ def deploy(
         result.error = _INTERRUPTED[run.stage if run else "building"].format(stack=result.stack)
         code = result.status.exit_code
     except ShoalError as error:
-        result.status, result.error = Status.FAILED, with_command(error)
+        result.status, result.error = Status.FAILED, addressed(with_command(error))
         code = 2 if isinstance(error, InvalidArgument) else 1
     except BrokenPipeError:
         raise

@@ -89,7 +89,8 @@ def remove_by_name(session: Session, name: str, *, force: bool) -> None:
         session.client.remove_volume(name, force=True)
         print_warnings(f"the local volume {name} of {hosts} stays: --force removes it only with --node")
     elif len(volumes) > 1:
-        raise InvalidArgument(f"{hosts} each have a local volume {name}: choose one with --node")
+        commands = " or ".join(f"`shoal volume rm --node {each['Node']} {name}`" for each in volumes)
+        raise InvalidArgument(f"{hosts} each have a local volume {name}: choose one with {commands}")
     else:
         remove_on(session, name, volumes[0]["NodeID"], force=force)
         eprint(f"volume {name} was on {hosts}")

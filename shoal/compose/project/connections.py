@@ -1,7 +1,7 @@
 """Translate how the containers of a project reach each other, and how they are reached."""
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from cluster.extensions.publish import LABEL as PUBLISH
@@ -11,14 +11,15 @@ from shoal.compose.sections import ports
 from shoal.compose.sections.networks import DEFAULT, PREDEFINED, used
 from shoal.compose.syntax.long_form import LongNetwork, LongService
 from shoal.compose.syntax.merging import conditions
+from shoal.compose.syntax.node import ComposeError
 
 _OF_ONE_NODE = ("host", "none", "bridge")
 _BRIDGE = "com.docker.network.bridge."
 _AS_OVERLAYS_ARE = {f"{_BRIDGE}enable_icc": "true", f"{_BRIDGE}enable_ip_masquerade": "true"}
 
 
-def translate(work: Translation, left_out: Collection[str]) -> None:
-    """Translate the whole project. `left_out` are the services of inactive profiles."""
+def translate(work: Translation, left_out: Mapping[str, str]) -> None:
+    """Translate the whole project. `left_out` has a profile of each inactive service."""
     for name, given in work.services.items():
         _network_mode(work, name, given)
     for name, given in work.services.items():
@@ -55,7 +56,7 @@ def _network_mode(work: Translation, name: str, given: LongService) -> None:
         work.note(name, "ports", f"no effect with network_mode {mode}, as with Compose")
 
 
-def _dependencies(work: Translation, name: str, given: LongService, left_out: Collection[str]) -> None:
+def _dependencies(work: Translation, name: str, given: LongService, left_out: Mapping[str, str]) -> None:
     """Check `depends_on`, and add the services that `links` and `volumes_from` name."""
     written = given.get("depends_on", [])
     waits = dict(conditions(written))
@@ -71,9 +72,8 @@ def _dependencies(work: Translation, name: str, given: LongService, left_out: Co
         if not waits.pop(other).get("required", True):
             work.note(name, node, f"{other} is not deployed, and not waited for")
         elif other in left_out:
-            work.refuse(
-                node, f"service {other} has no active profile: add --profile, or write `required: false`"
-            )
+            text = f"service {other} has no active profile: add --profile, or write `required: false`"
+            work.remarks.mistakes.append(ComposeError(node, text).unless(f"--profile={left_out[other]}"))
         else:
             work.refuse(node, f"the project has no service {other!r}")
     if waits or written:

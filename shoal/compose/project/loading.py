@@ -102,6 +102,8 @@ class Project:
     expires: Expires | None = None
     has_name: bool = False
     """The files name the project."""
+    wanted_profiles: Mapping[str, str] = field(default_factory=dict)
+    """Each of the `inactive` services would be deployed with this profile."""
 
     @property
     def service_keys(self) -> tuple[str, ...]:
@@ -242,6 +244,7 @@ def load_project(
         written,
         expires,
         "name" in whole.items,
+        {key: _first_profile(service) for key, service in inactive.items()},
     )
     try:
         project.stack(dict.fromkeys(builds, UNBUILT))
@@ -302,7 +305,7 @@ def _translate(work: Translation, left_out: Mapping[str, Node]) -> dict[str, Bui
             work.warn(work.files.at("secrets", key), warning)
     for name, given in work.services.items():
         settings.translate(work, name, given)
-    connections.translate(work, left_out)
+    connections.translate(work, {key: _first_profile(service) for key, service in left_out.items()})
     braces.note_templates(work)
     file_modes.translate(work)
     storage.translate(work)
@@ -396,8 +399,13 @@ def with_profiles(root: Node, active: Collection[str], remarks: Remarks) -> tupl
             left_out.append(name)
             remarks.warn(service, f"left out: add --profile {profiles[0]} to deploy it")
     if left_out and not kept:
-        raise ComposeError(services, "every service has a profile, and none is active: add --profile NAME")
+        refusal = ComposeError(services, "every service has a profile, and none is active")
+        raise refusal.unless(f"--profile={_first_profile(services.items[left_out[0]])}")
     return root.of({**root.items, "services": services.of(kept)}), left_out
+
+
+def _first_profile(service: Node) -> str:
+    return reading.one_or_more(service.items["profiles"])[0]
 
 
 def used_payloads(config: LongFile, part: PayloadPart) -> dict[str, LongPayload]:

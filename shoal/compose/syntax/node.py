@@ -91,7 +91,9 @@ class ComposeError(InvalidArgument):
         """Return one error with the mistakes of all these errors, file by file from top to bottom."""
         places: dict[str, tuple[str, int]] = {}
         paths: set[str] = set()
+        flags: dict[str, str] = {}
         for error in errors:
+            flags.update(error.obstacles)
             paths |= error.paths
             places |= error.mistakes
         files = list(dict.fromkeys(file for file, _ in places.values()))
@@ -100,7 +102,7 @@ class ComposeError(InvalidArgument):
         together.args = ("\n".join(order),)
         together.mistakes = {line: places[line] for line in order}
         together.paths = paths
-        return together
+        return together.listing([(line, flags.get(line, "")) for line in order]) if flags else together
 
 
 @contextmanager

@@ -1,20 +1,16 @@
 """Report a checkout to the managers, who judge whether a stack is its project's."""
 
-import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from cluster.api.stacks.checkout import Checkout, Purpose, Verdict
 from cluster.errors import Conflict
-from shoal.cli.typed_command import shoal_line
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks import stored
 from shoal.compose.project.environments import Environment
 from shoal.deploy.identity import origin_of
-
-_COMMAND = re.compile(r"(?<=`)shoal (deploy|compose)")
 
 
 def checkout_of(folder: Path, stack: str, environment: Environment | None) -> Checkout:
@@ -50,12 +46,10 @@ def judged(
     return whole, verdict if whole == checkout else _ask(engine, stack, whole, purpose)
 
 
-def check(verdict: Verdict, files: Sequence[str] = ()) -> None:
-    """Raise Conflict if a verdict has objections. Their commands get the user's cluster and `files`."""
+def check(verdict: Verdict) -> None:
+    """Raise Conflict if a verdict has objections."""
     if verdict.objections:
-        options = [word for file in files for word in ("-f", file)]
-        text = "\n".join(verdict.objections)
-        refusal = Conflict(_COMMAND.sub(lambda match: shoal_line(match[1], *options), text))
+        refusal = Conflict("\n".join(verdict.objections))
         raise refusal.unless(verdict.flag) if verdict.flag else refusal
 
 

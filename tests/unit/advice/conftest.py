@@ -15,5 +15,6 @@ async def shoal(
 ) -> AsyncIterator[Shell]:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("manager.controller.stack_leases.DURATION", 1 << 60)  # time flies here
+    monkeypatch.setattr("shoal.client.waiting.STABLE_SECONDS", 0)
     async with live_cluster() as live:
         yield Shell(live, monkeypatch, capsys)

@@ -50,3 +50,25 @@ async def fill(shoal: Shell, name: str, *volumes: str) -> None:
     node = shoal.live.view.get(Node, name)
     has = replace(node.description, local_volumes=dict.fromkeys(volumes, 1))
     await shoal.live.store.update(lambda tx: tx.update(replace(node, description=has)))
+
+
+async def describe(shoal: Shell, name: str, **fields: object) -> None:
+    node = shoal.live.view.get(Node, name)
+    described = replace(node, description=replace(node.description, **fields))
+    await shoal.live.store.update(lambda tx: tx.update(described))
+
+
+async def succeeds(shoal: Shell, *lines: str) -> None:
+    for line in lines:
+        await refused(shoal, line, 0)
+        await shoal.live.run(1)
+
+
+def edit(old: str, new: str) -> None:
+    FILE.write_text(FILE.read_text().replace(old, new))
+
+
+async def add_node(shoal: Shell, name: str) -> None:
+    model = shoal.live.view.get(Node, "host1")
+    description = replace(model.description, hostname=name, local_volumes={})
+    await shoal.live.api.put(Node(id=name, description=description, status=model.status))

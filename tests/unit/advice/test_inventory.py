@@ -19,14 +19,29 @@ REFUSING = {
 }
 
 
+def is_refusal(node: ast.AST) -> bool:
+    """Tell whether code makes a refusal: an error, or a verdict with objections."""
+    if not isinstance(node, ast.Call):
+        return False
+    return getattr(node.func, "id", "") in REFUSING or any(each.arg == "objections" for each in node.keywords)
+
+
+def is_sentence(node: ast.AST) -> bool:
+    """Tell whether code yields or returns a text that it has put together."""
+    if not isinstance(node, ast.Yield | ast.Return):
+        return False
+    return isinstance(node.value.body if isinstance(node.value, ast.IfExp) else node.value, ast.JoinedStr)
+
+
 def refusals() -> Counter[str]:
     """Count the refusals that each function makes, by `module:function`."""
     counts: Counter[str] = Counter()
     for file in sorted({file for pattern in INVENTORY["sources"] for file in ROOT.glob(pattern)}):
+        has_sentences = str(file.relative_to(ROOT)) in INVENTORY["sentences"]
         for top in ast.parse(file.read_text()).body:
             for function in top.body if isinstance(top, ast.ClassDef) else [top]:
                 for node in ast.walk(function):
-                    if isinstance(node, ast.Call) and getattr(node.func, "id", "") in REFUSING:
+                    if is_refusal(node) or (has_sentences and is_sentence(node)):
                         counts[
                             f"{file.relative_to(ROOT).with_suffix('')}:{getattr(function, 'name', '')}"
                         ] += 1
@@ -41,9 +56,8 @@ def test_each_refusal_has_a_case() -> None:
 
 
 def test_each_case_is_a_test_or_has_a_reason() -> None:
-    files = (
-        file for folder in ("advice", "deployments") for file in (ROOT / "tests/unit" / folder).glob("*.py")
-    )
+    folders = ("unit/advice", "unit/deployments", "playground")
+    files = (file for folder in folders for file in (ROOT / "tests" / folder).glob("*.py"))
     tests = "".join(file.read_text() for file in files)
     cases = {case for cases in INVENTORY["refusals"].values() for case in cases} - INVENTORY["reasons"].keys()
     assert [case for case in sorted(cases) if f"def {case}(" not in tests] == []

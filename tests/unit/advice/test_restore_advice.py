@@ -3,20 +3,24 @@
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
+import msgspec
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 from msgspec.structs import replace
 
-from cluster.errors import ShoalError
+from cluster.api.restore import ClusterRequest
+from cluster.errors import Conflict, ShoalError
 from cluster.objects import Task
+from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import NodeState
 from cluster.volumes.backup import VolumeSource
 from shoal.backup.manifest import Manifest, Missing, VolumePart, tags
 from shoal.backup.restic import Stored
 from shoal.backup.restoring import restorer
+from shoal.backup.restoring.run import RECORD
 from shoal.daemon.api.restore import _Handlers
 from tests.support.advice import advised_command
 from tests.unit.advice.shop import DB, deployed, fill, refused, running, set_state
@@ -130,7 +134,7 @@ async def test_a_stack_that_was_removed_before_the_last_backup(shoal: Shell, bac
 async def test_a_node_that_is_down(shoal: Shell, backups: Backups) -> None:
     await set_state(shoal, "host1", NodeState.DOWN)
     advised = advised_command((await shoal("service explain shop_db")).out, "restore")
-    await backups.follow(await backups.restore(advised.removeprefix("shoal restore ")))
+    await backups.follow(await backups.restore(advised.partition(" restore ")[2]))
     assert backups.written == [("shop_data", "host2")]
     assert [task.node_id for task in shoal.live.view.all(Task) if task.running] == ["host2"]
 
@@ -146,7 +150,8 @@ async def test_two_volumes_of_one_name(backups: Backups) -> None:
 async def test_a_successor_on_the_same_data(shoal: Shell, backups: Backups) -> None:
     await shoal("service rm shop_db")
     await deployed(shoal, DB.replace("db:", "pg:"))
-    await shoal.follow(await backups.restore("stack shop"))
+    refusal = await backups.restore("stack shop")
+    await shoal.follow(refusal._replace(err=refusal.err.replace(backups.host, shoal.host)))  # it has no proxy
     await backups.restore("stack shop", 0)
     assert await running(shoal) == RUNS
 
@@ -179,3 +184,59 @@ async def test_flags_that_are_to_be_left_out(shoal: Shell, backups: Backups) -> 
         assert "leave" in (await backups.restore(f"stack shop {flag}")).err.lower()
     await backups.restore("stack shop", 0)
     assert await running(shoal) == RUNS
+
+
+@pytest.mark.parametrize("typed", ["--node host1", "--node=gone=host1"])
+async def test_two_volumes_for_one_node(backups: Backups, typed: str) -> None:
+    backups.take("b2", DATA, replace(DATA, node="gone"))
+    await backups.follow(await backups.restore(f"stack shop {typed}"))
+    assert sorted(backups.written) == [("shop_data", "host1"), ("shop_data", "host2")]
+
+
+async def test_a_node_for_data_whose_own_is_up(backups: Backups) -> None:
+    await backups.follow(await backups.restore("stack shop --node host2"))
+    assert backups.written == [("shop_data", "host2")]
+
+
+async def test_backups_of_several_clusters(backups: Backups) -> None:
+    backups.snapshots.append(SimpleNamespace(id="x", tags=tags("another", "x")))
+    choice = (await backups.restore("stack shop")).err.split("`")[1]
+    await backups.restore(f"stack shop {choice}", 0)
+
+
+async def test_a_copy_needs_a_free_name(backups: Backups) -> None:
+    backups.present.append(replace(backups.present[0], name="taken"))
+    for name in ("shop_data", "taken"):
+        assert "another name" in (await backups.restore(f"volume shop_data --as {name}")).err
+    await backups.restore("volume shop_data --as free", 0)
+
+
+async def test_a_volume_that_no_backup_has(shoal: Shell, backups: Backups) -> None:
+    step = RestoreStep(kind=StepKind.VOLUME, name="shop_data", host="host1", services=("shop_db",))
+    await shoal.live.api.ok(
+        "POST",
+        RECORD,
+        {
+            "expected": "",
+            "restore": msgspec.to_builtins(
+                Restore(run="first", subject="cluster", backup="b1", steps=(step,))
+            ),
+        },
+    )
+    refusal = await backups.restore("resume")
+    assert "no backup has it" in refusal.err
+    await backups.follow(refusal, "--without")
+
+
+async def test_a_cluster_s_restore_on_a_member(backups: Backups, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = Mock(restore=AsyncMock())
+    swarm = Mock(proxy=Proxy(backups.shoal.live.api), node=node, engine=Mock(data_root=Path()))
+    monkeypatch.setattr(restorer.Restorer, "_open", AsyncMock())
+    monkeypatch.setattr(restorer.Restorer, "_sealed", AsyncMock(return_value=b""))
+    restoring = restorer.Restorer(swarm, print)
+    restoring._repository, restoring._passphrase = Mock(), "words"
+    asked = ClusterRequest(store=Mock(), state_only=True)
+    with pytest.raises(Conflict, match="add --force"):
+        await restoring.cluster(asked)
+    assert not (await restoring.cluster(replace(asked, force=True)))["Errors"]
+    node.restore.assert_awaited_once()

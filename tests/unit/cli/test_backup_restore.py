@@ -33,11 +33,12 @@ def test_unclear_nodes_are_refused(run: Run, nodes: tuple[str, ...]) -> None:
     assert "--node takes" in done.err or "--node names both" in done.err
 
 
-def test_warnings_are_shown(engine: FakeEngine, run: Run) -> None:
+def test_warnings_are_shown(tmp_path: Path, engine: FakeEngine, run: Run) -> None:
     outcome = {"AbsentNodes": [], "Errors": [], "Warnings": ["db can't run there"]}
     engine.on("POST", "/shoal/backup/restore/volumes/db", outcome)
     done = run("restore", "volume", "db")
-    starting = "the services may still be starting: `shoal service ls` shows when they run\n"
+    command = f"shoal -H unix://{tmp_path}/e.sock service ls"
+    starting = f"the services may still be starting: `{command}` shows when they run\n"
     assert (done.status, done.err) == (0, "warning: db can't run there\n" + starting)
 
 
@@ -80,7 +81,7 @@ def test_a_restore_that_lacks_a_part_offers_the_command_that_can_finish(engine: 
     engine.on(
         "POST", "/shoal/backup/restore/resume", outcome | {"Resume": "shoal restore resume --without db"}
     )
-    assert "`shoal restore resume --without db` goes on without" in run("restore", "resume").err
+    assert " restore resume --without db` goes on without" in run("restore", "resume").err
 
 
 @pytest.mark.parametrize(

@@ -59,7 +59,7 @@ def test_an_upgrade_from_the_first_release_tells_what_differs_and_leaves_finaliz
     assert (done.status, installed) == (0, ["192.0.2.11"])
     assert "service web: label shoal.priority=5 did nothing" in done.err
     assert "network inner: label shoal.shared did nothing" in done.err
-    assert "shoal cluster finalize" in done.err.splitlines()[-1]
+    assert " cluster finalize" in done.err.splitlines()[-1]
     assert {call.method for call in engine.calls} == {"GET"}
 
 
@@ -72,7 +72,7 @@ def test_an_upgrade_to_a_newer_format_reminds_of_finalizing(
     engine.on("GET", FORMAT, status | {"Nodes": nodes})
     monkeypatch.setattr(machine, "check", lambda *_: machine.Checked(4))
     done = run("upgrade", "--dry-run", wheel)
-    assert (done.status, "shoal cluster finalize" in done.out) == (0, reminded)
+    assert (done.status, " cluster finalize" in done.out) == (0, reminded)
 
 
 def test_a_dry_run_names_the_settings_that_are_in_the_way(

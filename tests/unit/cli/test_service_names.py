@@ -84,7 +84,7 @@ def written(shop: Shop) -> list[str]:
 def test_a_command_that_destroys_only_names_the_service(shop: Shop, run: Run) -> None:
     result = run("service", "rm", "web")
     assert result.status == 1
-    assert "write `shoal service rm shop_web`" in result.err
+    assert "e.sock service rm shop_web`" in result.err
     assert written(shop) == ["/services/web"]
 
 
@@ -135,6 +135,6 @@ def test_ps_hints_at_compose_on_a_terminal(shop: Shop, run: Run, monkeypatch: py
     shop.engine.on("GET", "/containers/json", [])
     assert run("ps").err == ""
     monkeypatch.setattr(system, "to_terminal", lambda: True)
-    assert "`shoal compose ps` shows shop" in run("ps").err
+    assert "e.sock compose ps` shows shop" in run("ps").err
     Path("compose.yaml").unlink()
     assert run("ps").err == ""

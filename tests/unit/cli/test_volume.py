@@ -119,7 +119,7 @@ def test_import(engine: FakeEngine, run: Run, tmp_path: Path, monkeypatch: pytes
     (tmp_path / "db.tar").write_bytes(b"file")
     done = run("volume", "import", "db", str(tmp_path / "db.tar"))
     assert done.out == "db\n"
-    assert "shoal restore set-aside db a2" in done.err
+    assert "e.sock restore set-aside db a2" in done.err
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"pipe")))
     run("volume", "import", "--force", "db")
     assert [(call.body, call.query) for call in engine.calls] == [(b"file", {}), (b"pipe", {"force": "1"})]

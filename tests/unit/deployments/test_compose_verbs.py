@@ -255,8 +255,8 @@ async def test_no_deps_leaves_the_migration_out(shoal: Shell, live: Live) -> Non
         ("down -t 0", 2, "stop_grace_period"),
         ("down --dry-run", 2, "--dry-run is not supported"),
         ("--dry-run down", 2, "--dry-run is not supported"),
-        ("up --exit-code-from web", 2, "`shoal compose run SERVICE`"),
-        ("kill", 2, "`shoal compose stop`"),
+        ("up --exit-code-from web", 2, " compose run SERVICE`"),
+        ("kill", 2, " compose stop`"),
     ],
 )
 async def test_a_refused_line_changes_nothing(

@@ -116,7 +116,9 @@ async def test_values_in_the_cluster_need_no_file_and_win(shoal, live, monkeypat
 
 async def test_previews_share_values(shoal, live):
     declare("{pr-*: {}}")
-    assert "write .env.pr, or `shoal env set -e 'pr-*'`" in await refused(shoal, f"{DEPLOY} -e pr-7")
+    assert f"write .env.pr, or `shoal -H {shoal.host} env set -e 'pr-*'`" in await refused(
+        shoal, f"{DEPLOY} -e pr-7"
+    )
     await ok(shoal, "env set -e pr-* DB=all OWN=no")
     await ok(shoal, "env set -e pr-7 OWN=yes")
     await ok(shoal, f"{DEPLOY} -e pr-7")
@@ -254,7 +256,7 @@ async def test_prod_is_production(shoal, live):
     assert variables_of(live, "shop") == {"MODE": "prod", "X": "1", "SEEN": "none"}
     assert "is up to date" in (await ok(shoal, f"{DEPLOY} -e prod")).out
     await ok(shoal, "stack rm shop")
-    assert "`shoal deploy -e prod` deploys it" in await refused(shoal, "status -e prod")
+    assert f"`shoal -H {shoal.host} deploy -e prod` deploys it" in await refused(shoal, "status -e prod")
     declare("{production: {host: 'unix:///nonexistent'}}")
     assert "leave out --host" in await refused(shoal, "-e prod service ls")
 

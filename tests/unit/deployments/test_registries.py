@@ -131,7 +131,7 @@ async def test_pull_and_up_move_a_name_and_a_split_has_a_cure(
     assert digests(live, "web", "worker") == {pulled}
 
     await update(live, "", "worker", f"{APP}@{newest}")
-    assert "`shoal deploy --resolve-image always`" in await ok("compose up -d")
+    assert " deploy --resolve-image always`" in await ok("compose up -d")
     assert digests(live, "web") == {pulled}
     await ok("deploy --resolve-image always --yes")
     assert digests(live, "web", "worker") == {newest}

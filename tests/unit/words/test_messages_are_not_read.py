@@ -25,14 +25,17 @@ NOT_OURS = {
     "worker/runtime/spawn.py:start_exit_code": "crun's and runc's",
 }
 """These functions read a text that is another's."""
+RENDERING = {"shoal/cli/advised.py:addressed", "shoal/commands/services/explain.py:_wrapped"}
+"""These find the commands in backticks to print them, and decide nothing."""
 
 
 def test_no_code_reads_a_message_of_shoal() -> None:
     paths = (path.relative_to(ROOT) for package in PACKAGES for path in (ROOT / package).rglob("*.py"))
     sources = {str(p): (ROOT / p).read_text() for p in paths if not str(p).startswith(FOR_EARLIER_RELEASES)}
     by_place = {f"{each.path}:{each.function}": each for each in readings(sources)}
-    assert [each for place, each in by_place.items() if place not in NOT_OURS] == [], "use a field or a code"
-    assert NOT_OURS.keys() - by_place.keys() == set(), "these exceptions are not needed any more"
+    allowed = NOT_OURS.keys() | RENDERING
+    assert [each for place, each in by_place.items() if place not in allowed] == [], "use a field or a code"
+    assert allowed - by_place.keys() == set(), "these exceptions are not needed any more"
 
 
 WRITER = 'AWAITED = "waited for"\ndef plan(name): return f"{name} would stay as it is: no change"'

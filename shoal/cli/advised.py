@@ -1,0 +1,69 @@
+"""Messages put commands in backticks. Printed, these get the options that chose the cluster and the files.
+
+So the managers need not know how a user reaches them. This only renders text: nothing is decided by it.
+"""
+
+import re
+import shlex
+
+import click
+
+SECRET = re.compile(
+    r"://[^/@\s]*:[^/@\s]*@"  # a password in a URL
+    r"|\s(-e|--env|--env-add)[\s=]?\w+="  # the value of a variable
+    r"|(password|passwd|pass|token)[\s=]|\w(secret|_key)=",
+    re.IGNORECASE,
+)
+_CONNECTION_OPTIONS = {
+    "host": "-H",
+    "docker_context": "-c",
+    "tlscacert": "--tlscacert",
+    "tlscert": "--tlscert",
+    "tlskey": "--tlskey",
+}
+_CLUSTER = "shoal.cluster"
+_QUOTED = re.compile(r"(?<=`)shoal [^`]+(?=`)")
+_OF_THE_CLUSTER = re.compile(
+    r"shoal (-e \S+ )?(?P<verb>audit|backup|cancel|certificate|cluster (backup|health|finalize)|compose|cp"
+    r"|config|deploy|env|exec|forward|history|ingress|logs|network|node|notify|plan|quota|releases?|rollback"
+    r"|restore (abort|resume|set-aside|stack|status|volume)|secret|service|stack|status|task|top|user|volume"
+    r"|run)(?= |$)"
+)
+"""Others, such as `swarm leave`, act on one machine, which may not be the one that the user has reached."""
+
+
+def note_cluster(host: str | None, docker_context: str | None) -> None:
+    """Note the cluster that the project's environment has chosen in place of options."""
+    if context := click.get_current_context(silent=True):
+        context.meta[_CLUSTER] = {"host": host, "docker_context": docker_context}
+
+
+def connection_options() -> list[str]:
+    """Return the options that lead to the running command's cluster."""
+    context = click.get_current_context(silent=True)
+    given = context.find_root().params | context.meta.get(_CLUSTER, {}) if context else {}
+    words = ["--tlsverify"] if given.get("tlsverify") else []
+    for name, option in _CONNECTION_OPTIONS.items():
+        if given.get(name) and not SECRET.search(str(given[name])):
+            words += [option, str(given[name])]
+    return words
+
+
+def addressed(message: str) -> str:
+    """Return a message whose commands have those options. A command that names a cluster stays as it is."""
+    return _QUOTED.sub(lambda quoted: " | ".join(map(_with_options, quoted[0].split(" | "))), message)
+
+
+def _with_options(command: str) -> str:
+    if (start := _OF_THE_CLUSTER.match(command)) is None:
+        return command
+    rest = command[start.end() :]
+    if start["verb"] in ("deploy", "compose") and not re.search(r" (-f|--file)", rest):
+        rest = "".join(f" -f {shlex.quote(file)}" for file in _typed_files()) + rest
+    return shlex.join(["shoal", *connection_options()]) + start[0].removeprefix("shoal") + rest
+
+
+def _typed_files() -> tuple[str, ...]:
+    context = click.get_current_context(silent=True)
+    project = getattr(context.obj, "project", None) if context else None
+    return tuple(map(str, project.files)) if project else ()
