@@ -83,7 +83,7 @@ def test_an_unchanged_folder_fails_and_leaves_the_pause(fake: FakeEngine, tmp_pa
     fake.on("GET", "/tasks", [task("failed", 0, 2), task("running", 2, 7)])
     idle = dict.fromkeys(("Changes", "Starts", "Stops", "Replaced", "Moves", "Runs", "Unplaced"), ())
     planned = {"Name": "s_a", "Action": "update", **idle}
-    fake.on("POST", "/shoal/plan", {"Services": [planned], "Objects": [], "Sentences": []})
+    fake.on("POST", "/shoal/plan", {"Services": [planned], "Objects": [], "Sentences": [], "Complete": True})
     fake.on("POST", "/shoal/stacks/s/lease", {"Granted": True, "Held": True})
     off = dict.fromkeys(("dry_run", "prune", "allow_commands", "allow_empty_volumes"), False)
     choices, result = Choices(yes=True, take_over=True, resolve="never", timeout=1, **off), Result()
