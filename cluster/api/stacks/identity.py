@@ -224,7 +224,8 @@ def claimed(checkout: Checkout, stack: Holding) -> ProjectIdentity:
     new = tuple(marks.merged(checkout.marks, kept))
     if set(new) == set(stack.marks) and stack.origin:  # clones that take turns cause no writes
         return replace(stack.project, origin=stack.origin, removed_services=None)
-    return replace(stack.project, marks=new, origin=checkout.origin, removed_services=None)
+    project = replace(stack.project, marks=new, origin=checkout.origin, removed_services=None)
+    return replace(project, taken_from=stack.marks) if changes_hands and checkout.take_over else project
 
 
 def relatives(checkout: Checkout, stack: Holding, others: Holdings) -> list[str]:
@@ -236,6 +237,8 @@ def relatives(checkout: Checkout, stack: Holding, others: Holdings) -> list[str]
         for each in _used(checkout, stack, others)
         if checkout.take_over or (_is_proven(checkout, each) and not lasting.issubset(each.marks))
     ]
+    if checkout.take_over:
+        former.append(stack.project.taken_from)
     return [
         each.name
         for each in others.values()

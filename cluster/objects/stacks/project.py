@@ -8,6 +8,9 @@ class ProjectIdentity(Record, frozen=True):
 
     marks: tuple[str, ...] = ()
     """The repositories and folders that have deployed the stack, each as `KIND:HASH`."""
+    taken_from: tuple[str, ...] = ()
+    """The marks before the last take-over. They give no access: a user with more rights finds by them the
+    other environments that the first one could not take."""
     origin: str = ""
     """The repository or folder of the last deployment, for messages."""
     removed_services: dict[str, str] | None = None

@@ -10,8 +10,10 @@ from cluster.api.deployments import RunningCommit
 from cluster.objects import Config, Stack
 from manager.api.access import ACCESS
 from shoal.deploy.checkout.commits import MAX_LISTED, commit_of, compare
+from shoal.deploy.identity import origin_of
 from tests.support.advice import write_advised_yaml
 from tests.unit.deployments.command_line import Shell
+from tests.unit.deployments.live import CI, PATH
 
 SERVICES = 'services:\n  web: {image: "${WEB:-v1}:1", environment: {DB: "${DB:-none}"}}\n'
 ENVIRONMENTS = "x-shoal: {environments: {staging: {}, pr-*: {}}}\n"
@@ -65,6 +67,16 @@ async def test_one_take_over_brings_all_environments_and_values(shoal, monkeypat
     assert "shared" in await ok(shoal, "status", "env set -e staging A=1", "env ls --values -e pr-1")
     monkeypatch.chdir("../shop")  # it has the old remote, and the deployed commit
     await ok(shoal, "status")
+
+
+async def test_an_admin_completes_the_take_over_of_a_user_with_one_stack(shoal, monkeypatch):
+    await ok(shoal, "env set -e staging DB=test", DEPLOY)
+    sh("mkdir ../new; cp compose.yml ../new; cd ../new; git init -q; commit other")
+    monkeypatch.chdir("../new")
+    marks = origin_of(Path.cwd()).marks
+    await shoal.live.api.ok("POST", PATH, {"Checkout": {"Marks": marks, "TakeOver": True}}, **CI)
+    assert "another project" in (await shoal(f"{DEPLOY} -e staging")).err
+    await ok(shoal, f"{DEPLOY} --take-over", f"{DEPLOY} -e staging")
 
 
 async def test_a_former_owner_does_not_get_back_in_through_staging(shoal, monkeypatch):
