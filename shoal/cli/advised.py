@@ -1,4 +1,4 @@
-"""Messages put commands in backticks. Printed, these get the options that chose the cluster and the files.
+"""Messages put commands in backticks. Printed, these get the options that chose the cluster and the stack.
 
 So the managers need not know how a user reaches them. This only renders text: nothing is decided by it.
 """
@@ -58,12 +58,21 @@ def _with_options(command: str) -> str:
     if (start := _OF_THE_CLUSTER.match(command)) is None:
         return command
     rest = command[start.end() :]
-    if start["verb"] in ("deploy", "compose") and not re.search(r" (-f|--file)", rest):
-        rest = "".join(f" -f {shlex.quote(file)}" for file in _typed_files()) + rest
+    if start["verb"] in ("deploy", "compose"):
+        rest = "".join(f" {shlex.quote(word)}" for word in _project_options(set(command.split()))) + rest
     return shlex.join(["shoal", *connection_options()]) + start[0].removeprefix("shoal") + rest
 
 
-def _typed_files() -> tuple[str, ...]:
+def _project_options(present: set[str]) -> list[str]:
+    """Return the options that chose the files and the stack, unless a command has its own."""
     context = click.get_current_context(silent=True)
     project = getattr(context.obj, "project", None) if context else None
-    return tuple(map(str, project.files)) if project else ()
+    if project is None:
+        return []
+    words = []
+    if present.isdisjoint(("-f", "--file")):
+        words += [word for file in project.files for word in ("-f", str(file))]
+    if present.isdisjoint(("-e", "--environment", "-p", "--project-name")):
+        words += ["-e", project.environment] if project.environment else []
+        words += ["-p", project.name] if project.name else []
+    return words

@@ -31,6 +31,12 @@ def test_commands_get_the_options_once(written: str, printed: str) -> None:
         assert addressed(addressed(f"run `{written}`")) == f"run `{printed}`"
 
 
+def test_advice_about_staging_does_not_reach_production() -> None:
+    with click.Context(click.Command("shoal"), obj=Session(project=ProjectChoice(environment="staging"))):
+        assert addressed("`shoal compose start db`") == "`shoal compose -e staging start db`"
+        assert addressed("`shoal deploy -e production`") == "`shoal deploy -e production`"
+
+
 async def test_a_user_s_value_stays_as_it_is(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     write(DB)
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"`shoal status`")))
