@@ -19,7 +19,9 @@ class Outcome(Enum):
     DEFAULTED = auto()
     """A default applies again, in a field that the plan shows."""
     DROPPED = auto()
-    """The user has asked to go without it."""
+    """The deployment goes on without it."""
+    OLDER = auto()
+    """The input is here, but older than the copy that was deployed."""
     STOPS = auto()
     NEEDED = auto()
     """The input is required, and nothing that is deployed can stand in for it."""
@@ -46,7 +48,7 @@ def verdict_of(findings: Sequence[Finding], kept_objects: Iterable[str]) -> Inpu
     """Return the findings with which a deployment goes on."""
     return InputVerdict(
         notes=list(map(_sentence, _by_input(findings, Outcome.KEPT, Outcome.DEFAULTED))),
-        warnings=list(map(_sentence, _by_input(findings, Outcome.DROPPED))),
+        warnings=list(map(_sentence, _by_input(findings, Outcome.DROPPED, Outcome.OLDER))),
         kept_objects=sorted(kept_objects),
     )
 
@@ -79,15 +81,25 @@ def _sentence(group: Sequence[Finding]) -> str:
     outcome, given = group[0].outcome, group[0].input
     services = listed(each.service for each in group)
     keys = listed("the settings" if key == EVERYTHING else key for each in group for key in each.keys)
-    if given.kind is InputKind.VARIABLE:
+    absence = given.absence or f"{given.name} is missing or incomplete here"
+    if given.kind is InputKind.ENV_FILE and not (given.missing or given.absence):
+        absence = f"{given.name} lacks lines here that another checkout has deployed or brought back"
+    if outcome is Outcome.OLDER:
+        text = (
+            f"{given.name} is older here than the copy that was last deployed, so "
+            f"{given.target.replace(':', ' ')} may return to an earlier content. "
+            "A checkout without the file keeps what is deployed"
+        )
+    elif given.kind is InputKind.VARIABLE:
         text = f"the variable {given.name} is not set, which changes {keys} of {services}"
     elif outcome is Outcome.NEEDED:
-        text = f"{given.name} is missing here, and nothing deployed can stand in for it in {services}"
+        absence = given.absence or f"{given.name} is missing here"
+        text = f"{absence}, and nothing deployed can stand in for it in {services}"
     elif given.kind is InputKind.CONTENT:
         text = f"{given.name} is missing here, so {given.target.replace(':', ' ')} stays as deployed"
     elif outcome is Outcome.KEPT:
-        text = f"{given.name} is missing or incomplete here. Kept as deployed in {services}: {keys}"
+        text = f"{absence}. Kept as deployed in {services}: {keys}"
         text += f". To remove that, add {DROP_INPUT}={shlex.quote(given.name)}" if given.optional else ""
     else:
-        text = f"{given.name} is missing or incomplete here, which changes {keys} of {services}"
+        text = f"{absence}, which changes {keys} of {services}"
     return f"{given.place}: {text}" if given.place else text

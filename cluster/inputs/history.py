@@ -1,11 +1,7 @@
-"""A stack records each service's inputs under a fingerprint of the spec that they gave.
-
-So the running spec finds its own record, however it came back: by a rollback, a failure or a restore.
-"""
+"""A stack remembers each input that its services have had, whatever runs now, until its data is removed."""
 
 import hashlib
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -13,25 +9,10 @@ from cluster.inputs.specs import container_of, files_of, object_of
 from cluster.objects.stacks.inputs import Input, InputKind, ServiceInputs
 from cluster.spec import ServiceSpec
 
-_RECORDS = 4
+Records = dict[str, ServiceInputs]
+"""By the full names of services, also of removed ones."""
+
 _FINGERPRINTS = 12
-"""A service keeps so many different records, each for so many specs."""
-
-
-class Running(NamedTuple):
-    """A service runs with this spec, which these inputs gave; None if no client has reported any.
-
-    The record is not `exact` if a client that reports nothing has changed the service since.
-    """
-
-    spec: ServiceSpec
-    inputs: Sequence[Input] | None = None
-    exact: bool = False
-
-    def recorded(self, given: Input) -> Input | None:
-        """Return the record of an input that a client reports now."""
-        same = (each for each in self.inputs or () if _identity(each) == _identity(given))
-        return next(same, None)
 
 
 def _identity(given: Input) -> tuple[InputKind, str, str]:
@@ -50,33 +31,81 @@ def _fingerprint(spec: ServiceSpec) -> str:
     return text_hash(repr(parts))
 
 
-def running_with(spec: ServiceSpec, records: Sequence[ServiceInputs]) -> Running:
-    """Return a running service with the record of its spec, or else with the newest record."""
-    if not records:
-        return Running(spec)
-    fingerprint = _fingerprint(spec)
-    own = next((each for each in records if fingerprint in each.fingerprints), None)
-    return Running(spec, (own or records[0]).inputs, exact=own is not None)
+class History:
+    """A history finds what a stack remembers of an input. `running` has the stack's specs by name."""
+
+    def __init__(self, records: Records, running: Mapping[str, ServiceSpec]) -> None:
+        self.records, self.running = records, running
+        self._by_name: dict[tuple[InputKind, str], list[Input]] = {}
+        for service in sorted(records, key=lambda name: name not in running):
+            for had in records[service].inputs:
+                self._by_name.setdefault((had.kind, had.name), []).append(had)
+
+    def _of(self, service: str) -> ServiceInputs:
+        return self.records.get(service, ServiceInputs())
+
+    def explains(self, service: str) -> bool:
+        """Return whether a service has only what is recorded. A client that reports nothing may add more."""
+        if service not in self.running:
+            return service in self.records
+        return _fingerprint(self.running[service]) in self._of(service).fingerprints
+
+    def variable_sources(self, name: str) -> set[str]:
+        """Return where any service has got a variable from."""
+        uses = self._by_name.get((InputKind.VARIABLE, name), ())
+        return {source for had in uses for sources in had.feeds.values() for source in sources}
+
+    def own(self, service: str, given: Input) -> Input | None:
+        """Return the service's record of exactly this input."""
+        return next((had for had in self._of(service).inputs if _identity(had) == _identity(given)), None)
+
+    def of_file(self, service: str, given: Input, reported: Sequence[Input]) -> Input | None:
+        """Return the record of a file or folder, which is one of the service's `reported` inputs.
+
+        If the service has not had it, it succeeds what fed the same target, or is known from another use.
+        """
+        if own := self.own(service, given):
+            return own
+        current = set(map(_identity, reported))
+        replaced = [
+            had
+            for had in self._of(service).inputs
+            if (had.kind, had.target) == (given.kind, given.target)
+            and not (had.unused or _identity(had) in current)
+        ]
+        # Env files have no target. One that is here says itself what it feeds.
+        if replaced and (given.target or given.missing):
+            feeds = {key: sources for had in replaced for key, sources in had.feeds.items()}
+            return replace(given, feeds=feeds, deleted=tuple(key for had in replaced for key in had.deleted))
+        uses = self._by_name.get((given.kind, given.name))
+        return _at_target(min(uses, key=lambda had: had.unused), given.target) if uses else None
+
+    def after(self, inputs: Mapping[str, Sequence[Input]], specs: Mapping[str, ServiceSpec]) -> Records:
+        """Return the records once a deployment with these inputs has left the stack with these specs."""
+        every_input = (each for listed in inputs.values() for each in listed)
+        variables = {_identity(each) for each in every_input if each.kind is InputKind.VARIABLE}
+        records = dict(self.records)
+        removed = records.keys() - specs.keys()
+        for service in sorted(removed | inputs.keys()):
+            old, used = self._of(service), inputs.get(service, ())
+            superseded = variables.union(map(_identity, used))
+            unused = [replace(had, unused=True) for had in old.inputs if _identity(had) not in superseded]
+            fingerprints = [_fingerprint(specs[service])] if service in specs else []
+            # Earlier specs still have the value of a variable that is given up now.
+            if not any(each.missing and self.variable_sources(each.name) for each in used):
+                fingerprints += old.fingerprints
+            records[service] = ServiceInputs(
+                fingerprints=tuple(dict.fromkeys(fingerprints))[:_FINGERPRINTS], inputs=(*used, *unused)
+            )
+        return {name: record for name, record in records.items() if record.inputs or name in specs}
 
 
-def with_record(
-    records: Sequence[ServiceInputs], inputs: tuple[Input, ...], spec: ServiceSpec, old: ServiceSpec | None
-) -> tuple[ServiceInputs, ...]:
-    """Return a service's records, the newest first, once these inputs give `spec` in place of `old`."""
-    inputs_by_spec = {each: record.inputs for record in records for each in record.fingerprints}
-    new, running = _fingerprint(spec), _fingerprint(old or spec)
-    inputs_by_spec[new] = inputs
-    # The running spec comes second, so that no number of failed releases pushes it out.
-    order = sorted(inputs_by_spec, key=lambda each: (each != new, each != running))
-    grouped: list[ServiceInputs] = []
-    while order and len(grouped) < _RECORDS:
-        first = inputs_by_spec[order[0]]
-        same = [each for each in order if inputs_by_spec[each] == first]
-        grouped.append(ServiceInputs(fingerprints=tuple(same[:_FINGERPRINTS]), inputs=first))
-        order = [each for each in order if each not in same]
-    return tuple(grouped)
+def _at_target(had: Input, target: str) -> Input:
+    """Return a record with the keys that it has if it is bound at this target."""
+    moved = {key: target + key.removeprefix(had.target) for key in had.feeds if key not in had.deleted}
+    return replace(had, feeds={new: had.feeds[old] for old, new in moved.items()}, deleted=())
 
 
 def stored_form(given: Input) -> Input:
     """Return an input without the facts that only hold for one client."""
-    return replace(given, place="", readable=(), unavailable=())
+    return replace(given, place="", readable=(), unavailable=(), absence="")

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import WantedStack
 from cluster.api.stacks.inputs import InputVerdict
-from cluster.inputs.history import running_with
+from cluster.inputs.history import History
 from cluster.inputs.rule import Judgement
 from cluster.objects import Config, Secret
 from cluster.spec import ServiceSpec
@@ -26,17 +26,15 @@ class DeploymentInputs:
     def __init__(self, view: View, stack: str, wanted: WantedStack, *, from_files: bool) -> None:
         self._view, self._stack = view, stack
         self._present = {each.spec.name: each for each in services_of(view, stack)}
+        running = {name: each.spec for name, each in self._present.items()}
+        self._history = History(read_stack(view, stack).inputs, running)
         self._judgement: Judgement | None = None
         self._warnings: dict[str, None] = {}
         self.wanted, self.verdict = wanted, InputVerdict()
         if not from_files:
             return
         if wanted.inputs is not None:
-            records = read_stack(view, stack).inputs
-            running = {
-                name: running_with(each.spec, records.get(name, ())) for name, each in self._present.items()
-            }
-            self._judgement = Judgement(wanted.inputs, running, self._has_object)
+            self._judgement = Judgement(wanted.inputs, self._history, self._has_object)
         services = [
             replace(each, written=each.written and self._keep(each.written), spec=self._keep(each.spec))
             for each in wanted.services
@@ -67,5 +65,5 @@ class DeploymentInputs:
             return dataclasses.replace(planned, deployment=replace(planned.deployment, warnings=warnings))
         steps = (step_report(step, final_standing(step)) for step in planned.steps)
         self.verdict, obstacles = self._judgement.conclude(steps)
-        records = records_after(planned.before, planned.after, self._stack, self._judgement.records)
+        records = records_after(self._history, planned.after, self._stack, self._judgement.records)
         return dataclasses.replace(planned, obstacles=[*planned.obstacles, *obstacles], inputs=records)

@@ -12,6 +12,7 @@ from cluster.api.deployments import MAX_OBJECTS, Progress, Refusal, WantedStack
 from cluster.cancellation import whole
 from cluster.errors import Conflict, ErrorCode, InvalidArgument, NotFound, ShoalError, Unavailable, together
 from cluster.ids import new_id
+from cluster.inputs.history import Records
 from cluster.objects import Deployment, DeploymentStep, Service, StackRemoval
 from cluster.objects.deployment import DeploymentStatus, RemovalPhase, StepAction, StepKind, StepState
 from cluster.objects.formats import DEPLOYMENTS
@@ -46,7 +47,7 @@ from manager.planning.volumes import paths_at_stake, planned_losses, unmounted
 from manager.rbac.quotas import check_stored
 from manager.stacks import ownership
 from manager.stacks.defaults import begin_defaults, deploys_safely, opt_out_warnings, settle_defaults
-from manager.stacks.inputs import Records, store_inputs
+from manager.stacks.inputs import store_inputs
 from manager.stacks.restoring import restore_remembered
 from manager.store import Store, Transaction, View
 from manager.store.format import check_allows

@@ -118,7 +118,7 @@ def remembered(view: View, stack: Stack, presence: Presence) -> Stack:
     if presence is not Presence.GONE:
         # Guarded data stays guarded. A plain stack has no guard to pass on, so its successor chooses anew.
         defaults = Defaults.UNDECIDED if stack.defaults is Defaults.PLAIN else stack.defaults
-        return replace(stack, defaults=defaults, inputs={})
+        return replace(stack, defaults=defaults)
     left = replace(emptied(stack), expiry=stack.expiry)
     if not stack.variables:
         return left

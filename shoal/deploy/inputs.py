@@ -9,7 +9,7 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from cluster.api.stacks.inputs import InputReport
-from cluster.inputs.history import Running, text_hash
+from cluster.inputs.history import History, text_hash
 from cluster.inputs.rule import Judgement
 from cluster.inputs.specs import bound_files
 from cluster.objects.stacks.inputs import GIT, SHELL, Input, InputKind
@@ -24,8 +24,21 @@ from shoal.compose.project.discovery import absolute
 from shoal.compose.project.inputs.noted import FILE
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
+from shoal.deploy.context import Listing
 
 _GIT_SECONDS = 30
+_BUILD_FILES = 20
+"""So many ignored files and folders of a build are reported."""
+_BY_PRODUCTS = (
+    "__pycache__",
+    "*.pyc",
+    "*.egg-info",
+    "node_modules",
+    "*venv",
+    ".*cache",
+    "*.log",
+    ".DS_Store",
+)
 
 
 class _Checkout:
@@ -55,6 +68,11 @@ class _Checkout:
         """The repository's files and submodules."""
         return {absolute(self._folder, each) for each in self._git("ls-files", "-z", ":/")}
 
+    def ignored(self) -> list[str]:
+        """Return the paths that Git ignores in the folder. A wholly ignored folder is one path."""
+        paths = self._git("ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
+        return [each.removesuffix("/") for each in paths]
+
     def _is_tracked(self, file: Path) -> bool:
         return not self._index.isdisjoint((file, *file.parents))
 
@@ -66,11 +84,13 @@ class _Checkout:
 
     def with_sources(self, given: Input) -> Input:
         """Return an input whose sources say whose shell or file they are."""
-        if given.kind is InputKind.COMPOSE_FILES:
+        if given.kind in (InputKind.COMPOSE_FILES, InputKind.BUILD):
             own = (f"files@{self.id}",)
             tracked = {name for name in given.feeds if self._is_tracked(absolute(self._folder, name))}
             sources = {name: (GIT,) if name in tracked else own for name in given.feeds}
             return changed(given, feeds=sources, readable=(GIT, *own))
+        if given.modified and self._is_tracked(absolute(self._folder, given.name)):
+            given = changed(given, modified=0)  # a tracked file is as old as its clone
         named = {each: self._source(each) for each in set(given.readable).union(*given.feeds.values())}
         feeds = {key: tuple(named[each] for each in sources) for key, sources in given.feeds.items()}
         return changed(given, feeds=feeds, readable=tuple(named[each] for each in given.readable))
@@ -101,6 +121,16 @@ class _Checkout:
     def _is_left_out(self, file: Path, bound: Path) -> bool:
         """Return whether Git still has a file whose whole folder is absent, as in a sparse checkout."""
         return file in self._index and not bound.exists()
+
+
+def build_input(listing: Listing, context: str) -> Input:
+    """Return the input for what a build reads although Git ignores it, except for tools' by-products."""
+    read = {entry.path for entry in listing.entries}.intersection(_Checkout(listing.folder).ignored())
+    names = [name for name in read if not any(map(PurePosixPath(name).match, _BY_PRODUCTS))]
+    names.sort(key=lambda name: (name.count("/"), name))
+    return Input(
+        kind=InputKind.BUILD, name=context, optional=True, feeds=dict.fromkeys(names[:_BUILD_FILES], ())
+    )
 
 
 def running_specs(engine: Engine, stack: str) -> dict[str, ServiceSpec]:
@@ -135,9 +165,7 @@ def judged_here(
     stack: Stack, report: InputReport, running: Mapping[str, ServiceSpec], objects: Collection[str]
 ) -> tuple[Stack, Judgement]:
     """Return the stack with what is kept, judged by the running specs alone."""
-    judgement = Judgement(
-        report, {name: Running(spec) for name, spec in running.items()}, objects.__contains__
-    )
+    judgement = Judgement(report, History({}, running), objects.__contains__)
     services = tuple(
         replace(each, written=each.written and judgement.keep(each.written), spec=judgement.keep(each.spec))
         for each in stack.services

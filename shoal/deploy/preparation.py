@@ -39,7 +39,7 @@ from shoal.deploy.building import build_images, missing_copies, taken_files, tak
 from shoal.deploy.checkout import ownership
 from shoal.deploy.context import Listing
 from shoal.deploy.image_volumes import ImageVolumes
-from shoal.deploy.inputs import input_report, judged_here
+from shoal.deploy.inputs import build_input, input_report, judged_here
 from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_secrets
 from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.deploy.lease import Lease
@@ -191,6 +191,11 @@ class Preparation:
                 f"the build of {services} would put {', '.join(taken)}, with another environment's values, "
                 f"into the image: add the line `.env*` to {listing.folder / '.dockerignore'}"
             )
+        inputs = self._project.inputs
+        ignored = build_input(listing, inputs.name_of(listing.folder))
+        for service in services.split(", "):
+            if ignored not in inputs.services.get(service, ()):  # a build may be tried again
+                inputs.add(service, ignored)
         for warning in taken_secrets(services, listing, self._project.private_files):
             if warning not in self._result.warnings:
                 self._result.warnings.append(warning)

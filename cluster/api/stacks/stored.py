@@ -10,7 +10,7 @@ class StoredStack(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
     `Defaults` is safe or plain. `Origin` names the repository or folder of the project that the stack belongs
     to, and `Environment` is the one as which it was deployed. `Variables` are the names of its kept values.
-    `Inputs` says by service where the running variables and files came from.
+    `Inputs` says by service where the variables and files came from.
     """
 
     name: str

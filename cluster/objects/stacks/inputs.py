@@ -30,6 +30,8 @@ class InputKind(StrEnum):
     """Paths of files in the container."""
     COMPOSE_FILES = "compose-files"
     """Names of override files."""
+    BUILD = "build"
+    """Names of the files and folders that a build reads although Git ignores them."""
 
 
 class Input(Record, frozen=True, rename="pascal"):
@@ -38,7 +40,11 @@ class Input(Record, frozen=True, rename="pascal"):
     The client could read the sources in `Readable`, so what they lack was deleted. It can't have the files in
     `Unavailable`, as Git does not bring them. `Target` is a bind's path in the container, or `secret:NAME`
     or `config:NAME`. Unless it is `Optional`, the files can't do without what is missing. `Fallbacks` has,
-    by key, a hash of the text that the file gives without any variable.
+    by key, a hash of the text that the file gives without any variable. `Absence` says why a file gives
+    less here, if its name alone would mislead. An untracked file with content was `Modified` at this second.
+
+    A stack also remembers the keys that were `Deleted`, as a rollback may bring them back, and the inputs
+    that are `Unused` since the service's last deployment, as that may have come from an old commit.
     """
 
     kind: InputKind
@@ -51,10 +57,14 @@ class Input(Record, frozen=True, rename="pascal"):
     readable: tuple[str, ...] = ()
     unavailable: tuple[str, ...] = ()
     fallbacks: dict[str, str] = {}
+    absence: str = ""
+    modified: int = 0
+    deleted: tuple[str, ...] = ()
+    unused: bool = False
 
 
 class ServiceInputs(Record, frozen=True):
-    """A service had these inputs in the specs that have these fingerprints."""
+    """A service has had these inputs. No other variable went into the specs with these fingerprints."""
 
     fingerprints: tuple[str, ...] = ()
     inputs: tuple[Input, ...] = ()

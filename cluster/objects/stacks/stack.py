@@ -32,5 +32,5 @@ class Stack(StoreObject, frozen=True):
     """The results of `shoal compose pull`, by image name."""
     variables: dict[str, str] = {}
     """The values of `shoal env`. They are as confidential as secrets, and outlive the services."""
-    inputs: dict[str, tuple[ServiceInputs, ...]] = {}
+    inputs: dict[str, ServiceInputs] = {}
     """Where the services' inputs came from, by full name; see `cluster.inputs.history`."""

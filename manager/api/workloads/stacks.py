@@ -17,7 +17,7 @@ from manager.api.pacing import computed
 from manager.api.reads import read
 from manager.api.workloads.deployments import stack_in
 from manager.stacks import ownership
-from manager.stacks.inputs import running_inputs
+from manager.stacks.inputs import shown_inputs
 from manager.stacks.records import all_stacks, read_stack
 
 
@@ -27,7 +27,7 @@ async def inspect_stack(request: web.Request) -> web.Response:
     name = stack_in(request, UserRole.VIEWER)
     view = (await read(request)).view
     stack = read_stack(view, name)
-    return answer(replace(_shown(stack), inputs=running_inputs(view, stack)))
+    return answer(replace(_shown(stack), inputs=shown_inputs(stack)))
 
 
 @documented(returns=list[StoredStack])

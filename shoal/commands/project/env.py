@@ -146,4 +146,4 @@ def _ask(name: str) -> str:
 def _report(session: Session, stack: str, done: str) -> None:
     name = session.project.environment
     print_line(f"{done} for {f'environment {name}' if name else f'stack {stack}'}.")
-    eprint("Services get that with their next deployment.")
+    eprint("The next deployment applies that where the Compose files name the variable or `env_file: .env`.")

@@ -196,12 +196,14 @@ def load_project(
         root, top = _split_own_keys(root)
         defaults = reading.choice("safe", "plain")(top["defaults"]) if "defaults" in top else ""
         expires = read_expires(top["expires"]) if "expires" in top else None
-        inputs = Inputs(discovered.folder, partial(deployed, name))
+        inputs = Inputs(discovered.folder, partial(deployed, name), name)
+        inputs.note_secret_variables(root)
         inputs.trace_variables(
             [*trees.env_files, *(discovered.env_files or values.files)], environ, values.kept
         )
         inputs.note_compose_files(discovered.files, variables, named=bool(files))
         read = _read(root, Source((), discovered.folder, variables), remarks, values, inputs)
+        remarks.mistakes += inputs.mistakes
         own = {key: dict(each.get("environment", {})) for key, each in read.config["services"].items()}
         written = Written(whole, own, tuple(remarks.warnings))
         inactive = {key: whole.items["services"].items[key] for key in left_out}

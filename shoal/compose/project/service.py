@@ -1,7 +1,7 @@
 """Read a service with every key of the Compose specification. What a cluster can't honour is refused."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -132,7 +132,7 @@ class ServiceReader:
         values: dict[str, str] = {}
         noted: list[Input] = []
         for item in node.listed if node is not None and node.value is not None else ():
-            noted.append(self._read_into(values, item, own, may_keep=bool(service)))
+            noted.append(self._read_into(values, item, own, service))
         for position, given in enumerate(noted if service else ()):
             overruled = set(own).union(*(later.feeds for later in noted[position + 1 :]))
             feeds = {name: sources for name, sources in given.feeds.items() if name not in overruled}
@@ -140,13 +140,13 @@ class ServiceReader:
         return {name: value for name, value in {**values, **own}.items() if value is not None}
 
     def _read_into(
-        self, values: dict[str, str], item: Node, own: Mapping[str, str | None], *, may_keep: bool
+        self, values: dict[str, str], item: Node, own: Mapping[str, str | None], service: str
     ) -> Input:
         """Add the values of one file, and return it as an input. Raises ComposeError."""
         given, inputs = read_env_file(item, {"format": reading.choice("raw")}), self._inputs
         file, required = path(item.items.get("path", item)), given.get("required", True)
         files, kept = self._sources(item, file)
-        if files == [file] and not file.exists() and (not required or (may_keep and inputs.running)):
+        if files == [file] and not file.exists() and (not required or (service and inputs.running)):
             files = []
         known = {**{k: v for k, v in own.items() if v is not None}, **origin(item).variables}
         sources: dict[str, str] = {}
@@ -159,6 +159,8 @@ class ServiceReader:
                     read = read_env(each, known, self._remarks, values)
                 values |= read
                 sources |= dict.fromkeys(read, inputs.source_of(each))
+        optional = bool(files or kept or not required)
+        kept = self._without_secrets(kept, service, in_files=sources)
         self._remarks.expand(item, _characters(kept))
         values |= kept
         sources |= dict.fromkeys(kept, CLUSTER)
@@ -168,10 +170,24 @@ class ServiceReader:
             name=inputs.name_of(file),
             place=place_of(item),
             missing=not files or is_skipped,
-            optional=bool(files or kept or not required),
+            optional=optional,
             feeds={name: (source,) for name, source in sources.items()},
             readable=(CLUSTER, *map(inputs.source_of, files)),
+            absence=self._values.absence(file) if self._values else "",
         )
+
+    def _without_secrets(
+        self, kept: Mapping[str, str], service: str, in_files: Iterable[str]
+    ) -> dict[str, str]:
+        """Return the kept values that `.env` gives a service. No secret is added, as viewers read these."""
+        secrets = self._inputs.secret_variables.intersection(kept).difference(in_files)
+        withheld = sorted(name for name in secrets if not self._inputs.runs_with(service, name))
+        if withheld:
+            self._remarks.tell(
+                f"`env_file` leaves out the kept values that feed secrets: {', '.join(withheld)}. "
+                "A service that needs one as a plain variable must name it under `environment`"
+            )
+        return {name: value for name, value in kept.items() if name not in withheld}
 
     def _sources(self, item: Node, file: Path) -> tuple[list[Path], Mapping[str, str]]:
         """Return the files and the kept values that an `env_file` stands for. Raises ComposeError."""
@@ -188,7 +204,8 @@ class ServiceReader:
             stem = pattern.removesuffix("-*") or environment.name
             target = f"'{pattern}'" if pattern else stem
             advice = f"write .env.{stem}, or `shoal env set -e {target}`"
-            raise ComposeError(item, f"environment {environment.name} has no values: {advice}")
+            mistake = ComposeError(item, f"environment {environment.name} has no values: {advice}")
+            self._inputs.mistakes.append(mistake)
         return list(values.files), values.kept
 
     def _command(self, node: Node) -> list[str]:

@@ -38,6 +38,14 @@ class Values:
         """Tell whether `.env` is not read, although it may have given the same stack its values before."""
         return bool(self.environment and self.environment.is_production and dot_env(self.folder))
 
+    def absence(self, file: Path) -> str:
+        """Return why an `env_file` that stands for an environment's values may give too few; or ""."""
+        if self.environment is None or not self.replaces(file):
+            return ""
+        names = ", ".join(self._names(self.files)) or f".env.{self.environment.name}"
+        unread = f"environment {self.environment.name} does not read .env, and " * self.skips_dot_env()
+        return f"{unread}{names} is missing or incomplete here"
+
     def owner(self, file: Path) -> str:
         """Return the name of the environment, if it is another, whose values a file has; or ""."""
         if self.environment is None or file.parent != self.folder:

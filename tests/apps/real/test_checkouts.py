@@ -24,7 +24,7 @@ COMMIT = "git -c user.name=me -c user.email=me@example.org commit -qam"
 PRODUCTION = f"{DEPLOY} -e production"
 IGNORED_INPUTS = (
     Edit(".gitignore", ".env", ".env\nmail_password.txt\nbranding"),
-    Edit(".dockerignore", ".env", ".env\n.git\nmail_password.txt\nbranding"),
+    Edit(".dockerignore", ".env", ".env\nmail_password.txt\nbranding"),
     Edit("mail_password.txt", "", "for-the-mail"),
     Edit("compose.yml", "\nvolumes:", "\nsecrets:\n  mail: {file: ./mail_password.txt}\n\nvolumes:"),
     Edit("compose.yml", "    expose:", "    secrets: [mail]\n    expose:"),

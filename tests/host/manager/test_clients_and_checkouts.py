@@ -114,6 +114,19 @@ class Sequence:
         self.repository.commit(image := self._pushed_image())
         await self._deploy_from_laptop()
         assert self.live.images() == {"web": {image}, "db": {"pg:1"}}
+        await self._lose_the_service_in_a_clone()
+
+    async def _lose_the_service_in_a_clone(self) -> None:
+        """After a rename or `down`, no service has the files to keep, so a clone must stop."""
+        os.chdir(self.repository.check_out(Checkout.SHALLOW))
+        file = Path("compose.yml")
+        if "env_file" in file.read_text():
+            file.write_text(file.read_text().replace("  web:", "  app:"))
+        else:
+            assert (await self._taking_over("compose down")).code == 0
+        ended = await self._taking_over(f"{DEPLOY} --prune")
+        assert ended.code == 1
+        assert "/uploads/first" in ended.err
 
     # --- clients ------------------------------------------------------------------------------------------
 

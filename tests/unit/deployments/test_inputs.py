@@ -160,8 +160,75 @@ async def test_clients_that_report_nothing_blank_no_variable(shoal: Shell, live:
     assert "keeps its values of MODE, TOKEN, URL" in answer["Warnings"][0]
     os.chdir("../clone")
     Path("compose.yml").write_text(VARIABLES.replace("name: shop", ""))
-    warned = await shoal("stack deploy --wait --resolve-image never compose.yml shop", TAG="2")
+    warned = await shoal("stack deploy --wait --resolve-image never compose.yml shop")
+    assert "changes image, which an earlier deployment filled from TAG" in warned.err
     assert given(live) == whole
     assert container_of(live.service("web").spec).args == ["run", "1"]
     await shoal.follow(warned, "--env-rm")
     assert not given(live)
+
+
+OPTIONAL = """
+name: shop
+services:
+  web:
+    image: v1:1
+    env_file: [{path: own.local, required: false}]
+    environment: ["MODE=${B:-dev}"]
+    volumes: ["./conf:/conf:ro"]
+"""
+
+
+@pytest.mark.parametrize("event", ["old commit", "renamed service"])
+async def test_what_no_longer_runs_stops_a_clone(shoal: Shell, event: str) -> None:
+    check_out(OPTIONAL)
+    await shoal.deploy()
+    os.chdir("../clone")
+    if event == "old commit":
+        Path("compose.yml").write_text(OPTIONAL.partition("    env_file")[0])
+        await shoal.deploy()
+        git("checkout", "-q", ".")
+    else:
+        Path("compose.yml").write_text(OPTIONAL.replace("web:", "app:").replace(":/conf", ":/etc/app"))
+    refused = await shoal(f"{DEPLOY} --prune")
+    for name in ("variable B", "LEVEL, OWN", "/in/c.local"):
+        assert name in refused.err
+    await shoal.follow(refused)
+    assert (await shoal.deploy())["Status"] == "unchanged"
+
+
+async def test_a_clone_keeps_inputs_whose_paths_change(shoal: Shell, live: Live) -> None:
+    check_out(FILES)
+    await shoal.deploy()
+    whole = given(live)
+    os.chdir("../clone")
+    git("mv", "conf", "etc")
+    moved = FILES.replace("./conf", "./etc").replace("own.", "my.").replace("key.", "new.")
+    Path("compose.yml").write_text(moved.replace(".env", "../.env"))
+    await shoal.deploy()
+    assert given(live) == whole
+    assert (await shoal.deploy())["Status"] == "unchanged"
+
+
+async def test_a_secret_neither_becomes_a_variable_nor_goes_back_silently(shoal: Shell, live: Live) -> None:
+    check_out(FILES)
+    Path(".env").unlink()
+    os.utime("key.local", (1, 1))
+    await shoal("env set TOKEN=hidden")
+    await shoal.deploy()
+    assert "TOKEN=hidden" not in given(live)
+    os.chdir("../clone")
+    Path("key.local").write_text("rotated")
+    assert "is older" not in str(await shoal.deploy())
+    os.chdir("../laptop")
+    assert "key.local is older" in str(await shoal.deploy())
+
+
+async def test_a_line_that_another_checkout_brings_back_is_kept(shoal: Shell, live: Live) -> None:
+    check_out(OPTIONAL.replace("${B:-dev}", "dev"))
+    for folder, text in (("laptop", "A=1"), ("laptop", ""), ("clone", "A=2"), ("laptop", "")):
+        os.chdir(f"../{folder}")
+        Path("own.local").write_text(text)
+        deployed = await shoal.deploy()
+    assert "another checkout has deployed or brought back" in deployed["Told"]
+    assert "A=2" in given(live)

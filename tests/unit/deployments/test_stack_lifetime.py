@@ -193,7 +193,7 @@ async def test_a_restore_brings_back_what_was_remembered(live: Live, saved_in: i
     if restored_in >= Format.FOURTH:
         await live.api.ok("POST", VARIABLES, {"Set": {"A": "1"}})
     if restored_in >= Format.FIFTH:
-        inputs = {"shop_web": (ServiceInputs(fingerprints=("1",)),)}
+        inputs = {"shop_web": ServiceInputs(fingerprints=("1",))}
         await live.store.update_retrying(lambda tx: store_inputs(tx, "shop", inputs))
     backup = live.view
     await remove(live, Volumes=True, Variables=True)

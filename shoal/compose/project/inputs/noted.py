@@ -4,13 +4,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
+from cluster.inputs.specs import environment_of
 from cluster.objects.stacks.inputs import CLUSTER, EVERYTHING, SHELL, Feeds, Input, InputKind
 from cluster.spec import ServiceSpec
 from shoal.compose.project.discovery import with_env_files
 from shoal.compose.project.origin import shown
 from shoal.compose.project.stack_name import readable_variables
 from shoal.compose.syntax.long_form import LongMount
-from shoal.compose.syntax.node import Node, Remarks
+from shoal.compose.syntax.node import ComposeError, Node, Remarks
 
 FILE = "file:"
 """A source that is a file has this before its path. A deployment adds whose file it is."""
@@ -22,12 +23,16 @@ def place_of(node: Node) -> str:
 
 
 class Inputs:
-    """These are a project's inputs. `deployed` is asked for the running specs only if a file is missing."""
+    """These are a project's inputs. `deployed` is asked for the running specs only when they matter."""
 
     def __init__(
-        self, folder: Path = Path(), deployed: Callable[[], Mapping[str, ServiceSpec]] = dict
+        self, folder: Path = Path(), deployed: Callable[[], Mapping[str, ServiceSpec]] = dict, stack: str = ""
     ) -> None:
-        self._folder, self._deployed = folder, deployed
+        self._folder, self._deployed, self._stack = folder, deployed, stack
+        self.secret_variables: set[str] = set()
+        """These variables have the content of secrets."""
+        self.mistakes: list[ComposeError] = []
+        """These are raised late, so that one refusal names every missing file."""
         self.services: dict[str, list[Input]] = {}
         """By the services' keys in the file."""
         self.shared: list[Input] = []
@@ -41,6 +46,16 @@ class Inputs:
     def running(self) -> Mapping[str, ServiceSpec]:
         """The stack's specs by full name. Without any, nothing can stand in for a missing file."""
         return self._deployed()
+
+    def runs_with(self, service: str, variable: str) -> bool:
+        """Return whether the service with this key is deployed with a variable in its environment."""
+        return variable in environment_of(self.running.get(f"{self._stack}_{service}", ServiceSpec()))
+
+    def note_secret_variables(self, root: Node) -> None:
+        """Note the variables from which a project's secrets are made."""
+        secrets = root.items["secrets"].items.values() if "secrets" in root.items else ()
+        named = (each.items.get("environment") for each in secrets)
+        self.secret_variables = {str(each.value) for each in named if each is not None}
 
     def add(self, service: str, given: Input) -> None:
         """Note an input of the service with this key."""

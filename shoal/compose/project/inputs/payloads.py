@@ -33,6 +33,8 @@ def note_services(files: ComposeFiles, stack: str, inputs: Inputs, incomplete: M
         mounted = {each.get("source", "") for each in service.get("volumes", ())}
         for key in sorted(mounted & files.config["volumes"].keys()):
             uses += variable_uses(files.at("volumes", key), inputs, incomplete, "volumes")
+        for key in sorted(files.config["networks"].keys() & (service.get("networks") or ["default"])):
+            uses += variable_uses(files.at("networks", key), inputs, incomplete, "networks")
         for part in ("secrets", "configs"):
             for key in sorted(files.config[part].keys() & payload_keys(service, part)):
                 payload, node = files.config[part][key], files.at(part, key)
@@ -56,13 +58,22 @@ def _content(payload: LongPayload, node: Node, targets: list[str], inputs: Input
     """Return the file or variable that has the content of a secret or config; None if neither has."""
     if payload.get("external") or "driver" in payload:
         return None
+    modified = 0
     if "file" in payload:
         file = Path(payload["file"])
         name, source, missing = inputs.name_of(file), inputs.source_of(file), not os.path.lexists(file)
+        modified = int(file.stat().st_mtime) if os.path.isfile(file) else 0
     elif "environment" in node.items:
         name = str(node.items["environment"].value)
         source, missing = inputs.variable_sources.get(name, SHELL), "content" not in payload
     else:
         return None
     feeds = dict.fromkeys(targets, () if missing else (source,))
-    return Input(kind=InputKind.CONTENT, name=name, place=place_of(node), missing=missing, feeds={**feeds})
+    return Input(
+        kind=InputKind.CONTENT,
+        name=name,
+        place=place_of(node),
+        missing=missing,
+        feeds={**feeds},
+        modified=modified,
+    )
