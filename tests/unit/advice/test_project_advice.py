@@ -14,6 +14,7 @@ from cluster.objects import DeploymentStep, Node, Secret, Task
 from cluster.states import NodeState
 from manager.api.access import ACCESS
 from shoal.client.engine.requests import EngineError
+from shoal.compose.project.inputs.noted import Inputs
 from shoal.deploy.context import IGNORE, Listing, ignored_in
 from shoal.deploy.preparation import Preparation
 from tests.support.advice import write_advised_yaml
@@ -267,7 +268,9 @@ def test_what_a_build_must_ignore(tmp_path: Path, fault: str, monkeypatch: pytes
     for name in ("scandir", "listdir"):
         monkeypatch.setattr(os, name, guarded(getattr(os, name)))
     run = SimpleNamespace(
-        _project=SimpleNamespace(foreign_files=[tmp_path / ".env.staging"], private_files=())
+        _project=SimpleNamespace(
+            inputs=Inputs(tmp_path), foreign_files=[tmp_path / ".env.staging"], private_files=()
+        )
     )
 
     def build() -> None:
