@@ -242,6 +242,8 @@ class DeploymentStep(StoreObject, frozen=True):
     secret: SecretSpec | None = None
     config: ConfigSpec | None = None
     """Secrets and configs have their data here only until they are written."""
+    content_hash: str = ""
+    """By this a rollback knows the content of a secret or config that was removed and made anew."""
     holds: tuple[str, ...] = ()
     """These cluster images, and versions of secrets and configs, are kept for a way back."""
 

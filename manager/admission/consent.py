@@ -37,4 +37,6 @@ def add_docker_advice(refusal: DataLoss, *, is_new: bool, is_rollback: bool) -> 
             place = f"services.{name.removeprefix(f'{stack}_')}.deploy.labels"
             advice += f", or write `{ALLOW_EMPTY}: {value}` under `{place}`"
     losses = "\n".join(text for text, _ in refusal.obstacles)  # without the flag, which docker lacks
-    refusal.args = (f"{losses}\nNothing was changed. To go on all the same with docker, {advice}",)
+    # `docker stack deploy` may have changed or removed other services already.
+    outcome = f"Service {name} was not {'created' if is_new else 'changed'}"
+    refusal.args = (f"{losses}\n{outcome}. To go on all the same with docker, {advice}",)

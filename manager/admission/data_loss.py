@@ -4,7 +4,6 @@ With the data guard every loss is refused, unless a person allows it. Without, i
 The caller may ask the nodes about the paths at stake: nothing is lost where they are all `vacant`.
 """
 
-import json
 from collections.abc import Collection, Iterator, Sequence
 from enum import IntEnum
 from pathlib import PurePosixPath
@@ -25,7 +24,9 @@ from cluster.volumes import replicated
 from cluster.volumes.empty_volumes import FLAG
 from cluster.volumes.image_volumes import anonymous_name, slot_volume
 from cluster.volumes.task_data import data_of
+from manager.admission.data_advice import copy_command, how_to_keep_name, how_to_name, while_stopped
 from manager.admission.data_nodes import MAX_TOLD, DataNodes, how_to_convert, is_local
+from manager.admission.predecessors import is_copy, predecessor
 from manager.data.location import holds
 from manager.data.writers import stack_in
 from manager.stacks.records import is_safe
@@ -77,11 +78,22 @@ def check_data(
     vacant: Collection[DataPath] = (),
 ) -> list[str]:
     """Return the warnings about a write. Raises DataLoss with the data guard, or if asked to `refuse`."""
-    every = losses(view, old, new, vacant=vacant)
+    stack = stack_in(new.spec.labels)
+    is_added = old is None and is_safe(view, stack) and predecessor(view, new.spec) is None
+    others = list(view.of_stack(Service, stack)) if is_added else []
+    # Docker does not tell which services have left its file, and prints no warning for one that it creates.
+    left_out = [] if refuse else [each for each in others if is_copy(new.spec, each.spec)]
+    every = losses(view, old, new, left_out=left_out, vacant=vacant)
     refused = [each.message for each in every if each.level is Level.EMPTY]
-    if refused and not allow and (refuse or _has_guard(old, new) or is_safe(view, stack_in(new.spec.labels))):
+    if refused and not allow and (refuse or _has_guard(old, new) or is_safe(view, stack)):
         raise DataLoss(new, refused, at_stake(every))
-    return [each.message for each in every]
+    return [each.message for each in every] or rename_warnings(view, new, others)
+
+
+def rename_warnings(view: View, new: Service, staying: Collection[Service]) -> list[str]:
+    """Return the data that a new service lacks if it is one of these services under another name."""
+    alike = _renamed(view, new, staying) if staying else ()
+    return [each.message for each in alike][:MAX_TOLD]
 
 
 def losses(
@@ -98,7 +110,8 @@ def losses(
         placed: the node that a plan has found for each task, or "".
         left_out: the services that a deployment's files no longer have.
     """
-    if old is None and not (new.spec.task_template.mounts or left_out or is_guarded(new.spec.labels)):
+    may_return = old is None and (is_guarded(new.spec.labels) or is_safe(view, stack_in(new.spec.labels)))
+    if old is None and not (new.spec.task_template.mounts or left_out or may_return):
         return []  # it names no data, and takes no other service's place
     nodes, start = DataNodes(view, old, new), f"service {new.spec.name} would start "
     by_node = (
@@ -111,6 +124,8 @@ def losses(
     every = [Loss(level, start + text) for level, texts in by_node for text in texts]
     if old is None:
         every += _renamed(view, new, left_out)
+        if may_return and (former := predecessor(view, new.spec)):
+            every += _Paths(view, DataNodes(view, former, new), former, new).losses()
     elif old.spec != new.spec:
         every += (*_Paths(view, nodes, old, new).losses(), *_anonymous(view, old, new))
     every = [each for each in every if each.at_stake is None or not each.at_stake.issubset(vacant)]
@@ -142,6 +157,7 @@ class _Paths:
 
     def __init__(self, view: View, nodes: DataNodes, old: Service, new: Service) -> None:
         self._nodes, self._old, self._new, self._name = nodes, old.spec, new.spec, new.spec.name
+        self._view, self._is_removed = view, view.get(Service, old.id) is None
         self._before, self._after = _by_path(old.spec), _by_path(new.spec)
         self._sources: dict[str, list[str]] = {}
         for name, mount in (*nodes.before.items(), *nodes.after.items()):
@@ -167,7 +183,7 @@ class _Paths:
     def losses(self) -> Iterator[Loss]:
         """Yield the data that is no longer at its path, or hidden there."""
         for path, mount in self._before.items():
-            if mount.source:
+            if mount.source and not self._is_gone(mount):
                 for loss in self._displaced(path, mount):
                     yield loss._replace(at_stake=self._on_nodes(mount, [path]))
                 yield from self._hidden(path, mount)
@@ -175,6 +191,11 @@ class _Paths:
         for name in () if is_guarded(self._new.labels) else sorted(self._unnamed - known):
             text = f"only {GUARD.label} gives its tasks that volume. Keep the label, or mount the volume"
             yield self._without(Level.WARNED, f"in volume {name} on {self._nodes.where(name)}: {text}")
+
+    def _is_gone(self, mount: Mount) -> bool:
+        """Return whether the service was removed, and has left no data of this mount."""
+        is_claimed = any(name in self._nodes.used for name in self._names(mount))
+        return self._is_removed and not (is_claimed or self._is_filled(mount))
 
     def _names(self, mount: Mount) -> list[str]:
         """Return a mount's volumes, or its folder."""
@@ -236,11 +257,11 @@ class _Paths:
                 of_project = is_folder and now.source.startswith(f"{stack_in(self._new.labels)}_bind.")
                 level = Level.DEPLOY if of_project else Level.EMPTY if filled else Level.WARNED
                 empty = next(each for each in self._names(now) if not nodes.has_content(each))
-                how = "" if is_folder else _how_to_name(now, mount.source)
+                how = "" if is_folder else how_to_name(self._new, now, mount.source)
                 text = f"its data is in {data}. Keep that name{how}, or fill the new volume first"
                 if not is_folder and is_local(now):
-                    node = nodes.where(name).partition(", ")[0]
-                    text += f": `shoal volume export {name} | shoal volume import {empty} --node {node}`"
+                    copy = copy_command(name, empty, now, nodes.where(name).split(", "))
+                    text += f": {while_stopped(self._view, self._old, mount, copy)}"
                 start = f"service {self._name} would start on an empty volume {empty} at {now.target}"
                 yield Loss(level, f"{start}: {text}")
             elif not self._is_filled(now) and is_guarded(self._new.labels):
@@ -296,15 +317,6 @@ class _Paths:
 
     def _without(self, level: Level, text: str) -> Loss:
         return Loss(level, f"service {self._name} would start without the data that it has {text}")
-
-
-def _how_to_name(mount: Mount, name: str) -> str:
-    """Say what gives a mount's volume this name, if the mount tells the volume's key in a Compose file."""
-    stack = stack_in(mount.volume_options.labels) if mount.volume_options else ""
-    key = mount.source.removeprefix(f"{stack}_")
-    if not stack or key == mount.source or "." in key:
-        return ""
-    return f" (write `name: {json.dumps(name)}` under `volumes.{key}`)"
 
 
 def _other_drivers(nodes: DataNodes, old: Service | None, new: Service) -> Iterator[str]:
@@ -374,8 +386,7 @@ def _renamed(view: View, new: Service, left_out: Collection[Service]) -> Iterato
             yield Loss(
                 Level.WARNED,
                 f"service {name} would start without the data of service {former}, if it takes its place: "
-                f"volume {source} on {where} is named after that. Keep the service's name, or mount that "
-                "volume by its name",
+                f"volume {source} on {where} is named after that. {how_to_keep_name(view, stack, former)}",
                 frozenset(each for each in paths if each.source == source) or None,
             )
 

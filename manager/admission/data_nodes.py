@@ -52,7 +52,7 @@ class DataNodes:
         self.used: dict[str, set[str]] = {}
         """The service has written these volumes and folders on these nodes, whatever they report yet."""
         for claim in view.claims_of(new.spec.name) if old is not None else ():
-            if holds(view, claim) and is_used(view, claim):
+            if holds(view, claim) and (is_used(view, claim) or not view.by_name(Service, claim.service_name)):
                 self.used.setdefault(claim.source, set()).add(claim.node_id)
         for task in (each for each in self._tasks if each.running):
             for data in (each for each in data_of(task) if each.written and each.is_local):

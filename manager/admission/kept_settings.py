@@ -14,8 +14,8 @@ from cluster.extensions.http import HOST
 from cluster.extensions.readiness import PORTS, published_targets, routed_ports
 from cluster.extensions.registry import option_of
 from cluster.extensions.storage.writable_configs import PRIVATE, SEED
-from cluster.objects import Network
-from cluster.spec import ContainerSpec, Mount, ServiceSpec
+from cluster.objects import Config, Network, Secret
+from cluster.spec import ContainerSpec, FileTarget, Mount, ServiceSpec
 from cluster.states import RestartCondition
 from cluster.validation.base_domain import VARIABLE
 from cluster.values.stack_label import EXPOSE, REVISION, SEEN, SHARES
@@ -27,6 +27,8 @@ from manager.store import View
 
 _BOUND_FILE = re.compile(rf".+[_.][0-9a-f]{{{len(short_hash(''))}}}")
 """`shoal deploy` gives such a name to the config or secret that holds a bound file."""
+_DOCKERS_MODE = 0o444
+"""`stack deploy` sends this mode for a secret or config whose reference names none."""
 
 
 def with_bookkeeping(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
@@ -62,7 +64,8 @@ def with_project_settings(
     """Return a spec of `stack deploy` with what only `shoal deploy` makes of a file, and the warnings."""
     if spec.task_template.container_spec is None:
         return spec, []
-    spec, paths = _with_project_files(_with_named_volumes(spec, stored), stored)
+    spec, private_files = _with_file_modes(spec, stored)
+    spec, paths = _with_project_files(view, _with_named_volumes(spec, stored), stored)
     spec, aliases = _with_aliases(view, spec, stored)
     policy = stored.task_template.restart_policy
     if spec.task_template.restart_policy is None and policy and policy.condition == RestartCondition.NONE:
@@ -74,7 +77,11 @@ def with_project_settings(
     spec = with_open_labels(spec, {label: labels[label] for label in derived if label in labels})
     return spec, [
         f"service {spec.name} keeps {what} {', '.join(names)}: only `shoal deploy` changes them"
-        for what, names in (("the project's deployed files at", paths), ("the network aliases", aliases))
+        for what, names in (
+            ("the project's deployed files at", paths),
+            ("the network aliases", aliases),
+            ("the mode and owner of", private_files),
+        )
         if names
     ]
 
@@ -94,7 +101,37 @@ def _with_named_volumes(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
     return _with_container(spec, replace(_container(spec), mounts=mounts)) if mounts else spec
 
 
-def _with_project_files(spec: ServiceSpec, stored: ServiceSpec) -> tuple[ServiceSpec, list[str]]:
+def _with_file_modes(spec: ServiceSpec, stored: ServiceSpec) -> tuple[ServiceSpec, list[str]]:
+    """Keep the modes and owners of secrets' and configs' files. Also return the private ones."""
+    new, old = _container(spec), _container(stored)
+    deployed = {(each.secret_name, each.file.name): each.file for each in old.secrets or () if each.file}
+    deployed |= {(each.config_name, each.file.name): each.file for each in old.configs or () if each.file}
+    private = []
+
+    def kept(name: str, sent: FileTarget | None) -> FileTarget | None:
+        if sent is None or sent.mode != _DOCKERS_MODE or (file := deployed.get((name, sent.name))) is None:
+            return sent
+        if file.mode & 0o004:
+            return replace(sent, mode=file.mode)
+        private.append(name)
+        unset = ("", "0")
+        return replace(
+            file,
+            uid=file.uid if sent.uid in unset else sent.uid,
+            gid=file.gid if sent.gid in unset else sent.gid,
+        )
+
+    container = replace(
+        new,
+        secrets=new.secrets
+        and [replace(each, file=kept(each.secret_name, each.file)) for each in new.secrets],
+        configs=new.configs
+        and [replace(each, file=kept(each.config_name, each.file)) for each in new.configs],
+    )
+    return _with_container(spec, container), sorted(set(private))
+
+
+def _with_project_files(view: View, spec: ServiceSpec, stored: ServiceSpec) -> tuple[ServiceSpec, list[str]]:
     """Replace each bind of a project's path by its deployed volume and files. Also return those targets."""
     new, old = _container(spec), _container(stored)
     sent = {PurePosixPath(mount.target): mount for mount in new.mounts or ()}
@@ -116,6 +153,9 @@ def _with_project_files(spec: ServiceSpec, stored: ServiceSpec) -> tuple[Service
     secrets = [
         each for each in old.secrets or () if each.file and is_bound_file(each.secret_name, each.file.name)
     ]
+    # The files of a service that returns may have been removed with its stack.
+    configs = [each for each in configs if view.get(Config, each.config_id)]
+    secrets = [each for each in secrets if view.get(Secret, each.secret_id)]
     deployed = {mount_of(config.file.name) for config in configs if config.file}
     deployed |= {mount_of(secret.file.name) for secret in secrets if secret.file}
     deployed |= {PurePosixPath(mount.target) for mount in old.mounts or () if _is_bound_folder(mount)}

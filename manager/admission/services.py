@@ -103,7 +103,7 @@ _VALIDATORS: tuple[tuple[Origin, Validator], ...] = (
     # A rollback does not follow the update's order, and a rotation has not chosen it.
     (Origin.USER, lambda tx, old, new: check_room(tx, old, new) if old else None),
 )
-"""Each validator stands with the origins that it judges. The first refusal is the answer."""
+"""Each validator stands with the origins that it judges."""
 _BY_ORIGIN = {origin: [each for origins, each in _VALIDATORS if origin in origins] for origin in Origin}
 
 
@@ -155,7 +155,7 @@ def admit(
     else:
         new = old if origin is Origin.USER and unchanged(old, spec) else respecified(tx, old, spec, now)
     if changed := new is not old:
-        _validate(tx, old, new, origin)
+        _validate(tx, old, new, origin, gathers=with_stack)
     if changed and origin in _MANUAL:
         warnings += check_writers(tx, old, new, with_stack=with_stack)
         warnings += (". ".join(each) for each in inner_volumes(tx, new))
@@ -190,13 +190,20 @@ def admit(
     )
 
 
-def _validate(tx: Transaction, old: Service | None, new: Service, origin: Origin) -> None:
+def _validate(tx: Transaction, old: Service | None, new: Service, origin: Origin, *, gathers: bool) -> None:
+    """Raise the first refusal. If it `gathers`, as for a deployment, its message has the others too."""
+    errors: list[ShoalError] = []
     for validator in _BY_ORIGIN[origin]:
         try:
             validator(tx, old, new)
-        except ShoalError:
+        except ShoalError as error:
             if origin in _MANUAL or old is None or _passes(validator, tx, old):
-                raise
+                if not gathers:
+                    raise
+                errors.append(error)
+    if errors:
+        errors[0].args = ("\n".join(dict.fromkeys(map(str, errors))),)
+        raise errors[0]
 
 
 def _passes(validator: Validator, tx: Transaction, stored: Service) -> bool:

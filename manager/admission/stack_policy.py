@@ -8,8 +8,9 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from cluster.errors import InvalidArgument
+from cluster.errors import InvalidArgument, ShoalError
 from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
+from cluster.extensions.depends_on import LABEL as DEPENDS_ON
 from cluster.extensions.registry import extension_of
 from cluster.extensions.storage.data import GUARD
 from cluster.extensions.task_ends import HEALTH_ACTION
@@ -21,6 +22,7 @@ from cluster.values.stack_label import OVERLAPS, STACK
 from manager.admission.host_names import named
 from manager.admission.kept_settings import with_bookkeeping, with_options, with_project_settings
 from manager.admission.mutators import checked_and_mutated
+from manager.admission.predecessors import predecessor
 from manager.admission.safe_defaults import (
     DEFAULT_LABELS,
     answering,
@@ -30,8 +32,10 @@ from manager.admission.safe_defaults import (
     with_safe_defaults,
     with_service_defaults,
 )
+from manager.allocator import check_routes
 from manager.data.overlap import may_overlap, with_overlap
 from manager.orchestrator.jobs.job import is_job
+from manager.rbac.scoped import sees
 from manager.stacks.defaults import has_defaults
 from manager.stacks.records import is_safe
 from manager.store import View
@@ -59,6 +63,8 @@ def with_policy(
             spec = replace(spec, mode=old.spec.mode)
         if not from_shoal:
             spec, warnings = _with_unread_settings(view, spec, old.spec)
+    elif old is None and not (from_shoal or has_defaults(sent)) and (former := predecessor(view, spec)):
+        spec, warnings = _with_former_settings(view, spec, former)
     return _with_defaults(view, named(view, spec, old), old), warnings
 
 
@@ -94,6 +100,38 @@ def _with_defaults(view: View, spec: ServiceSpec, old: Service | None) -> Servic
     if OVERLAPS in old_labels and may_overlap(spec, has_clients=called or takes_traffic(spec)):
         return with_overlap(view, safe, stored(safe), old)
     return safe
+
+
+def _with_former_settings(view: View, spec: ServiceSpec, former: Service) -> tuple[ServiceSpec, list[str]]:
+    """Return a returning service's spec with what an update would have kept, and the warnings.
+
+    An option that no longer fits is dropped, as there is no service from which a user could remove it.
+    """
+    if not sees(view, former):  # the write will be forbidden
+        return spec, []
+    spec, warnings = with_project_settings(view, with_bookkeeping(spec, former.spec), former.spec)
+    options: dict[object, dict[str, str]] = {}
+    for label in with_options(spec, former.spec)[1]:
+        if label != DEPENDS_ON:  # docker may not bring back what it waits for, or not as a job
+            options.setdefault(extension_of(label), {})[label] = (former.spec.labels or {})[label]
+    outcomes: dict[object, str] = {}
+    for extension in (*options, *options):  # twice, as an option may need a later one
+        candidate, _ = with_options(spec, replace(former.spec, labels=options[extension]))
+        candidate = with_open_labels(candidate, options[extension])
+        if candidate == spec:
+            continue
+        try:
+            check_routes(view, checked_and_mutated(view, None, candidate), former.id)
+        except ShoalError as error:
+            outcomes[extension] = (
+                f"service {spec.name} does not get {', '.join(options[extension])} back: {error}"
+            )
+        else:
+            spec = candidate
+            outcomes[extension] = (
+                f"service {spec.name} gets {', '.join(options[extension])} back, as its stack is safe"
+            )
+    return spec, [*warnings, *outcomes.values()]
 
 
 def _with_unread_settings(

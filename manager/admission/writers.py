@@ -40,17 +40,26 @@ def check_writers(tx: Transaction, old: Service | None, new: Service, *, with_st
     contested: dict[str, tuple[Service, list[Data]]] = {}
     for each, other in _rivals(view, old, new, with_stack):
         contested.setdefault(other.id, (other, []))[1].append(each)
+    rivals: list[str] = []
+    refused: list[Data] = []
+    all_of_stack = True
     for other, data in contested.values():
         same_stack = stack_in(labels) == stack_in(other.spec.labels)
         if same_stack and with_stack:
             continue
         name = f"service {other.spec.name}" if tx.get(Service, other.id) else "a service of another stack"
-        advice = _advice(new, data, same_stack)
-        text = f"service {new.spec.name} would write {named(data)} beside {name}. {advice}"
+        rival = f"{named(data)} beside {name}"
         if guarded or is_guarded(other.spec.labels):
-            raise Conflict(text if with_stack or not same_stack else text + _docker_advice(new.spec, data))
-        if not (same_stack and stack_in(labels)) or is_twin(new.spec, other.spec):
-            warnings.append(text)
+            rivals.append(rival)
+            refused += data
+            all_of_stack &= same_stack
+        elif not (same_stack and stack_in(labels)) or is_twin(new.spec, other.spec):
+            warnings.append(f"service {new.spec.name} would write {rival}. {_advice(new, data, same_stack)}")
+    if refused:
+        advice = _advice(new, refused, all_of_stack) + (
+            _docker_advice(new.spec, refused) if all_of_stack else ""
+        )
+        raise Conflict(f"service {new.spec.name} would write {', and '.join(rivals)}. {advice}")
     if guarded and old is not None:
         told = sharing_warnings(view, old.id, old.spec)
         warnings += [each for each in sharing_warnings(view, new.id, new.spec) if each not in told]

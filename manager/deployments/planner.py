@@ -1,6 +1,7 @@
 """The planner turns a wanted stack into steps, and tries each on a copy of the state as the caller."""
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
@@ -17,6 +18,7 @@ from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
 from manager.admission.host_names import named
 from manager.admission.kept_settings import with_project_settings
+from manager.admission.predecessors import predecessor
 from manager.admission.safe_defaults import answering
 from manager.deployments import service_drafts
 from manager.deployments.changes import service_changes
@@ -55,6 +57,8 @@ class Planner:
         self.view = self._before = view
         self.steps: list[DeploymentStep] = []
         self.refusals: list[Refusal] = []
+        self.refused_services: list[Service] = []
+        """These are not in `view`, but their data is judged too, so that one refusal names everything."""
         self.warnings: list[str] = []
         self._context, self._caller, self._wanted, self._earlier = context, caller, wanted, earlier
         self._stack = context.deployment.stack
@@ -158,7 +162,7 @@ class Planner:
 
     def _with_project_settings(self, spec: ServiceSpec) -> ServiceSpec:
         """Return a spec of `stack deploy` with what `shoal deploy` has made of the same file."""
-        if (old := self._present.get(spec.name)) is not None:
+        if (old := predecessor(self.view, spec)) is not None:
             spec, warnings = with_project_settings(self.view, spec, old.spec)
             self.warnings += warnings
         return spec
@@ -176,7 +180,7 @@ class Planner:
         """Draft a step and apply it, or note why it is refused."""
         yield
         tx, deployment = Transaction(self.view), self._context.deployment
-        seen = scoped(tx, self._caller)
+        seen, step = scoped(tx, self._caller), None
         try:
             step = replace(draft(seen), deployment_id=deployment.id, stack=self._stack, **fields)
             if step.action is StepAction.KEEP and step.object_kind is not StepKind.SERVICE:
@@ -200,10 +204,21 @@ class Planner:
             self.refusals.append(
                 Refusal(kind=kind, name=name, message=str(error), code=error.error_code, cause=cause)
             )
+            if step is not None and step.service is not None:
+                self._note_refused(step.object_id, step.service)
             return
         self.steps.append(step)
         if tx.touched:
             self.view, _ = tx.commit(self.view.index + 1, self._context.now)
+
+    def _note_refused(self, service_id: str, spec: ServiceSpec) -> None:
+        """Note a refused service, but not for a caller who may not write it, and so not learn of its data."""
+        tx, old = Transaction(self.view), self.view.get(Service, service_id)
+        service = replace(old, spec=spec) if old else Service(id=service_id, spec=spec)
+        with suppress(ShoalError):
+            (tx.update if old else tx.create)(service)
+            check_changes(tx, self._caller)
+            self.refused_services.append(service)
 
     def _payloads(self, stage: Stage, is_due: Callable[[StepKind, str, bool], bool]) -> Iterator[None]:
         """Plan the secrets and configs that have no step yet, and are due."""
@@ -243,6 +258,16 @@ class Planner:
                     "service", member.name, removal, stage=stage, gate=True, waits=member.waits
                 )
                 old, fields = None, {**fields, "one_way": True}
+            elif old and not member.migration and mode_word(member.wanted.spec) != mode_word(old.spec):
+                # The update is refused. The plan goes on as after the advised removal, to find what else is.
+                update = partial(service_drafts.draft, context=context, member=member, old=old)
+                removal = partial(service_drafts.draft_removal, context=context, old=old, replaced=False)
+                refused_before = len(self.refusals)
+                yield from self._add("service", member.name, update, **fields)
+                if len(self.refusals) == refused_before:  # it keeps the form that its file has
+                    continue
+                yield from self._add("service", member.name, removal, stage=stage)
+                old = None
             draft = partial(
                 service_drafts.draft, context=context, member=member, old=old, answered=self._answered
             )

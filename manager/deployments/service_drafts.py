@@ -184,7 +184,8 @@ def _stored(tx: Transaction, old: Service | None, spec: ServiceSpec) -> ServiceS
     if mode_word(spec) != mode_word(old.spec):
         raise NotImplementedHere(
             f"service mode change is not allowed: {spec.name} is {mode_word(old.spec)}, and would be "
-            f"{mode_word(spec)}. Remove it first with `shoal service rm {spec.name}`, or give it another name"
+            f"{mode_word(spec)}. Remove it first with `shoal service rm {spec.name}`, or give it another "
+            "name. It is down from its removal on, so correct whatever else is refused before that"
         )
     return checked_and_mutated(with_references(tx, old), old, spec)
 

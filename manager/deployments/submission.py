@@ -22,7 +22,7 @@ from cluster.seams import SECOND, Clock, Random
 from cluster.spec import Placement, ServiceSpec
 from cluster.system.turns import Pace
 from cluster.volumes.empty_volumes import FLAG
-from manager.admission.data_loss import Level
+from manager.admission.data_loss import Level, rename_warnings
 from manager.data.upgrades import interruption_warnings, steps_setting_up, upgrading_task
 from manager.deployments import expiry
 from manager.deployments.context import Context
@@ -142,13 +142,18 @@ def _planned(
     whole_stack = wanted.prune or not (wanted.partial or wanted.as_docker or wanted.backup)
     left_out = [each for each in present if whole_stack and each.spec.name not in in_files]
     judged = () if wanted.backup else written
-    losses = planned_losses(view, planner.view, judged, left_out, vacant)
+    refused = () if wanted.backup else planner.refused_services
+    losses = planned_losses(view, planner.view, judged, left_out, vacant, refused)
     # `shoal deploy` finds a plain stack's lesser losses in the simulation, which a refused plan does not get.
     lacks_simulation = bool(planner.refusals) and not (wanted.as_docker or restores)
     least = Level.DEPLOY if lacks_simulation else Level.EMPTY
     empty = [each for level, each in losses if level >= least]
     told = [each.message for level, each in losses if level < least]
     told += (*unmounted(planner.view, left_out), *planner.warnings)
+    if deployment.safe and wanted.as_docker and not whole_stack:
+        staying = [each for each in present if each.spec.name not in in_files]
+        added = (planner.view.get(Service, id) for id in judged if view.get(Service, id) is None)
+        told += (text for new in filter(None, added) for text in rename_warnings(view, new, staying))
     steps, refusals = with_earlier_images(view, stack, planner.steps), planner.refusals
     told += downgrade_warnings(view, deployment, steps)
     told += [] if wanted.backup else interruption_warnings(view, steps)
@@ -168,7 +173,7 @@ def _planned(
         left_out,
         point_lines,
         list(_obstacles(view, stack, wanted)),
-        at_stake=paths_at_stake(view, planner.view, judged, left_out) if losses else frozenset(),
+        at_stake=paths_at_stake(view, planner.view, judged, left_out, refused) if losses else frozenset(),
         vacant=vacant,
     )
 

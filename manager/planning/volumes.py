@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator
 from itertools import filterfalse
 
 from cluster import earlier_messages
+from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, ReplicatedVolume, Service, Task, Volume
 from cluster.protocol.diagnosis import DataPath
 from cluster.spec import TaskSpec
@@ -30,10 +31,14 @@ def planned_losses(
     ids: Collection[str],
     left_out: Collection[Service] = (),
     vacant: Collection[DataPath] = (),
+    refused: Collection[Service] = (),
 ) -> list[tuple[Level, Refused]]:
-    """Return the data that these services would go without. `left_out` are no longer in the files."""
+    """Return the data that these services would go without. `left_out` are no longer in the files.
+
+    The `refused` services are judged too, although `after` lacks their new specs.
+    """
     planned = []
-    for new in filter(None, (after.get(Service, id) for id in ids)):
+    for new in (*filter(None, (after.get(Service, id) for id in ids)), *refused):
         placed = [task.node_id for task in after.tasks_of_service(new.id) if not task.desired_state.stops]
         for each in losses(before, before.get(Service, new.id), new, placed, left_out, vacant):
             planned.append((each.level, Refused("service", new.spec.name, each.message)))
@@ -41,10 +46,14 @@ def planned_losses(
 
 
 def paths_at_stake(
-    before: View, after: View, ids: Collection[str], left_out: Collection[Service] = ()
+    before: View,
+    after: View,
+    ids: Collection[str],
+    left_out: Collection[Service] = (),
+    refused: Collection[Service] = (),
 ) -> frozenset[DataPath]:
     """Return the paths that decide whether these services would go without any data."""
-    services = filter(None, (after.get(Service, id) for id in ids))
+    services = (*filter(None, (after.get(Service, id) for id in ids)), *refused)
     return at_stake(
         [each for new in services for each in losses(before, before.get(Service, new.id), new, (), left_out)]
     )
@@ -102,7 +111,7 @@ def left_over(before: View, after: View, ids: Collection[str]) -> Iterator[str]:
             if (stack := node.description.volume_stacks.get(name, by_name)) and stack in stacks:
                 by_node.setdefault(stack, {})[name] = hostname(before, node.id)
     services = (*before.all(Service), *after.all(Service)) if by_node else ()
-    mounted = {each for service in services for each in _patterns(service)}
+    mounted = {each for service in services for each in _patterns(before, service)}
     for stack, places in sorted(by_node.items()):
         left = [name for name in sorted(places) if not any(re.fullmatch(each, name) for each in mounted)]
         if left:
@@ -114,8 +123,13 @@ def left_over(before: View, after: View, ids: Collection[str]) -> Iterator[str]:
             )
 
 
-def _patterns(service: Service) -> Iterator[str]:
-    """Yield a regular expression for the names that each of a service's mounts may have."""
+def _patterns(view: View, service: Service) -> Iterator[str]:
+    """Yield regular expressions for the names of a service's volumes, also those that its nodes name."""
+    if is_guarded(service.spec.labels):
+        own = (claim.source for claim in view.claims_of(service.spec.name))
+        yield from (re.escape(name) for name in own if name.startswith(f"{service.spec.name}."))
+    for task in view.tasks_of_service(service.id):
+        yield from map(re.escape, task.status.container.image_volumes if task.status.container else ())
     for mount in service.spec.task_template.mounts:
         parts = re.split(r"\{\{[^{}]*\}\}", mount.source)
         yield re.escape(parts[0]) + (f".*{re.escape(parts[-1])}" if len(parts) > 1 else "")

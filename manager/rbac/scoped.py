@@ -8,7 +8,7 @@ from cluster.rbac import Caller
 from cluster.spec import ServiceSpec
 from manager.rbac.claims import check_prefix
 from manager.rbac.visible import may_see, uses
-from manager.store import Transaction
+from manager.store import Transaction, View
 from manager.store.tables import Table
 
 T = TypeVar("T", bound=StoreObject)
@@ -90,6 +90,11 @@ def scoped(tx: Transaction, caller: Caller) -> Transaction:
 def with_references(tx: Transaction, service: Service) -> Transaction:
     """Return the transaction in which what an administrator has given this service can be seen, too."""
     return _Scoped(tx.whole, tx.caller, service.spec) if isinstance(tx, _Scoped) else tx
+
+
+def sees(view: View, obj: StoreObject) -> bool:
+    """Return whether a view's reader may see an object that is not stored, such as a removed service."""
+    return not isinstance(view, _Scoped) or view._sees(obj)
 
 
 def unscoped(tx: Transaction) -> Transaction:

@@ -10,6 +10,7 @@ from posixpath import normpath
 from msgspec.structs import replace
 
 from cluster.engine_json import Json
+from cluster.extensions.storage.data import is_guarded
 from cluster.rbac import STACK
 from cluster.volumes.backup import DATA_MISSING, Held, OtherData, Survey, VolumeSource
 from cluster.volumes.replicated import DRIVER
@@ -86,7 +87,7 @@ def mounts_left_out(service: Json) -> Iterator[Missing]:
             what, reason = f"bind mount {source}", _NO_BINDS
         elif kind == "cluster":
             what, reason = f"cluster volume {source}", "backups have no cluster volumes"
-        elif kind == "volume" and not source:
+        elif kind == "volume" and not source and not is_guarded(spec.get("Labels")):  # else nodes name it
             what, reason = "anonymous volume", _NAMED_ONLY
         else:
             continue

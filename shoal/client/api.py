@@ -5,6 +5,7 @@ What only some calls need is imported by them, so that scripts and lists start q
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from copy import deepcopy
 from datetime import datetime
 from itertools import groupby
@@ -81,6 +82,17 @@ class Client:
         )
         """Its `get`, `post` and `delete` reach every other route of the API."""
         self._streams: WeakSet[Stream[Any]] = WeakSet()
+        self._serves_command = engine is not None
+
+    @contextmanager
+    def _advising(self, override: str = "pass allow_empty_volumes=True") -> Iterator[None]:
+        """Have a refusal name the library's `override` in place of the command line's flag."""
+        try:
+            yield
+        except ShoalError as error:
+            if empty_volumes.FLAG in error.overrides and not self._serves_command:
+                error.args = (str(error).replace(f"say {empty_volumes.FLAG}", override),)
+            raise
 
     def __enter__(self) -> Self:
         return self
@@ -161,7 +173,8 @@ class Client:
             from shoal.client.pinning import pin_in_place
 
             pin_in_place(self.engine, spec["TaskTemplate"], auth)
-        return write_service(self.engine, path, spec, auth, empty, query)
+        with self._advising():
+            return write_service(self.engine, path, spec, auth, empty, query)
 
     def scale_service(
         self, service: str | Service, replicas: int, *, allow_empty_volumes: bool = False
@@ -234,7 +247,8 @@ class Client:
 
         Returns at once, and the cluster carries it out. Raises Conflict during another deployment.
         """
-        return self._releases(name).deploy(wanted, resolve_image, registry_auth)
+        with self._advising('add "AllowEmptyVolumes": True to the wanted stack'):
+            return self._releases(name).deploy(wanted, resolve_image, registry_auth)
 
     def plan_rollback(self, name: str, release: int | None = None) -> Plan:
         """Return what `roll_back_stack` would do."""
@@ -244,7 +258,8 @@ class Client:
         self, name: str, release: int | None = None, *, allow_empty_volumes: bool = False
     ) -> Release:
         """Start to return a stack to a release, by default the last good one. Returns at once."""
-        return self._releases(name).roll_back(release, allow_empty_volumes)
+        with self._advising():
+            return self._releases(name).roll_back(release, allow_empty_volumes)
 
     def releases(self, name: str) -> list[Release]:
         """Return a stack's releases without their steps, the newest first."""

@@ -25,9 +25,17 @@ def advised_command(printed: str, words: str = "") -> str:
 def write_advised_yaml(printed: str, file: Path, words: str = "") -> None:
     """Merge each piece of YAML that has these words into the file, at the place that the advice names."""
     printed = re.sub(r"in the Compose file, directly under service ([\w-]+)", r"under `services.\1`", printed)
+    document = yaml.safe_load(file.read_text())
+
+    def volume_at(match: re.Match[str]) -> str:
+        mounts = (each.split(":") for each in document["services"][match[1]]["volumes"])
+        return next(f"`volumes.{parts[0]}`" for parts in mounts if parts[1:2] == [match[2]])
+
+    printed = re.sub(
+        r"the top-level volume that `services\.([\w-]+)` mounts at ([^\s)]+)", volume_at, printed
+    )
     pieces = [(text, place) for text, place in dict.fromkeys(_YAML.findall(printed)) if words in text]
     assert pieces, f"no YAML with its place is advised in: {printed}"
-    document = yaml.safe_load(file.read_text())
     for text, place in pieces:
         addition = yaml.safe_load(text)
         for key in reversed(place.split(".") if place else []):

@@ -32,7 +32,9 @@ from manager.api.pacing import list_answer
 from manager.api.reads import state
 from manager.api.versions import check_templating
 from manager.stacks import earlier_clients
+from manager.stacks.records import is_safe
 from manager.store import ChangeTooLarge, Transaction, View
+from manager.store.tables import stack_of
 from manager.versions import kept_labels
 from manager.versions.payloads import (
     Outcome,
@@ -56,14 +58,17 @@ def _listed(payload: Secret | Config, filters: Filters) -> bool:
     )
 
 
-def _relabelled(old: _Payload, spec: SecretSpec | ConfigSpec) -> _Payload:
+def _relabelled(view: View, old: _Payload, spec: SecretSpec | ConfigSpec) -> _Payload:
     """The object with new labels. Data may be given again unchanged (as `stack deploy` does)."""
     check_values(spec)
     check_labels(spec.labels)
     same_name = not spec.name or spec.name == old.spec.name
     same_data = not spec.data or spec.data == old.spec.data
     if not same_name or not same_data:
-        raise InvalidArgument("only updates to Labels are allowed")
+        message = "only updates to Labels are allowed"
+        if same_name and is_safe(view, stack_of(old)):
+            message += f". To give the {old.kind} its new content, deploy with `shoal deploy`"
+        raise InvalidArgument(message)
     return replace(old, spec=replace(old.spec, labels=kept_labels(old.spec.labels, spec.labels)))
 
 
@@ -125,7 +130,7 @@ class Payloads(Generic[_Payload, _Spec]):
             if request.match_info["id"] == spec.name and earlier_clients.absorb(tx, spec):
                 return
             request.app[ACCESS].store.check_version(old := self._named(tx, request), index)
-            tx.update(_relabelled(old, spec))
+            tx.update(_relabelled(tx, old, spec))
 
         await writes(request).update_retrying(relabel)
         return web.Response()

@@ -3,7 +3,7 @@
 import base64
 import binascii
 import logging
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -121,13 +121,22 @@ async def create_service(request: web.Request) -> web.Response:
     spec = understood(await body(request, ServiceSpec), api_version(request))
     ((auth, told),) = await settled_logins(request, [("", spec, registry_auth(request))])
     id = new_id(access.rng)
-    warnings = await writes(request).update_retrying(lambda tx: created(request, tx, spec, id, auth))
+    warnings = await _write(request, lambda tx, vacant: created(request, tx, spec, id, auth, vacant))
     return answer({"ID": id, "Warnings": warnings + told or None}, status=201)
 
 
-def created(request: web.Request, tx: Transaction, spec: ServiceSpec, id: str, auth: str) -> list[str]:
+def created(
+    request: web.Request,
+    tx: Transaction,
+    spec: ServiceSpec,
+    id: str,
+    auth: str,
+    vacant: Collection[DataPath] = (),
+) -> list[str]:
     """Write a new service, and return the warnings. Raises ShoalError."""
-    service, warnings, _ = admitted(request, tx, named(tx, spec, request.app[ACCESS].rng), None, new_id=id)
+    service, warnings, _ = admitted(
+        request, tx, named(tx, spec, request.app[ACCESS].rng), None, new_id=id, vacant=vacant
+    )
     service = with_credential(service, service, auth)
     tx.create(replace(service, sent_objects=sent_objects(spec.task_template)))
     return warnings + login_warnings(service, None)
@@ -180,13 +189,19 @@ async def update_service(request: web.Request) -> web.Response:
         old = find_service(tx, request.match_info["id"])
         return updated(request, tx, spec, old, index, auth, origin, vacant) + told
 
+    return answer({"Warnings": await _write(request, update) or None})
+
+
+async def _write(
+    request: web.Request, write: Callable[[Transaction, Collection[DataPath]], list[str]]
+) -> list[str]:
+    """Write a service, and return the warnings. Before a loss of data is refused, the nodes are asked."""
     try:
-        warnings = await writes(request).update_retrying(update)
+        return await writes(request).update_retrying(lambda tx: write(tx, ()))
     except DataLoss as refusal:
         if not (vacant := await request.app[ACCESS].agents.vacant(refusal.at_stake)):
             raise
-        warnings = await writes(request).update_retrying(lambda tx: update(tx, vacant))
-    return answer({"Warnings": warnings or None})
+        return await writes(request).update_retrying(lambda tx: write(tx, vacant))
 
 
 def updated(

@@ -1,5 +1,7 @@
 """The step of a secret or config gives its name the wanted content. Services get that in their own steps."""
 
+import hashlib
+
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, NotFound
@@ -28,6 +30,7 @@ def draft(tx: Transaction, context: Context, spec: SecretSpec | ConfigSpec, stag
     if not is_template(spec.templating):  # None would keep what the old version has
         spec = replace(spec, templating=DriverConfig() if old and is_template(old.spec.templating) else None)
     step = _step(context, kind, spec.name, old, old.id if old and has_content(old, spec) else "", stage)
+    step = _with_hash(step, spec)
     if old is not None:
         step = replace(step, changes=_changes(old, spec))
         if not step.changes:
@@ -36,7 +39,8 @@ def draft(tx: Transaction, context: Context, spec: SecretSpec | ConfigSpec, stag
             step = replace(step, action=StepAction.UPDATE, old_labels=old.spec.labels or {})
         elif (earlier := tx.get(type(old), earlier_with(tx, old, spec))) and not _changes(earlier, spec):
             # A migration that has run with that version stays as it is.
-            return replace(_step(context, kind, spec.name, old, earlier.id, stage), changes=step.changes)
+            return_to = _step(context, kind, spec.name, old, earlier.id, stage)
+            return replace(_with_hash(return_to, spec), changes=step.changes)
     return replace(step, secret=spec) if isinstance(spec, SecretSpec) else replace(step, config=spec)
 
 
@@ -48,13 +52,22 @@ def _changes(old: Secret | Config, spec: SecretSpec | ConfigSpec) -> tuple[Field
 def draft_earlier(tx: Transaction, context: Context, earlier: DeploymentStep, stage: Stage) -> DeploymentStep:
     """Return the step that brings back the content of an earlier release's step. Raises NotFound."""
     cls = class_of(earlier.object_kind)
-    if tx.get(cls, earlier.object_id) is None:
+    old: Secret | Config | None = tx.by_name(cls, earlier.name)
+    wanted: Secret | Config | None = tx.get(cls, earlier.object_id)
+    if wanted is None and old and _with_hash(earlier, old.spec).content_hash == earlier.content_hash:
+        wanted = old
+    if wanted is None:
         raise NotFound(
             f"{cls.kind} {earlier.name} has had other content since, or was removed, and that release's is "
             "gone: deploy its files again"
         )
-    old: Secret | Config | None = tx.by_name(cls, earlier.name)
-    return _step(context, earlier.object_kind, earlier.name, old, earlier.object_id, stage)
+    return _with_hash(_step(context, earlier.object_kind, earlier.name, old, wanted.id, stage), wanted.spec)
+
+
+def _with_hash(step: DeploymentStep, spec: SecretSpec | ConfigSpec) -> DeploymentStep:
+    """Return the step with the hash of this content, salted with its object's id."""
+    content = f"{step.object_id} {is_template(spec.templating)} {spec.data}"
+    return replace(step, content_hash=hashlib.sha256(content.encode()).hexdigest())
 
 
 def _step(

@@ -223,8 +223,11 @@ def export(session: Session, name: str, file: str, set_aside: str | None, node: 
 @click.argument("file", default="-", type=click.Path())
 @flag("-f --force", "Go on although the volume's node is down; its machine must be off")
 @one("--node", "The node that gets the data, as a local volume")
+@one("--stack", "The stack that owns a new local volume, and deletes it with `stack rm --volumes`")
 @pass_session
-def import_(session: Session, name: str, file: str, force: bool, node: str | None = None) -> None:
+def import_(
+    session: Session, name: str, file: str, force: bool, node: str | None = None, stack: str | None = None
+) -> None:
     """Make the tar archive FILE the data of VOLUME (default: standard input).
 
     The archive may be compressed. The data of a volume that exists is set aside, and no task may use it
@@ -232,7 +235,8 @@ def import_(session: Session, name: str, file: str, force: bool, node: str | Non
     """
     node = _local_node(session, name, node)
     with archive_source(file) as source:
-        _tell_result(name, _post(session, name, "import", source, force=1 if force else None, node=node))
+        done = _post(session, name, "import", source, force=1 if force else None, node=node, stack=stack)
+        _tell_result(name, done)
 
 
 @volume.command()

@@ -15,6 +15,7 @@ from cluster.api.rules import ADMIN
 from cluster.cancellation import cancel_and_wait, whole
 from cluster.engine_json import Json
 from cluster.errors import InvalidArgument, ShoalError
+from cluster.values.stack_label import STACK
 from cluster.volumes import calls
 from cluster.volumes.catalog import LocalChange
 from cluster.volumes.replicated import Locate, Located, options
@@ -84,6 +85,7 @@ class _Handlers:
     @documented(
         Query("force", "Go on although the volume's node is down; its machine must be off", bool),
         Query("node", "The node that gets the data as a local volume"),
+        Query("stack", "A new local volume belongs to this stack, unless a service's mount says otherwise"),
         body="application/x-tar",
         returns=Json,
     )
@@ -94,11 +96,17 @@ class _Handlers:
         `SetAsideVolume` the name of the volume that has it now.
         """
         force, there = flag(request, "force"), await self._local_node(request)
+        stack = request.query.get("stack")
         if self._local is None or there is None:
+            if stack:
+                raise InvalidArgument(
+                    "only a local volume can be given to a stack: name its node with --node"
+                )
             return _answer(*await self._imported(request, Order("import", force=force)))
         change = LocalChange(name=request.match_info["name"], node_id=there.node_id, force=force)
         permit = await self._local.permit(change)
-        order = Order("write-local", labels=permit.labels, used_at=permit.used_at)
+        labels = {STACK: stack, **permit.labels} if stack else permit.labels
+        order = Order("write-local", labels=labels, used_at=permit.used_at)
         done, _ = await self._imported(request, order, there)
         await whole(self._local.follow(replace(change, used_at=permit.used_at)))
         return _answer(replace(done, set_aside=""), there, SetAsideVolume=done.set_aside)

@@ -1,0 +1,126 @@
+"""A service that was removed and comes back is judged against its predecessor, while that has left data."""
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.objects import Secret, Service
+from manager.removals.nodes import forget
+from shoal.client import Client, Conflict
+from tests.support.advice import advised_commands, write_advised_yaml
+from tests.unit.advice.shop import DB, FILE, deployed, edit, fill, refused, succeeds, write
+from tests.unit.deployments.command_line import Shell
+from tests.unit.deployments.test_library import script
+from tests.unit.deployments.test_stack_policy import DATA, advised_label, db
+from tests.unit.deployments.test_stack_policy import write as docker
+
+RENAMED = DB.replace("data:", "new:")
+WITH_SECRET = "db: {image: v1:1, volumes: ['data:/d'], secrets: [key]}", "secrets: {key: {file: key}}"
+
+
+@pytest.mark.parametrize("removal", ["service rm shop_db", "compose down"])
+async def test_a_renamed_volume_after_a_removal(shoal: Shell, removal: str) -> None:
+    await deployed(shoal, DB)
+    await fill(shoal, "host1", "shop_data")
+    await succeeds(shoal, removal)
+    await shoal.live.run(60)
+    assert (await docker(shoal.live, db(DATA | {"Source": "shop_new"})["Spec"]))[0] == 409
+    write(RENAMED)
+    edit("new: {}", "new: {name: shop_dev}")
+    refusal = await refused(shoal)
+    assert " stop " not in refusal.err
+    write_advised_yaml(refusal.err, FILE)
+    await deployed(shoal)
+    assert shoal.live.service("db").spec.task_template.mounts[0].source == "shop_data"
+
+
+async def test_data_that_is_gone_refuses_nothing(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    await succeeds(shoal, "service rm shop_db")
+    await shoal.live.store.update(lambda tx: forget(tx, "host1", ["shop_data"]))
+    await deployed(shoal, RENAMED)
+
+
+async def test_docker_gets_back_the_options_that_fit(shoal: Shell) -> None:
+    scaling = {"shoal.scale.min": "3", "shoal.scale.max": "4", "shoal.scale.connections": "5"}
+    await shoal.live.deploy(db(labels={"shoal.backup.dump": "dump", **scaling}), db(name="other"))
+    await succeeds(shoal, "service rm shop_db")
+    sent = db(labels={"shoal.scale.max": "2", "shoal.scale.connections": "5"})
+    _, answer = await docker(shoal.live, sent["Spec"])
+    assert "does not get shoal.scale.min back" in str(answer)
+    assert shoal.live.service("db").spec.labels["shoal.backup.dump"] == "dump"
+
+
+async def test_another_mode_is_refused_with_all_that_would_follow(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    await succeeds(shoal, "service create -d --no-resolve-image --name other -p 8080:80 v1:1")
+    write(RENAMED.replace("}", ", ports: ['8080:80'], deploy: {mode: global}}"))
+    refusal = await refused(shoal, code=2)
+    for obstacle in ("mode change", "port '8080'", "empty volume shop_new"):
+        assert obstacle in refusal.err
+    edit("8080", "8081")
+    write_advised_yaml(refusal.err, FILE)
+    await shoal.follow(refusal, "service rm")
+    await deployed(shoal)
+
+
+async def test_docker_renames_a_service_with_an_anonymous_volume(shoal: Shell) -> None:
+    await deployed(shoal, "db: {image: v1:1, volumes: [/d]}")
+    anonymous = {"Type": "volume", "Target": "/d"}
+    renamed = db(anonymous, name="pg")["Spec"]
+    _, answer = await docker(shoal.live, renamed)
+    assert advised_label(answer)
+    await succeeds(shoal, "service rm shop_db")
+    _, answer = await docker(shoal.live, renamed)
+    assert "name the service `db` again" in answer["message"]
+    assert "Nothing was changed" not in answer["message"]
+    assert (await docker(shoal.live, db(anonymous)["Spec"]))[0] == 201
+    assert shoal.live.service("db").spec.task_template.mounts[0].source.startswith("shop_db.d.")
+
+
+async def test_all_writers_stop_before_a_copy(shoal: Shell) -> None:
+    await deployed(shoal, f"{DB}, {DB.replace('db', 'tool')}")
+    edit("data:/d", "new:/d")
+    refusal = await refused(shoal)
+    assert advised_commands(refusal.err)[:2] == [
+        "shoal compose -p shop stop db tool",
+        "shoal volume export shop_data | shoal volume import shop_new --node host1 --stack shop",
+    ]
+    await shoal.follow(refusal, "stop")
+    await fill(shoal, "host1", "shop_data", "shop_new")
+    assert (await deployed(shoal)).keys() == {"db", "tool"}
+
+
+async def test_stack_deploy_keeps_the_mode_of_a_secret_s_file(shoal: Shell) -> None:
+    FILE.with_name("key").write_text("one")
+    FILE.with_name("key").chmod(0o600)
+    write(*WITH_SECRET)
+    await deployed(shoal)
+    before = shoal.live.service("db").spec
+    edit("name: shop", "")
+    await succeeds(shoal, "stack deploy --resolve-image never compose.yml shop")
+    assert shoal.live.service("db").spec == before
+
+
+@pytest.mark.parametrize(("content", "code"), [("b25l", 0), ("dHdv", 1)])
+async def test_a_rollback_knows_a_secret_that_was_made_anew(shoal: Shell, content: str, code: int) -> None:
+    FILE.with_name("key").write_text("one")
+    write(*WITH_SECRET)
+    await deployed(shoal)
+    secret = shoal.live.view.by_name(Secret, "shop_key")
+    await succeeds(shoal, "service rm shop_db")
+    await shoal.live.store.update(lambda tx: tx.delete(Secret, secret.id))
+    await shoal.live.api.put(Secret(id="anew", spec=replace(secret.spec, data=content)))
+    await refused(shoal, "rollback --yes --release 1", code)
+    assert shoal.live.view.count(Service) == 1 - code
+
+
+async def test_the_library_is_advised_its_own_override(shoal: Shell) -> None:
+    def run(client: Client) -> None:
+        with pytest.raises(Conflict, match="pass allow_empty_volumes=True"):
+            client.update_service("shop_db", lambda _: db()["Spec"], resolve_image=False)
+        with pytest.raises(Conflict, match='"AllowEmptyVolumes": True'):
+            client.deploy_stack("shop", {"Services": [db()]}, resolve_image=False)
+        client.deploy_stack("shop", {"Services": [db()], "AllowEmptyVolumes": True}, resolve_image=False)
+
+    await deployed(shoal, DB)
+    await script(shoal.live, run)
