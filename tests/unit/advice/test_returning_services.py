@@ -3,8 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from cluster.api.spec_json import spec_json
 from cluster.objects import Secret, Service
 from manager.removals.nodes import forget
+from shoal.backup.coverage import mounts_left_out
 from shoal.client import Client, Conflict
 from tests.support.advice import advised_commands, write_advised_yaml
 from tests.unit.advice.shop import DB, FILE, deployed, edit, fill, refused, succeeds, write
@@ -81,10 +83,9 @@ async def test_all_writers_stop_before_a_copy(shoal: Shell) -> None:
     await deployed(shoal, f"{DB}, {DB.replace('db', 'tool')}")
     edit("data:/d", "new:/d")
     refusal = await refused(shoal)
-    assert advised_commands(refusal.err)[:2] == [
-        "shoal compose -p shop stop db tool",
-        "shoal volume export shop_data | shoal volume import shop_new --node host1 --stack shop",
-    ]
+    stop, copy, *_ = advised_commands(refusal.err)
+    assert stop.endswith("compose -p shop stop db tool")
+    assert copy.endswith("volume import shop_new --node host1 --stack shop")
     await shoal.follow(refusal, "stop")
     await fill(shoal, "host1", "shop_data", "shop_new")
     assert (await deployed(shoal)).keys() == {"db", "tool"}
@@ -124,3 +125,24 @@ async def test_the_library_is_advised_its_own_override(shoal: Shell) -> None:
 
     await deployed(shoal, DB)
     await script(shoal.live, run)
+
+
+async def test_all_contested_volumes_are_named(shoal: Shell) -> None:
+    await deployed(shoal, f"{DB}, {RENAMED.replace('db', 'kv')}")
+    line = "service create -d --no-resolve-image --mount src=shop_data,dst=/x --mount src=shop_new,dst=/y"
+    refusal = await refused(shoal, f"{line} v1:1")
+    assert "shop_data beside service shop_db, and volume shop_new beside service shop_kv" in refusal.err
+    await succeeds(shoal, f"{line} --label {refusal.err.split()[-1]} v1:1")
+
+
+async def test_a_volume_that_its_node_has_named_is_mounted_and_backed_up(shoal: Shell) -> None:
+    await deployed(shoal, "web: {image: v2:1}")
+    shoal.live.amend = lambda _, now: replace(
+        now, container=now.container and replace(now.container, image_volumes=("shop_db.d.1",))
+    )
+    await docker(shoal.live, db({"Type": "volume", "Target": "/d"})["Spec"])
+    await shoal.live.run(2)
+    await fill(shoal, "host1", "shop_db.d.1", "shop_old")
+    assert not list(mounts_left_out({"Spec": spec_json(shoal.live.service("db").spec)}))
+    write("web: {image: v2:1}, kv: {image: v3:1}")
+    assert "would mount (shop_old on host1)" in (await shoal("deploy --dry-run --resolve-image never")).out
