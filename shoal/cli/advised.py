@@ -22,7 +22,7 @@ _CONNECTION_OPTIONS = {
     "tlskey": "--tlskey",
 }
 _CLUSTER = "shoal.cluster"
-_QUOTED = re.compile(r"(?<=`)shoal [^`]+(?=`)")
+QUOTED_COMMAND = re.compile(r"(?<=`)shoal [^`]+(?=`)")
 _OF_THE_CLUSTER = re.compile(
     r"shoal (-e \S+ )?(?P<verb>audit|backup|cancel|certificate|cluster (backup|health|finalize)|compose|cp"
     r"|config|deploy|env|exec|forward|history|ingress|logs|network|node|notify|plan|quota|releases?|rollback"
@@ -51,7 +51,7 @@ def connection_options() -> list[str]:
 
 def addressed(message: str) -> str:
     """Return a message whose commands have those options. A command that names a cluster stays as it is."""
-    return _QUOTED.sub(lambda quoted: " | ".join(map(_with_options, quoted[0].split(" | "))), message)
+    return QUOTED_COMMAND.sub(lambda quoted: " | ".join(map(_with_options, quoted[0].split(" | "))), message)
 
 
 def _with_options(command: str) -> str:

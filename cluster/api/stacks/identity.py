@@ -64,8 +64,8 @@ def judge(checkout: Checkout, purpose: Purpose, stack: Holding, others: Holdings
     name = stack.name
     naming = f"If you mean that stack, name it: `shoal compose -p {name} …`, or `--project-name {name}`"
     if foreign := _foreign(checkout, stack, others):
-        option = _environment_option(checkout)
-        moved = f"If this project has moved or was renamed, run `shoal deploy{option} {TAKE_OVER}` once"
+        options = f"{_environment_option(checkout)} {TAKE_OVER}"
+        moved = f"If this project has moved or was renamed, run `shoal deploy{options}` once"
         return Verdict(objections=[f"{foreign}. Nothing was done. {naming}. {moved}"])
     if purpose is not Purpose.READ_VALUES and stack.services:
         if stack.environment and not checkout.environment:

@@ -28,13 +28,11 @@ def check_writers(state: View, stack: str, present: Mapping[str, Service], backu
                 data = returning[source]
                 if not _collide(service, data, other, taken[source]):
                     continue
-                volume = (
-                    f"NAME{chosen}` for each volume" if data.kind is DataKind.FOLDER else f"{source}{chosen}`"
-                )
+                volume, scope = ("NAME", " for each volume") if data.kind is DataKind.FOLDER else (source, "")
                 message = (
                     f"the restore brings back service {name}, which writes {data}, and service "
                     f"{other.spec.name} has written that since the backup: both would write it. Keep today's "
-                    f"services and run `shoal restore volume {volume}, or first run "
+                    f"services and run `shoal restore volume {volume}{chosen}`{scope}, or first run "
                     f"`shoal service rm {other.spec.name}`"
                 )
                 has_guard = is_guarded(service.spec.labels) or is_guarded(other.spec.labels)

@@ -6,7 +6,7 @@ import time
 
 import click
 
-from shoal.cli.advised import addressed
+from shoal.cli.advised import QUOTED_COMMAND, addressed
 from shoal.cli.formats import json_option
 from shoal.cli.output import print_json, print_line
 from shoal.cli.problem_mark import problem_mark
@@ -112,7 +112,7 @@ def _print_sections(report: Json) -> None:
 
 def _wrapped(sentence: str, head: str) -> list[str]:
     """Break a sentence into lines, but no command in it: that must work when it is pasted."""
-    glued = re.sub(r"`shoal [^`]+`", lambda command: command[0].replace(" ", "\0"), sentence)
+    glued = QUOTED_COMMAND.sub(lambda command: command[0].replace(" ", "\0"), sentence)
     lines = textwrap.wrap(
         glued,
         _WIDTH,

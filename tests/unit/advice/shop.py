@@ -4,7 +4,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from cluster.objects import Node
+from cluster.objects import Node, Task
 from cluster.states import NodeState
 from tests.unit.deployments.command_line import Ended, Shell
 
@@ -72,3 +72,7 @@ async def add_node(shoal: Shell, name: str) -> None:
     model = shoal.live.view.get(Node, "host1")
     description = replace(model.description, hostname=name, local_volumes={})
     await shoal.live.api.put(Node(id=name, description=description, status=model.status))
+
+
+def nodes(shoal: Shell) -> list[str]:
+    return [task.node_id for task in shoal.live.view.all(Task) if task.running and task.service_id]

@@ -4,19 +4,15 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import Conflict
-from cluster.objects import Task, TaskStatus
+from cluster.objects import TaskStatus
 from cluster.states import NodeState, TaskState
 from cluster.volumes.catalog import LocalChange
 from manager.local_volumes.by_hand import permit
 from tests.support.advice import write_advised_yaml
-from tests.unit.advice.shop import DB, DEPLOY, FILE, deployed, fill, refused, running, set_state, write
+from tests.unit.advice.shop import DB, DEPLOY, FILE, deployed, fill, nodes, refused, running, set_state, write
 from tests.unit.deployments.command_line import Ended, Shell
 
 RUNS = {"db": {"v1:1"}}
-
-
-def nodes(shoal: Shell) -> list[str]:
-    return [task.node_id for task in shoal.live.view.all(Task) if task.running and task.service_id]
 
 
 async def test_a_renamed_volume_keeps_its_data(shoal: Shell) -> None:

@@ -28,13 +28,13 @@ from tests.unit.advice.shop import (
     describe,
     edit,
     fill,
+    nodes,
     refused,
     running,
     set_state,
     succeeds,
     write,
 )
-from tests.unit.advice.test_data_advice import nodes
 from tests.unit.deployments.command_line import Ended, Shell
 from worker.api.volumes import _Handlers
 

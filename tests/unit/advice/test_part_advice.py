@@ -17,7 +17,7 @@ from shoal.backup.restoring.dump_loader import DumpLoader, _Empty
 from shoal.backup.restoring.parts import restore_image
 from tests.support.advice import advised_command
 from tests.unit.advice.shop import describe, running, write
-from tests.unit.backup.test_dump_plan import backup
+from tests.unit.backup.dump_manifests import backup
 from tests.unit.cli.conftest import Run, engine, run  # noqa: F401 (fixtures)
 from tests.unit.deployments.command_line import Ended, Shell
 

@@ -32,9 +32,8 @@ from tests.unit.advice.shop import (
     succeeds,
     write,
 )
-from tests.unit.deployments.command_line import Ended, Shell
+from tests.unit.deployments.command_line import Ended, Shell, sh
 from tests.unit.deployments.live import PATH, service
-from tests.unit.deployments.test_ownership import sh
 
 WEB, RUNS = "web: {image: v1:1}", {"web": {"v1:1"}}
 DEVICE = "{driver_opts: {type: none, o: bind, device: /srv/a}}"

@@ -12,8 +12,7 @@ from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
 from manager.store import Transaction, View
-from shoal.backup.manifest import DumpPart, Manifest, Missing
-from shoal.backup.restic import Stored
+from shoal.backup.manifest import Missing
 from shoal.backup.restoring.dump_loader import DumpLoader
 from shoal.backup.restoring.dump_plan import (
     NotLoaded,
@@ -24,8 +23,8 @@ from shoal.backup.restoring.dump_plan import (
 )
 from shoal.backup.restoring.plan import concerns_stack
 from shoal.backup.restoring.run import RECORD, Run
+from tests.unit.backup.dump_manifests import backup
 
-NOTHING = Stored("", 0, "")
 LABELS = {LOAD.label: "psql", EXCLUDE.label: "/data"}
 
 
@@ -37,11 +36,6 @@ def spec(labels=LABELS, mode=None, **mount):
         "Mode": mode or {"Replicated": {"Replicas": 1}},
         "TaskTemplate": {"ContainerSpec": {"Mounts": mounts}},
     }
-
-
-def backup(id, *dumped, failed=()):
-    dumps = tuple(DumpPart(service=name, stack="shop", stored=NOTHING) for name in dumped)
-    return Manifest(id=id, cluster_id="c", time=0, state=NOTHING, dumps=dumps, failed=failed)
 
 
 def test_the_excluded_volumes_of_a_single_replica_are_those_to_fill():

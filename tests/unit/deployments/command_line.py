@@ -3,6 +3,7 @@
 import asyncio
 import json
 import shlex
+import subprocess
 from typing import NamedTuple
 
 import pytest
@@ -55,3 +56,10 @@ class Shell:
         ended = await self(f"deploy -p shop --yes --json --resolve-image never {arguments}", **variables)
         assert ended.code == code, ended.err
         return {**json.loads(ended.out), "Told": ended.err}
+
+
+def sh(script):
+    commit = (
+        'commit() { git add -A; git -c user.name=a -c user.email=a@b.test commit -q --allow-empty -m "$1"; }'
+    )
+    subprocess.run(["sh", "-ec", f"{commit}\n{script}"], check=True, capture_output=True)

@@ -1,7 +1,6 @@
 """A project keeps its stacks when it moves, and its plan shows what a checkout would add or undo."""
 
 import json
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -12,19 +11,12 @@ from manager.api.access import ACCESS
 from shoal.deploy.checkout.commits import MAX_LISTED, commit_of, compare
 from shoal.deploy.identity import origin_of
 from tests.support.advice import write_advised_yaml
-from tests.unit.deployments.command_line import Shell
+from tests.unit.deployments.command_line import Shell, sh
 from tests.unit.deployments.live import CI, PATH
 
 SERVICES = 'services:\n  web: {image: "${WEB:-v1}:1", environment: {DB: "${DB:-none}"}}\n'
 ENVIRONMENTS = "x-shoal: {environments: {staging: {}, pr-*: {}}}\n"
 DEPLOY = "deploy --yes --resolve-image never"
-
-
-def sh(script):
-    commit = (
-        'commit() { git add -A; git -c user.name=a -c user.email=a@b.test commit -q --allow-empty -m "$1"; }'
-    )
-    subprocess.run(["sh", "-ec", f"{commit}\n{script}"], check=True, capture_output=True)
 
 
 @pytest.fixture

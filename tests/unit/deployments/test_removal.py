@@ -1,7 +1,5 @@
 """The leader removes a stack, and the nodes delete its volumes: at once, or when they are back."""
 
-from typing import Any
-
 import pytest
 from msgspec.structs import replace
 
@@ -12,7 +10,6 @@ from cluster.objects import (
     Deployment,
     DeploymentStep,
     Network,
-    Node,
     ReplicatedVolume,
     Service,
     Stack,
@@ -25,29 +22,8 @@ from cluster.volumes.catalog import Leftovers, Listing, Listings, NodeVolume
 from manager.api.monitoring.events import EVENT_LOG
 from manager.local_volumes.catalog import catalog
 from manager.removals import nodes
-from manager.store import Transaction
 from tests.unit.deployments.live import PATH, REMOVAL, Json, Live, remove, service
-
-DATA = NodeVolume(name="shop_data", stack="shop")
-
-
-def mount(name: str, stack: str = "shop") -> Json:
-    labels = {STACK: stack} if stack else {}
-    return {"Type": "volume", "Source": name, "Target": f"/{name}", "VolumeOptions": {"Labels": labels}}
-
-
-def db(*more: Json, **changes: Any) -> Json:
-    return service("db", Container={"Mounts": [mount("shop_data"), *more]}, **changes)
-
-
-async def change(live: Live, id: str, state: NodeState = NodeState.READY, **described: Any) -> None:
-    def write(tx: Transaction) -> None:
-        node = tx.get(Node, id)
-        assert node is not None
-        status, description = replace(node.status, state=state), replace(node.description, **described)
-        tx.update(replace(node, status=status, description=description))
-
-    await live.store.update_retrying(write)
+from tests.unit.deployments.stack_data import DATA, change, db, mount
 
 
 def fates(removal: Json) -> dict[str, str]:

@@ -12,9 +12,8 @@ from cluster.objects.formats import Format
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import TaskState
 from manager.store import View
-from shoal.backup.restoring.stack import restore_stack
-from tests.unit.api.proxy import Proxy
 from tests.unit.deployments.live import PATH, Live, migration, remove, service
+from tests.unit.deployments.stack_data import restore
 
 RECORD = "/shoal/backup/restore/record"
 AFTER_MIGRATION = {"DependsOn": "migrate:service_completed_successfully"}
@@ -28,14 +27,6 @@ async def hold(live: Live, *names: str) -> None:
 
 async def let_go(live: Live) -> None:
     await live.api.ok("POST", RECORD, {"expected": "r"})
-
-
-async def restore(live: Live, state: View) -> list[str]:
-    lines: list[str] = []
-    proxy: Any = Proxy(live.api)
-    async with live.ticking():
-        await restore_stack(proxy, state, "shop", lines.append, "b1")
-    return lines
 
 
 def specs(view: View) -> dict[str, Any]:

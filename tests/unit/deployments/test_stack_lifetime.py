@@ -23,8 +23,7 @@ from manager.store.entry import MAX_CHANGES
 from manager.store.tables import KINDS
 from tests.unit.api.upgrades import unstamped
 from tests.unit.deployments.live import CI, PATH, REMOVAL, Live, remove, service
-from tests.unit.deployments.test_removal import DATA, change, db, mount
-from tests.unit.deployments.test_restoring import restore
+from tests.unit.deployments.stack_data import DATA, change, db, mount, restore
 
 VARIABLES = "/shoal/stacks/shop/variables"
 PROJECT = ProjectIdentity(marks=("remote:1", "folder:2"), origin="the repository ann/shop")

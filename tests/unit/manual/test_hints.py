@@ -14,6 +14,7 @@ WITH_FLAGS_IN_FIELDS = {
     "shoal service update FIELD FIELD",
     "shoal deployFIELD",
     "shoal ingress enable FIELD",
+    "shoal restore resume FIELD",
     "shoal quota set FIELD --default-FIELD",
 }
 """A field of these commands is a flag, or a part of one."""

@@ -46,7 +46,8 @@ def roll_back(*flags: str, **planned: Any) -> Result:
     asked = engine("ReplicatedJob")
     answer = {"Version": 1, "Time": "2026-01-01T00:00:00Z", "Changes": [], "Sentences": [], "Lost": []}
     asked.post.return_value = {**answer, "Undo": 2, "Services": {"migrate": "s"}, **planned}
-    session = Mock(spec=Session, engine=asked, project=ProjectChoice())
+    asked.request.return_value = asked.post.return_value
+    session = Mock(spec=Session, engine=asked, project=ProjectChoice(), allow_empty_volumes=False)
     return CliRunner().invoke(rollback, ["--stack=shop", "--to=1", "--yes", *flags], obj=session)
 
 
