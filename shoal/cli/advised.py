@@ -23,6 +23,7 @@ _CONNECTION_OPTIONS = {
 }
 _CLUSTER = "shoal.cluster"
 QUOTED_COMMAND = re.compile(r"(?<=`)shoal [^`]+(?=`)")
+_ENVIRONMENT = re.compile(r" (-e|--environment) (?P<name>\S+)")
 _OF_THE_CLUSTER = re.compile(
     r"shoal (-e \S+ )?(?P<verb>audit|backup|cancel|certificate|cluster (backup|health|finalize)|compose|cp"
     r"|config|deploy|env|exec|forward|history|ingress|logs|network|node|notify|plan|quota|releases?|rollback"
@@ -59,20 +60,23 @@ def _with_options(command: str) -> str:
         return command
     rest = command[start.end() :]
     if start["verb"] in ("deploy", "compose"):
-        rest = "".join(f" {shlex.quote(word)}" for word in _project_options(set(command.split()))) + rest
+        rest = "".join(f" {shlex.quote(word)}" for word in _project_options(command)) + rest
     return shlex.join(["shoal", *connection_options()]) + start[0].removeprefix("shoal") + rest
 
 
-def _project_options(present: set[str]) -> list[str]:
+def _project_options(command: str) -> list[str]:
     """Return the options that chose the files and the stack, unless a command has its own."""
     context = click.get_current_context(silent=True)
     project = getattr(context.obj, "project", None) if context else None
     if project is None:
         return []
+    present = set(command.split())
     words = []
     if present.isdisjoint(("-f", "--file")):
         words += [word for file in project.files for word in ("-f", str(file))]
-    if present.isdisjoint(("-e", "--environment", "-p", "--project-name")):
-        words += ["-e", project.environment] if project.environment else []
+    named = _ENVIRONMENT.search(command)
+    means_another_environment = named is not None and named["name"] != project.environment
+    if present.isdisjoint(("-p", "--project-name")) and not means_another_environment:
+        words += ["-e", project.environment] if project.environment and not named else []
         words += ["-p", project.name] if project.name else []
     return words

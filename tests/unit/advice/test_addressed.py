@@ -37,6 +37,12 @@ def test_advice_about_staging_does_not_reach_production() -> None:
         assert addressed("`shoal deploy -e production`") == "`shoal deploy -e production`"
 
 
+def test_advice_that_repeats_the_typed_environment_keeps_the_typed_stack() -> None:
+    with click.Context(click.Command("shoal"), obj=Session(project=ProjectChoice("staging", "trial"))):
+        assert addressed("`shoal deploy -e staging`") == "`shoal deploy -p trial -e staging`"
+        assert addressed("`shoal deploy -e production`") == "`shoal deploy -e production`"
+
+
 async def test_a_user_s_value_stays_as_it_is(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     write(DB)
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"`shoal status`")))

@@ -11,9 +11,8 @@ from shoal.client import Client, Conflict
 from tests.support.advice import advised_commands, write_advised_yaml
 from tests.unit.advice.shop import DB, FILE, deployed, edit, fill, refused, succeeds, write
 from tests.unit.deployments.command_line import Shell
-from tests.unit.deployments.test_library import script
-from tests.unit.deployments.test_stack_policy import DATA, advised_label, db
-from tests.unit.deployments.test_stack_policy import write as docker
+from tests.unit.deployments.other_clients import DATA, advised_label, db, script
+from tests.unit.deployments.other_clients import write as docker
 
 RENAMED = DB.replace("data:", "new:")
 WITH_SECRET = "db: {image: v1:1, volumes: ['data:/d'], secrets: [key]}", "secrets: {key: {file: key}}"

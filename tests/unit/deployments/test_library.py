@@ -1,8 +1,6 @@
 """`shoal.client` plans, deploys, follows, lists, rolls back and cancels, against the real API."""
 
-import asyncio
 import pickle
-from collections.abc import Callable
 
 import pytest
 
@@ -17,12 +15,7 @@ from shoal.client import (
     TimedOut,
 )
 from tests.unit.deployments.live import Live, service
-
-
-async def script(live: Live, run: Callable[[Client], None]) -> None:
-    with Client(f"tcp://127.0.0.1:{live.api.client.port}") as client:
-        async with live.ticking():
-            await asyncio.to_thread(run, client)
+from tests.unit.deployments.other_clients import script
 
 
 def deploy(client: Client, image: str, **more: object) -> Release:

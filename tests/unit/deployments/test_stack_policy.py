@@ -2,7 +2,6 @@
 
 import re
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -14,25 +13,8 @@ from cluster.volumes.empty_volumes import HEADER, REFUSE
 from cluster.volumes.image_volumes import MARK, anonymous_name
 from manager.stacks.records import is_safe
 from tests.unit.deployments.command_line import Shell
-from tests.unit.deployments.live import CI, PATH, Json, Live, service
-
-DATA = {"Type": "volume", "Source": "shop_data", "Target": "/d"}
-
-
-def db(*mounts: Json, name: str = "db", image: str = "v1", labels: Json | None = None, **more: Any) -> Json:
-    spec = {"Labels": {STACK: "shop", **(labels or {})}}
-    return service(name, image, Container={"Mounts": mounts}, Spec=spec, **more)
-
-
-async def write(live: Live, spec: Any, query: str = "", **headers: str) -> tuple[int, Any]:
-    """Create or update a service as docker's client does."""
-    old = live.view.by_name(Service, spec["Name"])
-    path = f"/services/{old.id}/update?version={old.version}{query}" if old else "/services/create"
-    return await live.api("POST", path, spec, **headers)
-
-
-def advised_label(answer: Json) -> Json:
-    return dict(re.findall(r"`(\S+): (\S+)` under `services\.\w+\.deploy\.labels`", answer["message"]))
+from tests.unit.deployments.live import CI, PATH, Live
+from tests.unit.deployments.other_clients import DATA, advised_label, db, write
 
 
 def assert_safe(live: Live, name: str = "db") -> None:
