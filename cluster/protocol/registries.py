@@ -19,6 +19,7 @@ class RegistryAnswer(Record, frozen=True):
     digest: str = ""
     denied: bool = False
     error: str = ""
+    missing: bool = False  # the registry has accepted the login, and lacks the image
 
 
 NO_ANSWER = RegistryAnswer(error="the leader's node did not answer")

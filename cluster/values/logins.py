@@ -33,7 +33,7 @@ def registry_of(login: str) -> str:
 
 def bound(login: str, image: str) -> str:
     """Return a login that names its registry: the image's, unless it names one already."""
-    if not (fields := _fields(login)) or registry_of(login) or not (registry := _registry(image)):
+    if not (fields := _fields(login)) or registry_of(login) or not (registry := registry_in(image)):
         return login
     fields = {key: value for key, value in fields.items() if key.lower() != _SERVER}
     return _encoded(fields | {_SERVER: registry})
@@ -42,7 +42,7 @@ def bound(login: str, image: str) -> str:
 def login_for(login: str, image: str) -> str:
     """Return the login, or "" if it names another registry than the image's."""
     registry = registry_of(login)
-    return login if not registry or _registry(image) in (registry, other_spelling(registry)) else ""
+    return login if not registry or registry_in(image) in (registry, other_spelling(registry)) else ""
 
 
 def chained(logins: Sequence[str]) -> str:
@@ -63,7 +63,7 @@ def unchained(chain: str, image: str) -> tuple[str, ...]:
         if isinstance(fields, dict):
             texts = {key.lower(): value for key, value in fields.items() if value and isinstance(value, str)}
             if texts.keys() - {_SERVER} and login_for(_encoded({**texts}), image):
-                logins.append(_encoded(dict(sorted((texts | {_SERVER: _registry(image)}).items()))))
+                logins.append(_encoded(dict(sorted((texts | {_SERVER: registry_in(image)}).items()))))
     return tuple(dict.fromkeys(logins))
 
 
@@ -80,7 +80,8 @@ def account_of(login: str) -> str:
     return str(_fields(login).get("username", ""))
 
 
-def _registry(image: str) -> str:
+def registry_in(image: str) -> str:
+    """Return the registry of an image; "" for an invalid name."""
     try:
         return registry_at(Reference.parse_name(image).domain)
     except InvalidArgument:

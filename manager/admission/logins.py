@@ -7,8 +7,10 @@ from typing import NamedTuple
 from cluster.protocol.registries import NO_ANSWER, RegistryAnswer
 from cluster.values.logins import account_of, chained, registry_of
 
-MAX_LOGINS = 5
+MAX_LOGINS = 20
 """A service keeps so many logins for one registry."""
+_MAX_REFUSED = 3
+"""So many of them may be refused ones. Each is a failed attempt at the registry in every test."""
 _MAX_CHAIN_BYTES = 60 << 10
 """Nodes refuse a login of more than 64 KiB."""
 
@@ -57,10 +59,17 @@ def choose(candidates: Candidates, answers: Mapping[str, RegistryAnswer]) -> Cho
     useless = refused if accepted else set()
     proven = [login for login in new if login in accepted]
     unproven = [login for login in new if login not in accepted and login not in useless]
-    ranked = sorted([*proven, *kept[:1], *unproven, *kept[1:]], key=lambda login: login in useless)
+    ranked = [login for login in (*proven, *kept[:1], *unproven, *kept[1:]) if login not in useless]
+    ranked += [login for login in kept if login in useless][:_MAX_REFUSED]
     while len(ranked) > MAX_LOGINS or (len(ranked) > 1 and len(chained(ranked)) > _MAX_CHAIN_BYTES):
         ranked.remove(_most_dispensable(ranked, useless))
-    return Choice(tuple(ranked), _change(candidates, ranked), _warning(candidates, ranked, answers))
+    warnings = [_warning(candidates, ranked, answers)]
+    if dropped := set(kept) - set(ranked) - useless:
+        warnings.append(
+            f"there is no room for more logins for {registry_of(ranked[0])}, so {len(dropped)} that may "
+            "still work had to go. `shoal service refresh-auth SERVICE` stores yours again"
+        )
+    return Choice(tuple(ranked), _change(candidates, ranked), "; ".join(filter(None, warnings)))
 
 
 def _most_dispensable(ranked: Sequence[str], useless: Collection[str]) -> str:

@@ -164,7 +164,7 @@ def _planned(
         refusals = refusals or ([] if restores else _left_on_trial(present, steps, last))
     point, point_lines = plan_restore_point(view, deployment, steps, declined=wanted.no_backup)
     return Planned(
-        replace(deployment, warnings=warnings, repeats=_repeated(releases, steps), restore_point=point),
+        replace(deployment, warnings=warnings, repeats=_repeated(view, releases, steps), restore_point=point),
         steps,
         view,
         planner.view,
@@ -229,12 +229,19 @@ def _crash_warning(view: View, releases: Sequence[Deployment]) -> list[str]:
     return [f"release {last.number} was crashing: {last.message}. {advice}".rstrip(". ")]
 
 
-def _repeated(releases: Sequence[Deployment], steps: Sequence[DeploymentStep]) -> int:
-    """Return the number of the good release that is in force, if the steps only restart its tasks; or 0."""
+def _repeated(view: View, releases: Sequence[Deployment], steps: Sequence[DeploymentStep]) -> int:
+    """Return the number of the good release in force, if the steps only restart it or bring logins; or 0."""
     last = in_force(releases)
     changing = [step for step in steps if step.changed and step.object_kind is not StepKind.IMAGE]
-    if last is None or last.status is not DeploymentStatus.DEPLOYED or not changing:
+    if last is None or last.status is not DeploymentStatus.DEPLOYED:
         return 0
+    if not changing:
+        released = {step.name: step.service for step in view.steps_of(last.id) if step.service}
+        is_same = all(
+            released.get(step.name) == step.service for step in steps if step.service and not step.one_way
+        )
+        if not (is_same and any(step.registry_auth for step in steps)):
+            return 0
     return last.repeats or last.number if all(map(is_only_restarted, changing)) else 0
 
 

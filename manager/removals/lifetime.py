@@ -120,6 +120,8 @@ def remembered(view: View, stack: Stack, presence: Presence) -> Stack:
         defaults = Defaults.UNDECIDED if stack.defaults is Defaults.PLAIN else stack.defaults
         return replace(stack, defaults=defaults)
     left = replace(emptied(stack), expiry=stack.expiry)
+    if view.deployments_of(stack.id):  # a rollback or the next deployment brings its images back
+        left = replace(left, removed_images=stack.removed_images, pulled_images=stack.pulled_images)
     if not stack.variables:
         return left
     return replace(left, variables=stack.variables, project=stack.project, environment=stack.environment)

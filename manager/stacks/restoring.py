@@ -15,7 +15,8 @@ from manager.store import Transaction
 def packed(saved: Stack) -> str:
     """Return a backup's stack for `WantedStack.remembered`. Variables go by their own, audited route, and a
     restore ends the expiry."""
-    return base64.b64encode(msgspec.msgpack.encode(replace(saved, variables={}, expiry=None))).decode()
+    carried = replace(saved, variables={}, removed_images={}, expiry=None)
+    return base64.b64encode(msgspec.msgpack.encode(carried)).decode()
 
 
 def restore_remembered(tx: Transaction, name: str, wanted: WantedStack) -> None:

@@ -13,6 +13,8 @@ from cluster.objects import Service
 from cluster.objects.stacks.stack import Defaults
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
+from cluster.values.image_names import repository_of
+from cluster.values.logins import registry_in
 from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.file_servers import is_file_server
 from cluster.volumes.task_data import mount_key
@@ -71,9 +73,9 @@ def safe_key(stack: str) -> str:
     return f"safe {stack}"
 
 
-def login_key(stack: str) -> str:
-    """Return the key of a stack's services that have a registry login."""
-    return f"login {stack}"
+def login_key(stack: str, source: str = "") -> str:
+    """Return the key of a stack's services that have a login; `source` is a repository or a registry."""
+    return f"login {stack} {source}"
 
 
 def in_stack(key: str, stack: str) -> str:
@@ -99,7 +101,10 @@ def claim_keys(service: Service) -> set[str]:
     if (labels := service.spec.labels) and labels.get(DEFAULTS) == Defaults.SAFE:
         keys.add(safe_key(labels.get(STACK, "")))
     if labels and service.registry_auth:
-        keys.add(login_key(labels.get(STACK, "")))
+        image = service.spec.task_template.image
+        keys.update(
+            login_key(labels.get(STACK, ""), each) for each in ("", repository_of(image), registry_in(image))
+        )
     return keys
 
 

@@ -8,7 +8,8 @@ from shoal.client.answers import SpecJson
 from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.client.typed import changed, typed
 
-_ADVICE = "a login is sent only when you deploy, create or update with --with-registry-auth"
+LOG_IN = "if the image is private, log in to its registry with `docker login`, and deploy again"
+SEND_LOGIN = "a login is sent only when you deploy, create or update with --with-registry-auth"
 
 
 def whole_name(image: str) -> str:
@@ -19,7 +20,15 @@ def whole_name(image: str) -> str:
         return image
 
 
-def pinned(engine: Engine, task: TaskSpec, auth: str = "", kept: str = "", advice: str = _ADVICE) -> TaskSpec:
+def pinned(
+    engine: Engine,
+    task: TaskSpec,
+    auth: str = "",
+    kept: str = "",
+    advice: str = SEND_LOGIN,
+    *,
+    managers_pin: bool = False,
+) -> TaskSpec:
     """Return the task spec with its image pinned to the current digest, and with the image's platforms.
 
     `auth` is an X-Registry-Auth header. Where the registry can't tell, the image stays as it is, with a
@@ -29,7 +38,7 @@ def pinned(engine: Engine, task: TaskSpec, auth: str = "", kept: str = "", advic
     try:
         return with_manifest(task, manifest_of(engine, task.image, auth))
     except EngineError as error:
-        warn_unpinned(engine, task.image, error, kept, "" if auth else advice)
+        warn_unpinned(engine, task.image, error, kept, "" if auth else advice, managers_pin=managers_pin)
         return task
 
 
@@ -45,10 +54,14 @@ def is_denied(error: EngineError) -> bool:
     return error.status == 401 or error.error_code == ErrorCode.REGISTRY_DENIED
 
 
-def warn_unpinned(engine: Engine, image: str, error: EngineError, kept: str, advice: str) -> None:
+def warn_unpinned(
+    engine: Engine, image: str, error: EngineError, kept: str, advice: str, *, managers_pin: bool = False
+) -> None:
     """Warn that an image's registry can't tell its digest; `advice` follows if a login may help."""
     _, _, digest = kept.partition("@")
     outcome = f"the service keeps its old one ({digest})" if digest else "nodes may run different ones"
+    if managers_pin:  # they know the stack's digest and its logins, and report the outcome
+        outcome = "which is left to the cluster"
     engine.on_warning(f"warning: image {image} could not be pinned to a digest, {outcome}: {error}")
     if advice and is_denied(error):
         engine.on_warning(advice)
@@ -76,12 +89,20 @@ def _platform(platform: Json) -> Platform:
     )
 
 
-def pin(engine: Engine, spec: SpecJson, auth: str = "", kept: str = "", advice: str = _ADVICE) -> bool:
+def pin(
+    engine: Engine,
+    spec: SpecJson,
+    auth: str = "",
+    kept: str = "",
+    advice: str = SEND_LOGIN,
+    *,
+    managers_pin: bool = False,
+) -> bool:
     """Pin the image of a service's spec in the API's JSON. Return whether it is now pinned."""
     if "@" in spec["TaskTemplate"]["ContainerSpec"]["Image"]:
         return True
     before = typed(spec["TaskTemplate"], TaskSpec)
-    after = pinned(engine, before, auth, kept, advice)
+    after = pinned(engine, before, auth, kept, advice, managers_pin=managers_pin)
     if after == before:
         return False
     spec["TaskTemplate"] = spec_json(after)

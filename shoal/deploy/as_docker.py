@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from typing import cast
 
 from msgspec.structs import replace
@@ -14,7 +15,7 @@ from shoal.client.answers import PlanJson, ServiceJson
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine
 from shoal.client.observing import list_services
-from shoal.client.pinning import pin
+from shoal.client.pinning import SEND_LOGIN, pin
 from shoal.client.stacks import deployments
 from shoal.client.stacks.state import name_of
 from shoal.compose.stack import Stack
@@ -68,6 +69,7 @@ class StackDeployment:
         resolve: str,
         allow_empty_volumes: bool,
         login: Callable[[str], str] = lambda image: "",
+        login_advice: str = SEND_LOGIN,
         timeout: float = 0,
         no_backup: bool = False,
     ) -> None:
@@ -79,8 +81,11 @@ class StackDeployment:
         self._left_out: list[ServiceJson] = [
             each for each in deployed if not prune and name_of(each) not in own
         ]
+        pin_image = partial(pin, advice=login_advice, managers_pin=releases.knows_stacks)
         self._wanted: WantedStack = replace(
-            wanted_stack(engine, stack, deployed, resolve, pin, login, knows_stacks=releases.knows_stacks),
+            wanted_stack(
+                engine, stack, deployed, resolve, pin_image, login, knows_stacks=releases.knows_stacks
+            ),
             prune=prune,
             defaults="" if releases.exists else PLAIN,
             as_docker=True,

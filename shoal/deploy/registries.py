@@ -11,9 +11,7 @@ from shoal.client.answers import SpecJson, TemplateJson
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine, EngineError, Json
 from shoal.client.observing import list_tasks
-from shoal.client.pinning import is_denied, manifest_of, warn_unpinned, whole_name, with_manifest
-
-_ADVICE = "if the image is private, log in to its registry with `docker login`, and deploy again"
+from shoal.client.pinning import LOG_IN, is_denied, manifest_of, warn_unpinned, whole_name, with_manifest
 
 
 class Registries:
@@ -74,7 +72,9 @@ class Registries:
                     break
         return None
 
-    def pin(self, engine: Engine, spec: SpecJson, auth: str = "", kept: str = "") -> bool:
+    def pin(
+        self, engine: Engine, spec: SpecJson, auth: str = "", kept: str = "", *, managers_pin: bool = False
+    ) -> bool:
         """Do what `shoal.client.pinning.pin` does, with the image's login and its first answer.
 
         Raises NotFound for a new image that its registry does not have, nor a node as far as is known.
@@ -96,7 +96,7 @@ class Registries:
         if isinstance(answer, EngineError):
             if image not in self._warned:
                 self._warned.add(image)
-                warn_unpinned(engine, image, answer, kept, "" if auth else _ADVICE)
+                warn_unpinned(engine, image, answer, kept, "" if auth else LOG_IN, managers_pin=managers_pin)
             return False
         bare = TaskSpec(container_spec=ContainerSpec(image=image))
         pinned: TemplateJson = spec_json(with_manifest(bare, answer))

@@ -1,7 +1,9 @@
 """One run of `shoal deploy` makes a release: it builds, plans, asks, posts the deployment and follows it."""
 
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
+from functools import partial
 from typing import Literal, cast
 
 from msgspec.structs import replace
@@ -34,9 +36,11 @@ from shoal.deploy.refusals import note_preview
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.selection import selected
 from shoal.deploy.wanted import check_preview, timeout_of, wanted_stack
-from shoal.stack.images import moving_along
+from shoal.stack.images import has_named_image, moving_along
 from shoal.stack.live_runs import is_in_progress, live_tasks
 
+STALL_TIMEOUT_SECONDS = 30.0
+"""A release without progress for so long may be cancelled for files that correct it."""
 _OPT_IN = (
     "this stack keeps its earlier defaults: for the data guard, updates without an outage and a rollback of "
     "the whole stack, write `x-shoal: {defaults: safe}` at the top of the file"
@@ -88,7 +92,7 @@ class Releasing(Preparation):
                 return
             if preview.corrects:
                 eprint("these files correct the checks for which a release waits, and take its place")
-            elif may_act and self._make_way():
+            elif may_act and self._make_way(preview):
                 stack, wanted, preview = self._preview(built)
             changes = self._plan(stack, wanted, preview)
             if choices.dry_run:
@@ -140,9 +144,9 @@ class Releasing(Preparation):
             lambda: wanted_stack(
                 self._engine,
                 stack,
-                deployed,
+                list(filter(has_named_image, deployed)),
                 choices.resolve,
-                registries.pin,
+                partial(registries.pin, managers_pin=self._knows_stacks),
                 registries.login,
                 recreated,
                 knows_stacks=self._knows_stacks,
@@ -246,17 +250,21 @@ class Releasing(Preparation):
         newest = listed.releases[0] if listed and listed.releases else None
         return self._inspect(newest.number) if newest and newest.active else None
 
-    def _make_way(self) -> bool:
-        """End a deployment that can't be superseded, and return whether there was one. As this command has
-        the lease, no other `shoal deploy` follows it."""
+    def _make_way(self, preview: Preview) -> bool:
+        """Wait for a deployment that can't be superseded, and return whether there was one. It is cancelled
+        only if it is stuck on a service that these files change."""
         running = self._running()
         if running is None:
             return False
         if running.status == "running" and not running.rolls_back:
             return self._await_setup(running)
         name = f"release {running.number}" + (f" by {running.user}" if running.user else "")
+        eprint(f"waiting for {name} to end. `shoal cancel --stack {running.stack}` takes it back")
+        running = follow(
+            self._engine, running, Result(), until=_stuck_test(running, preview), news=News(no_line)
+        )
         if running.status == "running":
-            eprint(f"{name} is still being deployed, with other files, and no `shoal deploy` follows it")
+            eprint(f"{name} makes no progress, and these files change the service that it waits for")
             self._ask("Cancel it, and roll it back?")
             running = self._inspect(running.number)
             if _migrates(running):
@@ -266,8 +274,7 @@ class Releasing(Preparation):
                 )
             with suppress(Conflict):  # it has ended meanwhile
                 again(lambda: deployments.cancel(self._engine, running.stack, running.number))
-        eprint(f"waiting for {name} to end")
-        follow(self._engine, running, Result(), news=News(no_line))
+            follow(self._engine, running, Result(), news=News(no_line))
         return True
 
     def _await_setup(self, running: Release) -> bool:
@@ -306,6 +313,34 @@ class Releasing(Preparation):
 
 def _action(step: StepReport) -> str:
     return "update" if step.action == "replace" else step.action
+
+
+def _stuck_test(running: Release, preview: Preview) -> Callable[[Release], bool]:
+    """Return a test of whether a release is stuck at a service that the plan wants otherwise."""
+    # The plan also shows the changes that the release is yet to write. Of those, only the image can be told.
+    planned = {step.name: step.image for step in preview.steps if step.action != "keep"}
+    corrected = {
+        step.name
+        for step in running.steps
+        if step.kind == "service"
+        and step.name in planned
+        and (step.written or step.image != planned[step.name])
+    }
+    first_seen: dict[tuple[tuple[Progress, str], ...], float] = {}
+
+    def is_stuck(release: Release) -> bool:
+        now = time.monotonic()
+        state = tuple((step.progress, step.message) for step in release.steps)
+        has_stalled = now - first_seen.setdefault(state, now) >= STALL_TIMEOUT_SECONDS
+        awaited = {step.name for step in release.steps if step.progress is Progress.RUNNING}
+        return (
+            release.status == "running"
+            and has_stalled
+            and bool(awaited & corrected)
+            and not _migrates(release)
+        )
+
+    return is_stuck
 
 
 def _setting_up(release: Release) -> list[str]:

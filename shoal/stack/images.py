@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from cluster.api.deployments import Pinning
-from cluster.values.image_names import tag_name
+from cluster.values.image_names import digest_in, tag_name
 from shoal.client.answers import ServiceJson, SpecJson
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks.namespace import IMAGE
@@ -53,12 +53,21 @@ def image_name(deployed: ServiceJson) -> str:
     return (deployed["Spec"].get("Labels") or {}).get(IMAGE, "")
 
 
+def has_named_image(deployed: ServiceJson) -> bool:
+    """Return whether a service still has the image that its file named, and not one that was set by hand."""
+    image, named = (
+        deployed["Spec"]["TaskTemplate"].get("ContainerSpec", {}).get("Image", ""),
+        image_name(deployed),
+    )
+    return tag_name(image) == tag_name(named) and digest_in(named) in ("", digest_in(image))
+
+
 def digest_holders(deployed: Iterable[ServiceJson]) -> dict[str, ServiceJson]:
     """Return a service for each image name that is pinned. Newcomers to the name take its digest."""
     holders = {}
     for service in deployed:
         image = service["Spec"]["TaskTemplate"].get("ContainerSpec", {}).get("Image", "")
-        if "@" in image and tag_name(image) == tag_name(image_name(service)):
+        if "@" in image and has_named_image(service):
             holders[image_name(service)] = service
     return holders
 

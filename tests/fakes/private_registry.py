@@ -64,4 +64,4 @@ class PrivateRegistry:
         if not is_open and not (self.has_helper and question.use_helper):
             return RegistryAnswer(denied=True, error="access denied")
         digest = digest_in(question.image) or self.tags.get(tag_name(question.image), "")
-        return RegistryAnswer(digest=digest, error="" if digest else "manifest unknown")
+        return RegistryAnswer(digest=digest, error="" if digest else "manifest unknown", missing=not digest)

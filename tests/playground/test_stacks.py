@@ -350,7 +350,7 @@ def test_credentials_are_refreshed_without_a_restart(cluster: Cluster, tmp_path:
     login("expired")
     assert "is not stored" in attempt(cluster, "service", "refresh-auth", "tool", config=tmp_path).stderr
     shoal(cluster, "service", "forget-auth", "tool")
-    shoal(cluster, "service", "refresh-auth", "tool", config=tmp_path)
+    assert attempt(cluster, "service", "refresh-auth", "tool", config=tmp_path).returncode == 1
     assert state(cluster)[1] == before
     image = tasks[0]["Spec"]["ContainerSpec"]["Image"]
     assert "@sha256:" in image

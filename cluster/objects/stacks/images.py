@@ -1,4 +1,4 @@
-"""A stack remembers what `shoal compose pull` has found, for its next deployment."""
+"""A stack remembers what `shoal compose pull` has found, and what its removed services ran."""
 
 from cluster.objects.base import Record
 
@@ -8,3 +8,13 @@ class PulledImage(Record, frozen=True):
 
     digest: str
     replaces: tuple[str, ...] = ()
+
+
+class RemovedImage(Record, frozen=True):
+    """A removed service ran this image, and pulled it with this chain of logins, which is never shown."""
+
+    image: str
+    has_data: bool = False
+    registry_auth: str = ""
+    is_shared: bool = False
+    """The stack's team could change the service, and so use its logins for any image."""

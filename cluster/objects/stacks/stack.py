@@ -5,7 +5,7 @@ from typing import ClassVar
 
 from cluster.objects.base import StoreObject
 from cluster.objects.stacks.expiry import ScheduledExpiry
-from cluster.objects.stacks.images import PulledImage
+from cluster.objects.stacks.images import PulledImage, RemovedImage
 from cluster.objects.stacks.inputs import ServiceInputs
 from cluster.objects.stacks.project import ProjectIdentity
 
@@ -30,6 +30,8 @@ class Stack(StoreObject, frozen=True):
     expiry: ScheduledExpiry | None = None
     pulled_images: dict[str, PulledImage] = {}
     """The results of `shoal compose pull`, by image name."""
+    removed_images: dict[str, RemovedImage] = {}
+    """The images and logins of removed services, by full name, the oldest first. They are confidential."""
     variables: dict[str, str] = {}
     """The values of `shoal env`. They are as confidential as secrets, and outlive the services."""
     inputs: dict[str, ServiceInputs] = {}

@@ -8,12 +8,13 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from cluster.api.deployments import Pinning, WantedService, WantedStack
+from cluster.errors import NotFound
 from cluster.objects import Service
 from cluster.values.logins import unchained
 from manager.api.access import ACCESS
 from manager.api.caller import check_lease
 from manager.api.pacing import pace
-from manager.api.registries.asking import look_up
+from manager.api.registries.asking import ask, look_up
 from manager.api.registries.logins import Offer, settle
 from manager.deployments import submission
 from manager.deployments.images import digests, running
@@ -36,7 +37,7 @@ class Settled(NamedTuple):
 async def settle_images(
     request: web.Request, view: View, stack: str, wanted: WantedStack, *, dry_run: bool
 ) -> Settled:
-    """Decide the digests and logins of a request. Raises Conflict or Unavailable.
+    """Decide the digests and logins of a request. Raises Conflict, NotFound or Unavailable.
 
     Services without a digest first get the one that they run; in a dry run, only in a copy of the state.
     """
@@ -61,13 +62,36 @@ async def settle_images(
         async for image in pace(request).each(images)
         if digests.needs_lookup(view, image)
     }
-    found = {name: each.digest for name, each in (await look_up(request, stack, unknown)).items()}
-    for image in images:  # the client has warned that it could not pin these
-        if found.get(image.name) and found[image.name] != digests.running_digest(view, image):
+    answers = await look_up(request, stack, unknown)
+    found = {name: each.digest for name, each in answers.items()}
+    for image in images:  # the client has said that it leaves these to the cluster
+        answer, kept = answers.get(image.name), image.known.digest
+        if answer is None:
+            continue
+        if answer.missing and not (kept or image.present or wanted.as_docker):
+            await _check_missing(request, wanted, image, answer.error)
+        if not answer.digest:
+            outcome = f"it keeps its old one ({kept})" if kept else "nodes may run different ones"
+            warnings.append(f"the cluster could not pin image {image.name} to a digest: {outcome}")
+        elif answer.digest != kept:
             lines.append(f"~ image {image.name}: pinned by the cluster, which can read its registry")
     decide = partial(_with_digests, view, replace(wanted, services=services), images, found)
     wanted, splits = await pace(request).compute(decide, size)
     return Settled(view, wanted, _shown([*lines, *login_lines]), _shown([*warnings, *splits]))
+
+
+async def _check_missing(
+    request: web.Request, wanted: WantedStack, image: digests.NamedImage, error: str
+) -> None:
+    """Raise NotFound for a tag that its registry lacks, unless the client could see that and has gone on."""
+    name = image.wanted[0].spec.name
+    question = image.name, next(each.registry_auth for each in wanted.services if each.spec.name == name)
+    if (await ask(request, [question]))[question].denied:
+        raise NotFound(
+            f"image {image.name} does not exist, says its registry ({printable(error)}). Nothing was "
+            "changed: correct the name, or push the image. If it was loaded on the nodes, write "
+            "`pull_policy: never`"
+        )
 
 
 def _shown(lines: list[str]) -> list[str]:
@@ -81,9 +105,8 @@ def _pin_on_copy(view: View, stack: str, wanted: WantedStack, now: int) -> tuple
         return view, pinned
     for image in digests.named_images(view, stack, wanted.services):
         names = {each.spec.name for each in image.wanted if each.pinning is not Pinning.NEVER}
-        of_stack = digests.running_digest(view, image) if names else ""
         for name in sorted(names & image.present.keys()):
-            if digest := running.digest_to_pin(view, image.present[name], of_stack):
+            if digest := running.digest_to_pin(view, image.present[name], image.known.digest):
                 tx = Transaction(view)
                 _pin(stack, name, digest, tx)
                 if not tx.too_large:

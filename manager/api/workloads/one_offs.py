@@ -19,6 +19,7 @@ from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.audit.uses import record_refused_run
+from manager.deployments.images.in_force import with_stack_digest
 from manager.one_offs.task import one_off_task
 from manager.orchestrator.snapshot import TaskFactory
 from manager.rbac.scoped import unscoped
@@ -46,6 +47,7 @@ async def create_one_off(request: web.Request) -> web.Response:
         if wanted.user and not who.may(UserRole.ADMIN):  # only a node knows whom an image's user may become
             raise Forbidden(f"only an admin may choose the user of a one-off: leave out -u {wanted.user}")
         factory = TaskFactory(access.rng).at(view)
+        service = with_stack_digest(view, service)
         task, notes = one_off_task(view, factory, service, wanted, who.name, access.clock.now())
         view.create(task)
         return {"ID": task.id, "Warnings": notes}

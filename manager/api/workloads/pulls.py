@@ -13,18 +13,17 @@ from cluster.errors import InvalidArgument
 from cluster.objects.formats import STORED_STACKS
 from cluster.objects.stacks.images import PulledImage
 from cluster.rbac import UserRole
-from cluster.values.image_names import repository_of, tag_name
+from cluster.values.image_names import tag_name
 from cluster.values.logins import unchained
 from manager.admission.logins import MAX_LOGINS
 from manager.api.answer import answer
-from manager.api.caller import writes
+from manager.api.caller import caller, writes
 from manager.api.reads import confirm
 from manager.api.registries.asking import look_up
-from manager.api.registries.logins import stored_login
 from manager.api.workloads.deployments import stack_in
-from manager.deployments.images.digests import users_by_name
-from manager.deployments.images.running import digest_of
-from manager.deployments.releases import services_of
+from manager.deployments.images.digests import digests_in_use
+from manager.deployments.images.in_force import stack_images
+from manager.deployments.images.logins import pooled_logins
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction
 from manager.store.format import check_allows
@@ -36,16 +35,12 @@ async def pull(request: web.Request) -> web.Response:
     stack, wanted = stack_in(request, UserRole.DEPLOYER), await body(request, WantedPulls)
     view = (await confirm(request)).view
     check_allows(view, STORED_STACKS)
-    stored: dict[str, dict[str, None]] = {}
-    for service in services_of(view, stack):
-        image = service.spec.task_template.image
-        stored.setdefault(repository_of(image), {})[stored_login(service, image)] = None
     logins: dict[str, list[str]] = {}
     for image, offered in wanted.images.items():
         if "@" in image or not (name := tag_name(image)):
             raise InvalidArgument(f"{image!r} is not a tag in a registry")
-        chains = (offered, *stored.get(repository_of(image), ()))
-        logins[name] = [login for chain in chains for login in unchained(chain, name)[:MAX_LOGINS]]
+        pooled = pooled_logins(view, caller(request), stack, name)
+        logins[name] = [*unchained(offered, name)[:MAX_LOGINS], *pooled]
     answers = await look_up(request, stack, logins)
     found = {name: each.digest for name, each in answers.items() if each.digest}
     newer = await writes(request).update_retrying(partial(_note, stack, found))
@@ -59,12 +54,12 @@ async def pull(request: web.Request) -> web.Response:
 
 def _note(stack: str, found: Mapping[str, str], tx: Transaction) -> set[str]:
     """Store the digests that the stack's services lack, and return the names of those images."""
-    stored, users = read_stack(tx, stack), users_by_name(services_of(tx, stack))
+    stored, known = read_stack(tx, stack), stack_images(tx, stack)
     pulled = {
-        name: each for name, each in stored.pulled_images.items() if name in users and name not in found
+        name: each for name, each in stored.pulled_images.items() if name in known and name not in found
     }
     for name, digest in found.items():
-        if behind := {digest_of(tx, service) for service in users.get(name, ())} - {digest}:
+        if name in known and (behind := digests_in_use(tx, known[name]) - {digest}):
             pulled[name] = PulledImage(digest=digest, replaces=tuple(sorted(behind)))
     write_stack(tx, replace(stored, pulled_images=pulled))
     return pulled.keys() & found.keys()

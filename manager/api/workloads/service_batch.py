@@ -18,6 +18,7 @@ from cluster.ids import new_id
 from cluster.objects import Service
 from cluster.spec import ServiceSpec
 from cluster.spec.stored_form import stored_service
+from cluster.values.stack_label import STACK
 from manager.admission.lookup import find_service
 from manager.api.access import ACCESS
 from manager.api.answer import answer
@@ -26,6 +27,7 @@ from manager.api.pacing import pace
 from manager.api.reads import confirm
 from manager.api.versions import understood
 from manager.api.workloads.services import checked_credential, created, settled_logins, updated
+from manager.deployments.images.logins import has_logins
 from manager.raft.errors import NotLeader
 from manager.store import Transaction
 
@@ -115,8 +117,12 @@ def _check(wanted: list[Write]) -> None:
 
 async def _logins(request: web.Request, wanted: list[Write]) -> list[tuple[str, list[str]]]:
     """Return what `settled_logins` does. Where no login is involved, the specs are not read twice."""
-    holders = [each for each in request.app[ACCESS].store.view().all(Service) if each.registry_auth]
-    if not holders and not any(each.registry_auth for each in wanted):
+    view = request.app[ACCESS].store.view()
+    labels = [each.spec.get("Labels") for each in wanted if each.spec]
+    stacks = {str(each[STACK]) for each in labels if isinstance(each, dict) and STACK in each}
+    if not any(each.registry_auth for each in wanted) and not any(
+        has_logins(view, stack) for stack in stacks
+    ):
         return [("", []) for _ in wanted]
     parsed = []
     async for write in pace(request).each(wanted):

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from operator import itemgetter
 
 import msgspec
 from aiohttp import web
@@ -38,13 +39,13 @@ from manager.api.encoded import ENCODED, OF_SERVICES
 from manager.api.reads import confirm, state
 from manager.api.registries.logins import Offer, settle
 from manager.api.versions import STATUS, understood
+from manager.deployments.images.logins import has_logins, remember_images
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job, of_iteration
 from manager.orchestrator.jobs.replicated_job import is_replicated_job, max_concurrent
 from manager.rbac import check_changes
-from manager.rbac.scoped import scoped
+from manager.rbac.scoped import scoped, unscoped
 from manager.store import Transaction, View
-from manager.store.service_keys import login_key
 from manager.task_versions import dirty
 from manager.versions.payloads import outdated_warnings, route_warnings
 
@@ -137,9 +138,11 @@ def created(
     service, warnings, _ = admitted(
         request, tx, named(tx, spec, request.app[ACCESS].rng), None, new_id=id, vacant=vacant
     )
-    service = with_credential(service, service, auth)
+    if auth:
+        service = with_credential(service, service, auth)
+        warnings = warnings + login_warnings(service, None)
     tx.create(replace(service, sent_objects=sent_objects(spec.task_template)))
-    return warnings + login_warnings(service, None)
+    return warnings
 
 
 def admitted(
@@ -231,7 +234,10 @@ async def delete_service(request: web.Request) -> web.Response:
     what = request.match_info["id"]
 
     def delete(tx: Transaction) -> None:
-        tx.delete(Service, find_service(tx, what).id)
+        service = find_service(tx, what)
+        if service.spec.labels and STACK in service.spec.labels:
+            remember_images(unscoped(tx), service.spec.labels[STACK], [service])
+        tx.delete(Service, service.id)
 
     await writes(request).update_retrying(delete)
     return web.Response()
@@ -244,12 +250,12 @@ async def settled_logins(
 
     A write has the service's name or id ("" if it is new), the spec and the client's login.
     """
-    if any(login for _, _, login in wanted):
+    if any(map(itemgetter(2), wanted)):  # a client has sent a login
         view = (await confirm(request)).view
     else:  # a service may still get a login from another of its stack
         view = request.app[ACCESS].store.view()
         stacks = {spec.labels[STACK] for _, spec, _ in wanted if spec.labels and STACK in spec.labels}
-        if not any(any(view.services_with(login_key(stack))) for stack in stacks):
+        if not any(map(partial(has_logins, view), stacks)):
             return [("", [])] * len(wanted)
     visible, offers = scoped(Transaction(view), caller(request)), []
     for name, spec, login in wanted:
@@ -266,7 +272,8 @@ async def settled_logins(
 
 def registry_auth(request: web.Request) -> str:
     """Return the X-Registry-Auth header, as `checked_credential` does."""
-    return checked_credential(request.headers.get("X-Registry-Auth", ""))
+    header = request.headers.get("X-Registry-Auth", "")
+    return checked_credential(header) if header else ""
 
 
 def checked_credential(text: str) -> str:

@@ -1,6 +1,6 @@
 """An image name has one digest in a stack, which moves only when a user asks for that. Pure."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -10,10 +10,8 @@ from cluster.objects import Service
 from cluster.objects.stacks.images import PulledImage
 from cluster.spec import Placement, ServiceSpec
 from cluster.values.image_names import digest_in, tag_name
-from cluster.values.stack_label import IMAGE
+from manager.deployments.images.in_force import StackImage, stack_images
 from manager.deployments.images.running import digest_of, started_digests, with_image
-from manager.deployments.releases import services_of
-from manager.orchestrator.jobs.job import is_job
 from manager.planning.comparison import listed
 from manager.stacks.records import read_stack
 from manager.store import View
@@ -21,12 +19,17 @@ from manager.store import View
 
 @dataclass
 class NamedImage:
-    """These `wanted` and `present` services of a stack name one image. `pulled` is from `compose pull`."""
+    """These `wanted` services of a stack name one image. `pulled` is from `compose pull`."""
 
     name: str
-    present: dict[str, Service]
+    known: StackImage
     pulled: PulledImage | None
     wanted: list[WantedService] = field(default_factory=list)
+
+    @property
+    def present(self) -> dict[str, Service]:
+        """Return the stack's services that have the name now."""
+        return self.known.present
 
     def asked(self, pinning: Pinning) -> list[WantedService]:
         """Return the wanted services with this kind of pinning."""
@@ -38,43 +41,37 @@ class NamedImage:
         return any(each.pinning is not Pinning.NEVER for each in self.wanted)
 
 
-def users_by_name(services: Iterable[Service]) -> dict[str, list[Service]]:
-    """Group the services whose files name no digest. Servers come before jobs, and the oldest first."""
-    users: dict[str, list[Service]] = {}
-    for service in sorted(services, key=lambda each: (is_job(each), each.created_version)):
-        names_digest = "@" in (service.spec.labels or {}).get(IMAGE, "")
-        if not names_digest and (name := tag_name(service.spec.task_template.image)):
-            users.setdefault(name, []).append(service)
-    return users
-
-
 def named_images(view: View, stack: str, wanted: Sequence[WantedService]) -> list[NamedImage]:
     """Return the images whose digests a request leaves to the managers."""
     open_services = [each for each in wanted if each.pinning is not Pinning.AS_GIVEN]
     if not open_services:
         return []
-    users, pulled = users_by_name(services_of(view, stack)), read_stack(view, stack).pulled_images
+    known, pulled = stack_images(view, stack), read_stack(view, stack).pulled_images
     images: dict[str, NamedImage] = {}
     for service in open_services:
         if name := tag_name(service.spec.task_template.image):
             if name not in images:
-                present = {each.spec.name: each for each in users.get(name, ())}
-                images[name] = NamedImage(name, present, pulled.get(name))
+                images[name] = NamedImage(name, known.get(name) or StackImage(), pulled.get(name))
             images[name].wanted.append(service)
     return list(images.values())
 
 
-def is_waiting(view: View, pulled: PulledImage, users: Iterable[Service]) -> bool:
+def digests_in_use(view: View, image: StackImage) -> set[str]:
+    """Return the digests of a name's services, or else the one with which they would return."""
+    return {digest_of(view, service) for service in image.present.values()} or {image.digest}
+
+
+def is_waiting(view: View, pulled: PulledImage, image: StackImage) -> bool:
     """Return whether a pulled image is yet to be deployed, and no other has been deployed since the pull."""
-    behind = {digest_of(view, service) for service in users} - {pulled.digest}
+    behind = digests_in_use(view, image) - {pulled.digest}
     return bool(behind) and behind <= set(pulled.replaces)
 
 
 def waiting_pulls(view: View, stack: str) -> list[str]:
     """Return the names of the pulled images that the stack's next deployment takes."""
     pulled = read_stack(view, stack).pulled_images
-    users = users_by_name(services_of(view, stack)) if pulled else {}
-    return [name for name, image in pulled.items() if is_waiting(view, image, users.get(name, ()))]
+    known = stack_images(view, stack) if pulled else {}
+    return [name for name, image in pulled.items() if name in known and is_waiting(view, image, known[name])]
 
 
 def needs_lookup(view: View, image: NamedImage) -> bool:
@@ -88,7 +85,7 @@ def decide(view: View, image: NamedImage, looked_up: str) -> list[WantedService]
     """Return the image's wanted services with their digests. `looked_up` is the registry's, or ""."""
     newer, usual = _newer(view, image, looked_up), _usual(view, image, looked_up)
     specs = [*(each.spec for each in image.wanted), *(each.spec for each in image.present.values())]
-    models = {digest_in(spec.task_template.image): spec for spec in specs}
+    models = image.known.released | {digest_in(spec.task_template.image): spec for spec in specs}
     decided = []
     for service in image.wanted:
         old = image.present.get(service.spec.name)
@@ -96,7 +93,7 @@ def decide(view: View, image: NamedImage, looked_up: str) -> list[WantedService]
         if old is not None and not stored and service.pinning is Pinning.NEVER:
             digest = ""
         elif old is not None and (stored or started_digests(view, old)):
-            digest = newer or stored
+            digest = newer or (image.known.digest if image.known.is_followed_by(old) else stored)
         else:
             digest = newer or usual
         decided.append(_with_digest(service, digest, old, models.get(digest, service.spec)))
@@ -109,24 +106,18 @@ def _newer(view: View, image: NamedImage, looked_up: str) -> str:
         return digest_in(resolved[0].spec.task_template.image)
     if looked_up and image.asked(Pinning.NEWEST):
         return looked_up
-    if image.may_pin and image.pulled and is_waiting(view, image.pulled, image.present.values()):
+    if image.may_pin and image.pulled and is_waiting(view, image.pulled, image.known):
         return image.pulled.digest
     return ""
 
 
 def _usual(view: View, image: NamedImage, looked_up: str) -> str:
     """Return the digest for a service that has not run the image: the stack's, or else the registry's."""
-    digests = [digest_in(each.spec.task_template.image) for each in image.present.values()]
-    if image.may_pin:
-        digests.append(running_digest(view, image))
+    is_pinned = any(digest_in(each.spec.task_template.image) for each in image.present.values())
+    digests = [image.known.digest] if image.may_pin or is_pinned else []
     if not _has_run(view, image):  # a loaded image may differ from the registry's of that name
         digests += (*(digest_in(each.spec.task_template.image) for each in image.wanted), looked_up)
     return next(filter(None, digests), "")
-
-
-def running_digest(view: View, image: NamedImage) -> str:
-    """Return the digest of the first present service whose digest is known, or ""."""
-    return next(filter(None, (digest_of(view, service) for service in image.present.values())), "")
 
 
 def _has_run(view: View, image: NamedImage) -> bool:

@@ -49,6 +49,9 @@ def way_out(view: View, release: Deployment) -> list[str]:
         ]
     attempts = [release, *(each for each in failures if each.restores == good.number)]
     if tried := next(filter(_is_failed_rollback, attempts), None):
+        if any(step.object_kind is StepKind.IMAGE and step.error for step in view.steps_of(tried.id)):
+            command = f"shoal rollback --stack {release.stack} --release {tried.restores}"
+            return [f"When the nodes can get the images of release {tried.restores}, run `{command}` again."]
         later = [release, *(each for each in oldest_first if each.number > tried.restores)]
         why = f"The rollback to release {tried.restores} has not worked."
         return [why, _GO_FORWARD, *(_first_restore_point(view, later) or _other_backups(view, release))]

@@ -24,9 +24,9 @@ from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.answers import SpecJson
 from shoal.client.api import scaled, write_service
 from shoal.client.engine.credentials import Credentials
-from shoal.client.engine.requests import Json
+from shoal.client.engine.requests import EngineError, Json
 from shoal.client.objects import Service
-from shoal.client.pinning import pinned, whole_name
+from shoal.client.pinning import is_denied, manifest_of, pinned, whole_name
 from shoal.client.typed import changed, typed
 from shoal.commands.listing import lists
 from shoal.commands.logs import service_log_options, stream_service_logs
@@ -202,14 +202,31 @@ def refresh_auth(session: Session, names: tuple[str, ...]) -> None:
 
     Its tasks go on as they are; tasks to come pull with it, if the registry accepts it.
     """
+    refused = []
     for name in names:
         current = Service(named_service(session, name))
-        if not Credentials.usual().header(current.image):
+        if not (login := Credentials.usual().header(current.image)):
             raise InvalidArgument(
                 f"no credential for the registry of {current.image}: log in with `docker login`"
             )
         session.client.update_service(current, lambda spec: spec, registry_auth=True)
-        print_line(name)
+        if _is_refused(session, current.image, login):
+            refused.append(name)
+        else:
+            print_line(name)
+    if refused:
+        raise ShoalError(
+            f"the registry refuses your login for {', '.join(refused)}: log in with `docker login`, and run "
+            "this command again"
+        )
+
+
+def _is_refused(session: Session, image: str, login: str) -> bool:
+    try:
+        manifest_of(session.engine, image, login)
+    except EngineError as error:
+        return is_denied(error)
+    return False
 
 
 @service.command()

@@ -16,6 +16,7 @@ from shoal.cli.seconds import is_given, wait_option
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.engine.credentials import Credentials
 from shoal.client.observing import list_services
+from shoal.client.pinning import LOG_IN, SEND_LOGIN, pin
 from shoal.client.stacks import deployments
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.state import name_of
@@ -95,7 +96,12 @@ def read_stack(
 
 
 def _stored(
-    session: Session, loaded: Stack, options: Options, has_timeout: bool = False, no_backup: bool = False
+    session: Session,
+    loaded: Stack,
+    options: Options,
+    has_timeout: bool = False,
+    no_backup: bool = False,
+    login_advice: str = SEND_LOGIN,
 ) -> StackDeployment | None:
     """Return the deployment for the leader to carry out; None where the client has to."""
     if (releases := deployments.releases(session.engine, loaded.namespace.name)) is None:
@@ -109,6 +115,7 @@ def _stored(
             resolve=options.resolve,
             allow_empty_volumes=session.allow_empty_volumes,
             login=options.auth,
+            login_advice=login_advice,
             timeout=timeout_of(options.timeout if has_timeout else None),
             no_backup=no_backup,
         )
@@ -171,10 +178,12 @@ def deploy(
     warn_of_ignored_options(
         session.engine, {key for each in loaded.services for key in each.spec.labels or ()}
     )
+    advice = LOG_IN if with_registry_auth else SEND_LOGIN
     options = Options(
         prune=prune,
         resolve=resolve,
         auth=Credentials.usual().header if with_registry_auth else lambda image: "",
+        pin=partial(pin, advice=advice),
         timeout=timeout,
         allow_empty_volumes=session.allow_empty_volumes,
         read_back=wait or not detach,
@@ -182,7 +191,7 @@ def deploy(
         warn=lambda line: eprint(f"warning: {line}"),
     )
     try:
-        if (stored := _stored(session, loaded, options, is_given("timeout"), no_backup)) is None:
+        if (stored := _stored(session, loaded, options, is_given("timeout"), no_backup, advice)) is None:
             deploy_from_client(session.engine, loaded, options, quiet=quiet)
             return
         release = stored.write(options.tell)

@@ -147,7 +147,10 @@ async def test_an_unset_variable_blanks_nothing_unless_allowed(shoal: Shell, ser
     assert (await shoal.deploy())["Release"] == 3
 
 
-async def test_the_same_command_attaches_and_another_takes_its_place(shoal: Shell, live: Live) -> None:
+async def test_the_same_command_attaches_and_another_takes_its_place(
+    shoal: Shell, live: Live, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("shoal.deploy.releasing.STALL_TIMEOUT_SECONDS", 0)
     await shoal.deploy()
     stuck = "--detach --timeout inf"
     write(SHOP.replace("    ports:", "    x-shoal: {ready: {ports: 80}}\n    ports:"))
@@ -159,6 +162,13 @@ async def test_the_same_command_attaches_and_another_takes_its_place(shoal: Shel
     assert (other["Status"], other["Release"]) == ("deployed", 3)
     assert (await live.api.ok("GET", f"{PATH}/2"))["Status"] == "cancelled"
     assert (live.images()["web"], live.starts["migrate", "long:1"]) == ({"v3:1"}, 1)
+
+
+async def test_a_release_that_makes_progress_is_awaited(shoal: Shell, live: Live) -> None:
+    await shoal.deploy()
+    await shoal.deploy("--detach", WEB="v2", MIGRATE="long")
+    assert (await shoal.deploy(WEB="v3", MIGRATE="long"))["Release"] == 3
+    assert (await live.api.ok("GET", f"{PATH}/2"))["Status"] == "deployed"
 
 
 async def test_a_refusal_has_its_line_and_names_prune(shoal: Shell) -> None:

@@ -12,7 +12,7 @@ from cluster.values.logins import account_of, chained, unchained
 from manager.admission.logins import MAX_LOGINS
 from tests.fakes.private_registry import PrivateRegistry, login, tried_by_node
 from tests.unit.deployments.command_line import Shell
-from tests.unit.deployments.live import CI, PATH, Json, Live, migration, service
+from tests.unit.deployments.live import CI, PATH, REMOVAL, Json, Live, migration, service
 
 APP = "r.example/app:1"
 
@@ -170,11 +170,12 @@ async def test_job_tokens_do_not_push_the_lasting_login_out(
 ) -> None:
     await live.deploy(service("web", APP, RegistryAuth=login("job0")))
     await update(live, login("owner"))
-    for number in range(1, 2 * MAX_LOGINS):
+    for number in range(1, MAX_LOGINS + 2):
         registry.accounts = {"owner", f"job{number}"} if expire else None
-        await update(live, login(f"job{number}"))
+        warning = await update(live, login(f"job{number}"))
+        assert ("no room" in warning) == (not expire and number + 2 > MAX_LOGINS)
         assert "owner" in tried_by_node(live.service("web"))[1:]
-    assert len(tried_by_node(live.service("web"))) == MAX_LOGINS
+    assert len(tried_by_node(live.service("web"))) == (5 if expire else MAX_LOGINS)
 
 
 async def test_a_new_service_gets_only_its_own_stack_s_login(live: Live, registry: PrivateRegistry) -> None:
@@ -208,3 +209,80 @@ def test_no_fallback_goes_to_another_registry() -> None:
     chain = chained([login("first"), login("foreign", server="b.example"), login("last")])
     assert list(map(account_of, unchained(chain, APP))) == ["first", "last"]
     assert not unchained(chain, "b.example/app")
+
+
+async def test_a_migration_follows_the_servers(live: Live, registry: PrivateRegistry) -> None:
+    wanted = keep("web"), keep("worker"), migration(APP, Pinning="keep")
+    await live.deploy(*wanted)
+    newer = registry.push(APP)
+    await live.deploy(service("web", APP, Pinning="newest"), Partial=True)
+    await live.deploy(*wanted)
+    assert digests(live, "web", "worker", "migrate") == {newer}
+    await update(live, "", "migrate", f"{APP}@{registry.push(APP)}")
+    await live.deploy(*wanted)
+    assert digests(live, "web", "worker", "migrate") == {newer}
+
+
+async def test_digests_and_logins_outlast_down(live: Live, registry: PrivateRegistry, shoal: Shell) -> None:
+    first, registry.accounts = registry.tags[APP], {"owner"}
+    assert (await shoal("compose up -d")).code == 0
+    await live.deploy(service("web", APP, Pinning="newest", RegistryAuth=login("owner")), Prune=True)
+    newer = registry.push(APP)
+    for lines, digest in ((["up -d"], first), (["pull", "up -d"], newer)):
+        assert (await shoal("compose down -y")).code == 0
+        await live.run(30)
+        for path in ("/shoal/stacks/shop", "/shoal/audit"):
+            assert "eyJ" not in str(await live.api.ok("GET", path))
+        for line in lines:
+            assert (await shoal(f"compose {line}")).code == 0
+        assert digests(live, "web", "worker") == {digest}
+        assert tried_by_node(live.service("worker")) == ["owner"]
+    await live.api.ok("POST", REMOVAL, {"Volumes": True})
+    await live.run(5)
+    await shoal("compose up -d")
+    assert not tried_by_node(live.service("web"))
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.parametrize("needs_admin", [False, True])
+async def test_a_team_borrows_no_login_of_an_admin_s_service(
+    live: Live, needs_admin: bool, is_removed: bool
+) -> None:
+    holder = service("web", APP, RegistryAuth=login("owner"))
+    if needs_admin:
+        holder["Spec"]["TaskTemplate"]["ContainerSpec"]["CapabilityAdd"] = ["CAP_SYS_ADMIN"]
+    await live.deploy(holder)
+    if is_removed:
+        await live.api.ok("DELETE", "/services/shop_web", **({} if needs_admin else CI))
+    for name, image in (("other", "r.example/other:1"), ("same", APP)):
+        spec = service(name, image, Spec={"Labels": {STACK: "shop"}})["Spec"]
+        await live.api.ok("POST", "/services/create", spec, **CI)
+        assert tried_by_node(live.service(name)) == ([] if needs_admin else ["owner"])
+    await live.api.ok("DELETE", "/shoal/services/shop_same/logins", **CI)
+
+
+async def test_a_rollback_passes_a_release_of_a_login(live: Live, registry: PrivateRegistry) -> None:
+    await live.deploy(service("web", "v1"))
+    for account in ("job1", "job2"):
+        await live.deploy(service("web", APP, RegistryAuth=login(account)))
+    await live.roll_back()
+    assert live.images() == {"web": {"v1"}}
+
+
+async def test_a_tag_set_by_hand_is_undone(live: Live, registry: PrivateRegistry, shoal: Shell) -> None:
+    await shoal("deploy -y")
+    await update(live, "", image="r.example/app:2")
+    assert "by hand" in (await shoal("deploy -y")).out
+    assert digests(live, "web") == {registry.tags[APP]}
+
+
+async def test_a_mistyped_tag_stops_a_client_without_a_login(
+    live: Live, registry: PrivateRegistry, shoal: Shell
+) -> None:
+    await shoal("deploy -y")
+    await update(live, login("owner"))
+    registry.accounts = {"owner"}
+    Path("compose.yml").write_text(Path("compose.yml").read_text().replace(APP, f"{APP}x"))
+    assert "does not exist, says its registry" in (await shoal("deploy -y")).err
+    registry.push(f"{APP}x")
+    assert (await shoal("deploy -y")).code == 0

@@ -11,7 +11,7 @@ from cluster.values.reference import Reference
 from worker.images.distribution.auth import RegistryAuth
 from worker.images.distribution.credential_helpers import CredentialHelpers
 from worker.images.distribution.ssrf import outside_only
-from worker.images.errors import AccessDenied, RegistryUnauthorized
+from worker.images.errors import AccessDenied, ManifestUnknown, RegistryUnauthorized
 from worker.images.transfer.pull import Puller
 
 _TIMEOUT_SECONDS = 5.0
@@ -39,7 +39,7 @@ class Questions:
             return RegistryAnswer(error=f"the registry gave no answer in {_TIMEOUT_SECONDS:g} s")
         except (ShoalError, OSError) as error:
             denied = isinstance(error, RegistryUnauthorized | AccessDenied)
-            return RegistryAnswer(denied=denied, error=str(error))
+            return RegistryAnswer(denied=denied, error=str(error), missing=isinstance(error, ManifestUnknown))
 
     async def _digest(self, question: RegistryQuestion) -> str:
         reference = Reference.parse(question.image)

@@ -1,0 +1,112 @@
+"""An image name's digest is a fact of the stack: that of its release in force. Pure."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from cluster.objects import Service
+from cluster.objects.deployment import DeploymentStatus
+from cluster.spec import ServiceSpec
+from cluster.values.image_names import digest_in, tag_name
+from cluster.values.stack_label import IMAGE, STACK
+from manager.deployments.images.running import digest_of, with_image
+from manager.deployments.members import runs_once
+from manager.deployments.releases import history, services_of
+from manager.orchestrator.jobs.job import is_job
+from manager.stacks.records import read_stack
+from manager.store import View
+
+_STANDING = (DeploymentStatus.DEPLOYED, DeploymentStatus.CANARY, DeploymentStatus.RUNNING)
+
+
+@dataclass
+class StackImage:
+    """A stack knows this about one image name. `digest` is in force; "" if none is known."""
+
+    digest: str = ""
+    present: dict[str, Service] = field(default_factory=dict)
+    released: dict[str, ServiceSpec] = field(default_factory=dict)
+    """The last good or running release that deployed the name has these specs, by digest."""
+    is_under_way: bool = False
+    replaced: set[str] = field(default_factory=set)
+    """Releases have moved the name away from these digests."""
+
+    def is_followed_by(self, service: Service) -> bool:
+        """Return whether a service takes the stack's digest. A running server keeps its own, unless a release
+        has left it behind."""
+        own = digest_in(service.spec.task_template.image)
+        if not own or not self.digest:
+            return False
+        is_left_behind = self.digest in self.released and own in self.replaced - self.released.keys()
+        return is_left_behind or not _serves(service)
+
+
+def stack_images(view: View, stack: str) -> dict[str, StackImage]:
+    """Return the images of a stack's services and of its last good release, by name."""
+    images: dict[str, StackImage] = {}
+    for service in sorted(services_of(view, stack), key=lambda each: each.created_version):
+        if name := _open_name(service.spec):
+            images.setdefault(name, StackImage()).present[service.spec.name] = service
+    _add_releases(view, stack, images)
+    removed = [] if view.has_in_stack(Service, stack) else read_stack(view, stack).removed_images.values()
+    on_data = {tag_name(each.image): digest_in(each.image) for each in removed if each.has_data}
+    for name, image in images.items():
+        # The data may be too new for the last good release's image.
+        image.digest = on_data.get(name) or _in_force(view, image)
+    return images
+
+
+def with_stack_digest(view: View, service: Service) -> Service:
+    """Return a job or a stopped service with its stack's digest, for a one-off command."""
+    stack, template = (service.spec.labels or {}).get(STACK, ""), service.spec.task_template
+    if not stack or _serves(service):
+        return service
+    image = stack_images(view, stack).get(_open_name(service.spec))
+    if image is None or not image.is_followed_by(service):
+        return service
+    template = with_image(template, f"{template.image.partition('@')[0]}@{image.digest}")
+    return replace(service, spec=replace(service.spec, task_template=template))
+
+
+def _serves(service: Service) -> bool:
+    return not (is_job(service) or service.stopped)
+
+
+def _open_name(spec: ServiceSpec) -> str:
+    """Return the name of a service's image; "" if its file names a digest."""
+    return "" if "@" in (spec.labels or {}).get(IMAGE, "") else tag_name(spec.task_template.image)
+
+
+def _add_releases(view: View, stack: str, images: dict[str, StackImage]) -> None:
+    """Note what the releases have deployed. A name that the stack has given up is forgotten."""
+    releases = [each for each in history(view, stack) if each.status in _STANDING]
+    for release in releases:
+        settled = {name for name, image in images.items() if image.released}
+        for step in view.steps_of(release.id):
+            if step.service is None or not (name := _open_name(step.service)):
+                continue
+            if release is releases[0]:
+                images.setdefault(name, StackImage())
+            digest = digest_in(step.service.task_template.image)
+            if name not in images or not digest or step.recorded or step.follows:
+                continue
+            image = images[name]
+            if name not in settled:
+                image.released[digest], image.is_under_way = step.service, release.status.active
+            if step.before and (before := digest_in(step.before.spec.task_template.image)) != digest:
+                image.replaced.add(before)
+
+
+def _in_force(view: View, image: StackImage) -> str:
+    """The servers overrule an ended release, as docker's commands change them without one. A migration tells
+    least, as it is not taken back with a failed release."""
+
+    def known(services: Iterable[Service]) -> list[str]:
+        return [digest for service in services if (digest := digest_of(view, service))]
+
+    lasting = [each for each in image.present.values() if not runs_once(each.spec)]
+    running = known(filter(_serves, lasting)) or known(lasting)
+    confirmed = [digest for digest in running if digest in image.released]
+    released = list(image.released) if image.is_under_way or not lasting else []
+    return next(iter(confirmed or released or running or known(image.present.values())), "")

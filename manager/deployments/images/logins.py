@@ -1,0 +1,108 @@
+"""A stack's logins for a registry are one pool: those of its services, present and removed. Pure."""
+
+from collections.abc import Iterable
+from itertools import islice
+
+from msgspec.structs import replace
+
+from cluster.errors import ShoalError
+from cluster.objects import Service, Stack
+from cluster.objects.stacks.images import RemovedImage
+from cluster.rbac import Caller, UserRole
+from cluster.values.image_names import repository_of
+from cluster.values.logins import bound, login_for, registry_in, unchained
+from manager.deployments.images.running import with_image
+from manager.orchestrator.jobs.job import is_job
+from manager.rbac import check_changes
+from manager.stacks.records import read_stack, write_stack
+from manager.store import Transaction, View
+from manager.store.service_keys import login_key
+
+_MAX_HOLDERS = 10
+"""So many services are asked for a repository's logins, and again for its registry's. Most have the same."""
+_MAX_REMOVED_BYTES = 128 << 10
+
+
+def stored_login(service: Service | None, image: str) -> str:
+    """Return a service's chain of logins for an image's registry, or ""."""
+    if service is None or not service.registry_auth:
+        return ""
+    chains = (bound(service.registry_auth, service.spec.task_template.image), *service.former_logins)
+    return next((chain for chain in chains if login_for(chain, image)), "")
+
+
+def has_logins(view: View, stack: str) -> bool:
+    """Return whether a stack's pool may hold a login. This is cheap enough to ask for every write."""
+    stored = view.get(Stack, stack)  # earlier formats keep nothing of removed services
+    return bool(stored and stored.removed_images) or any(view.services_with(login_key(stack)))
+
+
+def pooled_logins(view: View, user: Caller, stack: str, image: str) -> tuple[str, ...]:
+    """Return the stack's logins that a user may have for an image.
+
+    The login of a service that the stack's team can't change serves only that service's repository, and only
+    for a user who can change it.
+    """
+    if not (
+        stack and has_logins(view, stack) and user.may_use(stack) and (repository := repository_of(image))
+    ):
+        return ()
+    chains: list[str] = []
+    for source, borrower in ((repository, user), (registry_in(image), _team(stack))):
+        for holder in islice(view.services_with(login_key(stack, source)), _MAX_HOLDERS):
+            chain = stored_login(holder, image)
+            if chain not in chains and _may_use(view, borrower, holder):
+                chains.append(chain)
+    for removed in reversed(read_stack(view, stack).removed_images.values()):
+        if removed.is_shared or (user.may(UserRole.ADMIN) and repository_of(removed.image) == repository):
+            chains.append(removed.registry_auth)
+    return tuple(dict.fromkeys(login for chain in chains for login in unchained(chain, image)))
+
+
+def remember_images(tx: Transaction, name: str, services: Iterable[Service]) -> None:
+    """Keep the images and logins of services that are about to be removed, if their stack has releases."""
+    if not name or not tx.deployments_of(name):
+        return
+    stack = read_stack(tx, name)
+    removed = dict(stack.removed_images)
+    for service in services:
+        template = service.spec.task_template
+        login = stored_login(service, template.image)
+        writes = any(mount.type != "tmpfs" and not mount.read_only for mount in template.mounts)
+        has_data = writes and not is_job(service)
+        removed.pop(service.spec.name, None)
+        if repository_of(template.image) and (login or (has_data and "@" in template.image)):
+            is_shared = bool(login) and _may_use(tx.base, _team(name), service)
+            removed[service.spec.name] = RemovedImage(
+                image=template.image, has_data=has_data, registry_auth=login, is_shared=is_shared
+            )
+    while sum(len(each.image) + len(each.registry_auth) for each in removed.values()) > _MAX_REMOVED_BYTES:
+        del removed[next(iter(removed))]
+    if removed != stack.removed_images:
+        write_stack(tx, replace(stack, removed_images=removed))
+
+
+def forget_removed_logins(tx: Transaction, name: str) -> None:
+    """Drop the logins that a stack has from its removed services."""
+    stack = read_stack(tx, name)
+    if stack.removed_images:
+        removed = {key: replace(each, registry_auth="") for key, each in stack.removed_images.items()}
+        write_stack(tx, replace(stack, removed_images=removed))
+
+
+def _team(stack: str) -> Caller:
+    return Caller(role=UserRole.DEPLOYER, stacks=(stack,))
+
+
+def _may_use(view: View, user: Caller, holder: Service) -> bool:
+    """Return whether the user could use the holder's login anyway, by giving it another image."""
+    template = holder.spec.task_template
+    other_image = f"{repository_of(template.image)}:{holder.id}"
+    spec = replace(holder.spec, task_template=with_image(template, other_image))
+    trial = Transaction(view)
+    trial.update(replace(holder, spec=spec))
+    try:
+        check_changes(trial, user)
+    except ShoalError:
+        return False
+    return True
