@@ -156,7 +156,7 @@ def _given(mount: Mount) -> Mapping[str, str]:
 
 def follows(spec: ServiceSpec) -> bool:
     """Return whether a service has replicated volumes."""
-    return any(True for _ in mounts(spec.task_template.container_spec))
+    return bool(list(mounts(spec.task_template.container_spec)))
 
 
 def follows_task(task: Task) -> bool:

@@ -86,7 +86,7 @@ class View:
 
     def count(self, cls: type[T]) -> int:
         """Return how many objects of a kind exist."""
-        return len(self.table(cls.kind).objects)
+        return len(self._tables[cls.kind].objects)
 
     @property
     def effort(self) -> int:
