@@ -14,6 +14,7 @@ from cluster.api.deployments import Refusal, StepReport
 from cluster.api.stacks.inputs import InputReport, InputVerdict
 from cluster.inputs import specs
 from cluster.inputs.findings import Finding, Outcome, refusals_of, verdict_of
+from cluster.inputs.gaps import texts_of
 from cluster.inputs.history import History, stored_form
 from cluster.objects.stacks.inputs import (
     CLUSTER,
@@ -21,6 +22,7 @@ from cluster.objects.stacks.inputs import (
     EVERYTHING,
     GIT,
     SHELL,
+    STACK_SETTING,
     Input,
     InputKind,
 )
@@ -30,7 +32,16 @@ _SOURCES = 4
 """So many checkouts are remembered as having had the same thing."""
 _DELETED = 100
 """So many deleted keys of an input are remembered."""
-_NEVER_DEFAULTED = (ENVIRONMENT, "env_file", "secret:", "config:", "build", "volumes", EVERYTHING)
+_NEVER_DEFAULTED = (
+    ENVIRONMENT,
+    "env_file",
+    "secret:",
+    "config:",
+    "build",
+    "volumes",
+    STACK_SETTING,
+    EVERYTHING,
+)
 """A plan does not show the values of these keys, or data depends on them."""
 _PLAN_FIELDS = {
     "build": "image",
@@ -219,6 +230,13 @@ class Judgement:
                 continue
             if not sources and (key == EVERYTHING or key.startswith(("build", "image"))):
                 continue  # any edit changes these, so the change says nothing about the variable
+            running_text = texts_of(self._running.get(service, ServiceSpec())).get(key, "")
+            if (
+                given.optional
+                and not sources
+                and any(gap.text in running_text for gap in given.gaps.get(key, ()))
+            ):
+                continue  # the service runs with the default, so something else changes this key
             if given.optional and may_be_one_off and not key.startswith(_NEVER_DEFAULTED):
                 self._find(Outcome.DEFAULTED, given, service, [key])
             else:
@@ -247,7 +265,7 @@ class Judgement:
         if key.startswith(("secret:", "config:")):
             action = steps[key].action if key in steps else "keep"
             return action == "update" or (also_new and action == "create")
-        if service not in self._running:
+        if service not in self._running or key.startswith(STACK_SETTING):
             return also_new
         if key.startswith(ENVIRONMENT):
             name = key.removeprefix(ENVIRONMENT)

@@ -7,7 +7,9 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from cluster.extensions.storage.writable_configs import PRIVATE, SEED, list_item
+from cluster.objects.stacks.inputs import ENVIRONMENT
 from cluster.spec import ConfigReference, ContainerSpec, Mount, SecretReference, ServiceSpec
+from cluster.values.stack_label import IMAGE
 from cluster.volumes.image_volumes import short_hash
 
 Reference = SecretReference | ConfigReference
@@ -34,6 +36,26 @@ def with_variables(spec: ServiceSpec, running: ServiceSpec, names: Collection[st
     """Return the spec with the running values of these variables."""
     kept = {name: entry for name, entry in environment_of(running).items() if name in names}
     return with_container(spec, env=sorted((environment_of(spec) | kept).values())) if kept else spec
+
+
+def with_field(spec: ServiceSpec, running: ServiceSpec, key: str) -> ServiceSpec | None:
+    """Return the spec with the running value of a Compose key; None if that key can't be kept alone."""
+    old, new, label = container_of(running), container_of(spec), key.partition("labels.")[2]
+    if key.startswith(ENVIRONMENT):
+        return with_variables(spec, running, [key.removeprefix(ENVIRONMENT)])
+    if key.startswith("labels."):
+        return with_container(spec, labels={**(new.labels or {}), label: (old.labels or {})[label]})
+    if key == "image":
+        spec, label = with_container(spec, image=old.image), IMAGE
+    if label:
+        kept = {name: value for name, value in (running.labels or {}).items() if name == label}
+        return replace(spec, labels={**(spec.labels or {}), **kept})
+    if key == "deploy.replicas":
+        return replace(spec, mode=running.mode)
+    if key == "healthcheck.test" and old.healthcheck and new.healthcheck:
+        return with_container(spec, healthcheck=replace(new.healthcheck, test=old.healthcheck.test))
+    field = {"command": "args", "entrypoint": "command", "user": "user", "hostname": "hostname"}.get(key)
+    return with_container(spec, **{field: getattr(old, field)}) if field else None
 
 
 def object_of(reference: Reference) -> str:

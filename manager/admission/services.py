@@ -34,6 +34,7 @@ from manager.admission.references import check_secret_variables, resolve
 from manager.admission.revisions import picked_up, respecified, rolled_back, scaled, unchanged
 from manager.admission.stack_policy import safe_stack_of, with_policy, with_safe_previous_spec
 from manager.admission.trials import check_trial, share_warnings, trial_warnings
+from manager.admission.unset_variables import keep_unreported
 from manager.admission.writers import check_one_server, check_writers
 from manager.allocator import check_conflicts, check_routes
 from manager.allocator.network_policy import check_enforced, wall_warnings
@@ -44,9 +45,8 @@ from manager.orchestrator.rollout import ended, slot_count
 from manager.orchestrator.start_first import check_room
 from manager.orchestrator.start_order import check_circle
 from manager.orchestrator.stopping import started
-from manager.rbac.scoped import unscoped, with_references
+from manager.rbac.scoped import sees, unscoped, with_references
 from manager.replicated_volumes import sync_admission
-from manager.stacks.inputs import keep_unreported
 from manager.store import Transaction, View
 from manager.store.format import check_allows, check_privileges, withheld_warnings
 
@@ -133,7 +133,8 @@ def admit(
         tx = with_references(tx, old)
     warnings: list[str] = []
     kept: list[str] = []
-    if origin is Origin.USER and not with_stack:  # a deployment's inputs were judged with its plan
+    # A deployment's inputs were judged with its plan. A stranger to the stack must learn nothing of them.
+    if origin is Origin.USER and not with_stack and (old or sees(tx, Service(id=new_id, spec=spec))):
         spec, kept = keep_unreported(unscoped(tx), spec, old)
     if origin is Origin.USER:
         if not with_stack and (stack := safe_stack_of(tx, spec, old)):

@@ -11,11 +11,12 @@ from cluster.inputs.rule import Judgement
 from cluster.objects import Config, Secret
 from cluster.spec import ServiceSpec
 from cluster.values.stack_label import STACK
+from manager.admission.unset_variables import keep_unreported
 from manager.deployments.judging.survey import final_standing
 from manager.deployments.releases import services_of
 from manager.deployments.report import step_report
 from manager.deployments.submission import Planned
-from manager.stacks.inputs import keep_unreported, records_after
+from manager.stacks.inputs import records_after
 from manager.stacks.records import read_stack
 from manager.store import View
 

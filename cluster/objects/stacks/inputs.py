@@ -11,6 +11,8 @@ GIT = "git"
 SHELL = "shell"
 ENVIRONMENT = "environment."
 """A variable that feeds a service's environment has this before the entry's name."""
+STACK_SETTING = "x-shoal:"
+"""A variable that feeds a setting of the whole stack has this before the setting's name."""
 EVERYTHING = "*"
 """An input with this key may decide about any part of a service."""
 
@@ -34,13 +36,26 @@ class InputKind(StrEnum):
     """Names of the files and folders that a build reads although Git ignores them."""
 
 
+class Gap(Record, frozen=True, rename="pascal"):
+    """Without a variable, its use reads `Default`, between the file's literal texts `Before` and `After`."""
+
+    before: str = ""
+    default: str = ""
+    after: str = ""
+
+    @property
+    def text(self) -> str:
+        """A field contains this text if the variable was not set."""
+        return self.before + self.default + self.after
+
+
 class Input(Record, frozen=True, rename="pascal"):
     """A service's input `Feeds` these keys, each from the listed sources, or is `Missing`.
 
     The client could read the sources in `Readable`, so what they lack was deleted. It can't have the files in
     `Unavailable`, as Git does not bring them. `Target` is a bind's path in the container, or `secret:NAME`
-    or `config:NAME`. Unless it is `Optional`, the files can't do without what is missing. `Fallbacks` has,
-    by key, a hash of the text that the file gives without any variable. `Absence` says why a file gives
+    or `config:NAME`. Unless it is `Optional`, the files can't do without what is missing. `Gaps` has,
+    by key, what the file gives without the variable; it is never shown. `Absence` says why a file gives
     less here, if its name alone would mislead. An untracked file with content was `Modified` at this second.
 
     A stack also remembers the keys that were `Deleted`, as a rollback may bring them back, and the inputs
@@ -56,7 +71,7 @@ class Input(Record, frozen=True, rename="pascal"):
     feeds: Feeds = {}
     readable: tuple[str, ...] = ()
     unavailable: tuple[str, ...] = ()
-    fallbacks: dict[str, str] = {}
+    gaps: dict[str, tuple[Gap, ...]] = {}
     absence: str = ""
     modified: int = 0
     deleted: tuple[str, ...] = ()

@@ -43,6 +43,7 @@ from shoal.compose.project.dockerfile import UNSENT, compose_file, port_of
 from shoal.compose.project.expires import Expires, read_expires
 from shoal.compose.project.inputs.noted import Inputs
 from shoal.compose.project.inputs.payloads import note_services, payload_keys
+from shoal.compose.project.inputs.variables import setting_variables
 from shoal.compose.project.origin import origin, path, shown
 from shoal.compose.project.service import ServiceReader, refused
 from shoal.compose.project.sharing import check_own, without_common_names
@@ -202,6 +203,7 @@ def load_project(
             [*trees.env_files, *(discovered.env_files or values.files)], environ, values.kept
         )
         inputs.note_compose_files(discovered.files, variables, named=bool(files))
+        inputs.shared += setting_variables(top, inputs)
         read = _read(root, Source((), discovered.folder, variables), remarks, values, inputs)
         remarks.mistakes += inputs.mistakes
         own = {key: dict(each.get("environment", {})) for key, each in read.config["services"].items()}

@@ -29,6 +29,7 @@ from tests.fakes.private_registry import HOST, log_in
 from tests.host.manager.checkouts import Checkout, Repository
 from tests.unit.deployments.command_line import Ended, Shell
 from tests.unit.deployments.live import Live, live_cluster
+from tests.unit.deployments.stack_data import change
 
 pytestmark = pytest.mark.host
 
@@ -144,8 +145,8 @@ class Sequence:
         assert ended.code == 0 or MISSING_FILE.search(ended.err), ended.err
 
     async def docker_service_update(self) -> None:
-        for change in (f"--label-rm {GUARD.label} shop_db", "--force --with-registry-auth shop_web"):
-            ended = await self._docker(f"service update --detach --no-resolve-image {change}")
+        for flags in (f"--label-rm {GUARD.label} shop_db", "--force --with-registry-auth shop_web"):
+            ended = await self._docker(f"service update --detach --no-resolve-image {flags}")
             assert ended.code == 0, ended.err
 
     async def library_update(self) -> None:
@@ -246,3 +247,58 @@ async def test_no_sequence_loses_anything(sequence: Sequence) -> None:
 @pytest.mark.parametrize("seed", range(3, 31))
 async def test_no_further_sequence_loses_anything(sequence: Sequence) -> None:
     await sequence.run()
+
+
+REDIS = """
+services:
+  db:
+    image: v1:${TAG:-1}
+    command: redis-server --requirepass "${PW}"
+    environment: {URL: "redis://${U:-app}:${PW}@b/${REL:-0}"}
+    volumes: ["data:/data"]
+volumes: {data: {}}
+"""
+
+
+@pytest.mark.parametrize("seed", [0])
+async def test_docker_may_change_a_value_but_not_lose_it(sequence: Sequence, monkeypatch) -> None:
+    async def deploy(text: str = REDIS, **variables: str) -> Ended:
+        Path("compose.yml").write_text(text)
+        with monkeypatch.context() as patch:
+            for name, value in variables.items():
+                patch.setenv(name, value)
+            ended = await sequence._docker(STACK_DEPLOY)
+        await sequence.live.run(8)
+        return ended
+
+    os.chdir(sequence.repository.laptop)
+    Path("compose.yml").write_text(REDIS)
+    Path(".env").write_text("PW=hush\nTAG=2")
+    await sequence._deploy_from_laptop()
+    assert "keeps its command, environment.URL, image" in (await deploy()).err
+    assert "would lose" in (await deploy(REL="1")).err
+    edits = [REDIS.replace(word, f"{word} --maxmemory 50mb") for word in ("redis-server", '"${PW}"')]
+    for edited in edits:
+        refused = await deploy(edited)
+        assert refused.code
+        assert "`export PW=VALUE TAG=VALUE`" in refused.err
+    changed = await deploy(edits[1], PW="new", TAG="3")
+    assert changed.code == 0
+    assert "lack" not in changed.err, changed.err
+    await sequence._deploy_from_laptop()  # U and REL have always had their defaults
+
+    task = sequence.live.view.tasks_of_service(sequence.live.service("db").id)[0]
+    await change(sequence.live, task.node_id, local_volumes={"shop_data": 1})
+    assert (await sequence._docker("stack rm shop")).code == 0
+    await sequence.live.run(30)
+    assert read_stack(sequence.live.view, "shop").inputs
+    for text in (REDIS.replace("db:", "renamed:"), REDIS):
+        refused = await deploy(text, PW="hush")
+        assert refused.code
+        assert "lack TAG." in refused.err, refused.err
+    assert "would lose values in command" in (await deploy()).err
+    (label,) = re.findall("write `(.*?)`", refused.err)
+    allowed = await deploy(
+        REDIS.replace("db:", f"db:\n    deploy:\n      labels:\n        {label}"), PW="hush"
+    )
+    assert allowed.code == 0, allowed.err

@@ -157,15 +157,29 @@ async def test_clients_that_report_nothing_blank_no_variable(shoal: Shell, live:
     del from_file["Labels"][DEFAULTS]
     from_file["TaskTemplate"]["ContainerSpec"]["Env"] = ["MODE=dev", "TOKEN", "URL=pg://@db"]
     answer = await live.api.ok("POST", f"/services/{service.id}/update?version={service.version}", from_file)
-    assert "keeps its values of MODE, TOKEN, URL" in answer["Warnings"][0]
+    assert "keeps its environment.MODE, environment.TOKEN, environment.URL" in answer["Warnings"][0]
     os.chdir("../clone")
     Path("compose.yml").write_text(VARIABLES.replace("name: shop", ""))
     warned = await shoal("stack deploy --wait --resolve-image never compose.yml shop")
-    assert "changes image, which an earlier deployment filled from TAG" in warned.err
+    assert "lack A, B, TAG, TOKEN" in warned.err
+    assert live.images() == {"web": {"v1:2"}}
     assert given(live) == whole
     assert container_of(live.service("web").spec).args == ["run", "1"]
-    await shoal.follow(warned, "--env-rm")
-    assert not given(live)
+    assert "pg:" not in str(await live.api.ok("GET", "/shoal/stacks/shop"))
+
+
+async def test_a_clone_changes_no_expiry_and_prunes_no_profile(shoal: Shell, live: Live) -> None:
+    check_out(
+        "name: shop\nx-shoal: {expires: '${DAYS:-1}d'}\n"
+        "services: {web: {image: 'v1:1'}, tool: {image: 'v1:1', profiles: [tools]}}"
+    )
+    Path(".env").write_text("DAYS=300\nCOMPOSE_PROFILES=tools")
+    await shoal.deploy()
+    os.chdir("../clone")
+    refused = await shoal(f"{DEPLOY} --prune")
+    assert "DAYS is not set" in refused.err
+    await shoal.follow(refused)
+    assert live.images().keys() == {"web", "tool"}
 
 
 OPTIONAL = """

@@ -6,9 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
-from cluster.inputs.history import text_hash
-from cluster.inputs.unreported import COMMAND_FIELDS, command_hash
-from cluster.objects.stacks.inputs import ENVIRONMENT, Input
+from cluster.inputs.gaps import EDGE, TEXT_KEYS, plain
+from cluster.objects.stacks.inputs import ENVIRONMENT, STACK_SETTING, Gap, Input
 from shoal.compose.project.inputs.noted import Inputs, place_of
 from shoal.compose.project.origin import origin
 from shoal.compose.project.variables import substitute
@@ -17,6 +16,11 @@ from shoal.compose.syntax.node import Node
 
 _PAIRS = ("environment", "labels", "deploy.labels", "sysctls", "build.args")
 _INHERITING = ("environment", "build.args")
+_EXPRESSION = re.compile(r"\$\$|\$\w+|\$\{(?:[^{}]|\{(?:[^{}]|\{[^{}]*\})*\})*\}")
+# Only the nearest word or punctuation is recorded, so that an edit elsewhere in the field hides no gap.
+_BEFORE = re.compile(r"(\S* |[\w-]*=|\w+|[^\w\s]+)$")
+_AFTER = re.compile(r" \S* ?|\w+|[^\w\s]+")
+_CONTEXT = 80
 _USED = re.compile(r"\$\{?(\w+)")
 
 
@@ -36,10 +40,9 @@ def variable_uses(item: Node, inputs: Inputs, incomplete: Mapping[str, str], fee
         for name, optional in used.items():
             is_set = name in origin(node).variables
             use = inputs.variable(name, feeds or key, is_set=is_set, optional=optional, place=place_of(node))
-            if key.startswith(ENVIRONMENT):
-                use = replace(use, fallbacks={key: text_hash(_fallback(node, key))})
-            elif key in COMMAND_FIELDS:
-                use = replace(use, fallbacks={key: command_hash(map(_unfilled, item.items[key].listed))})
+            if key.startswith(TEXT_KEYS) and not feeds:
+                written = f"${{{name}}}" if inherited else _field_text(item, key, node)
+                use = replace(use, gaps={key: tuple(_gaps(written, name))})
             uses.append(use)
             if is_set and name in incomplete:
                 add_unset(incomplete[name], feeds or key, node)
@@ -49,16 +52,25 @@ def variable_uses(item: Node, inputs: Inputs, incomplete: Mapping[str, str], fee
     return uses
 
 
+def setting_variables(settings: Mapping[str, Node], inputs: Inputs) -> list[Input]:
+    """Return the variables in the top-level `x-shoal` that decide about a stack's defaults and expiry."""
+    names = (name for name in ("defaults", "expires") if name in settings)
+    return by_variable(
+        use for name in names for use in variable_uses(settings[name], inputs, {}, STACK_SETTING + name)
+    )
+
+
 def by_variable(uses: Iterable[Input]) -> list[Input]:
     """Return one input for all uses of each variable."""
     joined: dict[tuple[str, bool], Input] = {}
     for use in uses:
         first = joined.get((use.name, use.missing), use)
+        gaps = {key: tuple(dict.fromkeys(first.gaps.get(key, ()) + new)) for key, new in use.gaps.items()}
         joined[use.name, use.missing] = replace(
             first,
             optional=first.optional and use.optional,
             feeds=first.feeds | use.feeds,
-            fallbacks=first.fallbacks | use.fallbacks,
+            gaps=first.gaps | gaps,
         )
     return list(joined.values())
 
@@ -105,12 +117,38 @@ def _filled(written: str, values: Mapping[str, str], unset: list[str]) -> str | 
         return None
 
 
-def _unfilled(node: Node) -> str:
-    """Return a value as it is if no variable is set."""
-    return (_filled(node.value.written, {}, []) or "") if isinstance(node.value, Filled) else str(node.value)
+def _field_text(service: Node, key: str, node: Node) -> str:
+    """Return the field that a value belongs to, as it is written."""
+    words = service.items[key].listed if key in ("command", "entrypoint") else [node]
+    if key == "healthcheck.test":
+        words = service.items["healthcheck"].items["test"].listed[1:] or words
+    text = " ".join(
+        each.value.written if isinstance(each.value, Filled) else str(each.value) for each in words
+    )
+    name, equals, value = text.partition("=")
+    return value if equals and key.endswith(f".{name}") else text
 
 
-def _fallback(node: Node, key: str) -> str:
-    """Return the value that an entry of `environment` has if no variable is set."""
-    text = _unfilled(node) if isinstance(node.value, Filled) else ""
-    return text.removeprefix(f"{key.removeprefix(ENVIRONMENT)}=")
+def _unfilled(written: str) -> str:
+    """Return a text as it is if no variable is set."""
+    return plain(_EXPRESSION.sub(lambda use: _filled(use[0], {}, []) or "", written))
+
+
+def _gaps(written: str, name: str) -> Iterator[Gap]:
+    """Yield what each use of a variable in a field leaves if the variable is not set."""
+    for use in _EXPRESSION.finditer(written):
+        if name not in _USED.findall(use[0]):
+            continue
+        left, right = EDGE + written[: use.start()], written[use.end() :] + EDGE
+        before, after = plain(_EXPRESSION.split(left)[-1]), plain(_EXPRESSION.split(right)[0])
+        # Without literal text between them, a neighbouring variable is taken to be unset too.
+        before = _BEFORE.findall((before if before.strip() else _unfilled(left))[-_CONTEXT:])[0]
+        after = _AFTER.findall((after if after.strip() else _unfilled(right))[:_CONTEXT])[0]
+        default = _unfilled(use[0])
+        if before.endswith(" ") and after.startswith(" ") and not default:  # a whole word vanishes
+            yield Gap(before=before, after=after[1:])
+            if before.startswith("-"):  # after an edit, another option may follow this one, or nothing
+                yield Gap(before=before, after="--")
+                yield Gap(before=before, after=EDGE.lstrip())
+        else:
+            yield Gap(before=before, default=default, after=" " if after.startswith(" ") else after)

@@ -1,0 +1,45 @@
+"""A spec from a client that reports no inputs is judged by what its stack remembers of them. Pure."""
+
+from msgspec.structs import replace
+
+from cluster.inputs.unreported import with_unset_kept
+from cluster.objects import Service, Stack
+from cluster.objects.stacks.inputs import ServiceInputs
+from cluster.objects.stacks.stack import Defaults
+from cluster.spec import ServiceSpec
+from cluster.values.stack_label import DEFAULTS, STACK
+from manager.admission.predecessors import predecessor
+from manager.stacks.records import read_stack
+from manager.store import View
+
+
+def keep_unreported(view: View, spec: ServiceSpec, old: Service | None) -> tuple[ServiceSpec, list[str]]:
+    """Return a safe stack's spec with the variables that a client without a report lacks, and warnings.
+
+    Only a spec made from a file is completed. An edit of the stored spec, as by `service update`, still has
+    the label of the defaults, and means what it says. Raises InvalidArgument for what can't be kept.
+    """
+    labels = (old.spec if old else spec).labels or {}
+    if DEFAULTS in (spec.labels or {}) or STACK not in labels or (old and DEFAULTS not in labels):
+        return spec, []
+    stack = read_stack(view, labels[STACK])
+    if stack.defaults is not Defaults.SAFE or not stack.inputs:
+        return spec, []
+    former = old.spec if old else _former_spec(view, stack, spec)
+    record = stack.inputs.get(former.name, ServiceInputs())
+    return with_unset_kept(spec, former, record.inputs, stack.variables, runs=old is not None)
+
+
+def _former_spec(view: View, stack: Stack, spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec that had a new service's name, or else one of its volumes at the same path."""
+    volumes = {
+        (each.source, each.target)
+        for each in spec.task_template.mounts
+        if each.type == "volume" and each.source
+    }
+    for name in stack.inputs if volumes and spec.name not in stack.inputs else [spec.name]:
+        if former := predecessor(view, replace(spec, name=name)):
+            mounts = {(each.source, each.target) for each in former.spec.task_template.mounts}
+            if name == spec.name or volumes & mounts:
+                return former.spec
+    return ServiceSpec(name=spec.name)
