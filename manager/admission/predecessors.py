@@ -1,7 +1,7 @@
 """A service that is created under a name that its stack has had is judged against its predecessor. Pure."""
 
 from cluster.objects import Service
-from cluster.objects.deployment import StepKind, StepState
+from cluster.objects.deployment import StepState
 from cluster.spec import ContainerSpec, ServiceSpec
 from manager.data.writers import stack_in
 from manager.store import View
@@ -14,12 +14,10 @@ def predecessor(view: View, spec: ServiceSpec) -> Service | None:
         return None
     if (present := view.by_name(Service, spec.name)) is not None:
         return present if stack_of(present) == stack else None
-    for release in sorted(view.deployments_of(stack), key=lambda each: -each.number):
-        for step in reversed(view.steps_of(release.id)):
-            if step.name != spec.name or step.object_kind is not StepKind.SERVICE:
-                continue
-            if step.state is StepState.APPLIED or (step.state is StepState.FAILED and step.since):
-                return Service(id=step.object_id, spec=step.service) if step.service else step.before
+    steps = [step for step in view.steps_about(spec.name) if step.stack == stack]
+    for step in sorted(steps, key=lambda each: (each.created_version, each.position), reverse=True):
+        if step.state is StepState.APPLIED or (step.state is StepState.FAILED and step.since):
+            return Service(id=step.object_id, spec=step.service) if step.service else step.before
     return None
 
 

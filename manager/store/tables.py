@@ -184,6 +184,9 @@ _KEYS: dict[str, dict[str, _Keys]] = {
     DeploymentStep.kind: {
         OWNER: _Keys(lambda step: (step.deployment_id,), attrgetter("deployment_id")),
         REFERENCE: _Keys(attrgetter("holds"), attrgetter("holds")),
+        SERVICE: _Keys(
+            lambda step: (step.name,) if step.object_kind == Service.kind else (), attrgetter("name")
+        ),
     },
     DataClaim.kind: {
         REFERENCE: _Keys(lambda claim: (claim.source,), attrgetter("source")),

@@ -205,6 +205,10 @@ class View:
         """Return a deployment's steps, in their order."""
         return sorted(self._indexed(DeploymentStep, OWNER, deployment_id), key=lambda step: step.position)
 
+    def steps_about(self, service_name: str) -> Sequence[DeploymentStep]:
+        """Return the steps of all releases that are about a service."""
+        return self._indexed(DeploymentStep, SERVICE, service_name)
+
     def is_held(self, id: str) -> bool:
         """Return whether a deployment keeps this image, or version of a secret or config, for a way back."""
         return len(self.table(DeploymentStep.kind).ids(REFERENCE, id)) > 0

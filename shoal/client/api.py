@@ -86,12 +86,12 @@ class Client:
 
     @contextmanager
     def _advising(self, override: str = "pass allow_empty_volumes=True") -> Iterator[None]:
-        """Have a refusal name the library's `override` in place of the command line's flag."""
+        """Have a refusal name the library's `override` after the command line's flag."""
         try:
             yield
         except ShoalError as error:
             if empty_volumes.FLAG in error.overrides and not self._serves_command:
-                error.args = (str(error).replace(f"say {empty_volumes.FLAG}", override),)
+                error.args = (f"{error}. With this library, {override}",)
             raise
 
     def __enter__(self) -> Self:
