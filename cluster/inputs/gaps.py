@@ -16,6 +16,7 @@ TEXT_KEYS = (
     *("image", "user", "hostname", "deploy.replicas", "ports", "volumes"),
 )
 """The keys of `texts_of` begin with these."""
+_PIECE = re.compile(r"\w+|\S")
 
 
 def plain(text: str) -> str:
@@ -53,6 +54,17 @@ def _pairs(pairs: Iterable[tuple[object, object]]) -> str:
 def opened(gaps: Iterable[Gap], old: str, new: str) -> list[Gap]:
     """Return the gaps that a change of a text opens. If there is one, the variable's value is lost."""
     return [gap for gap in gaps if new.count(gap.text) > old.count(gap.text)]
+
+
+def shrinks_unexplained(gaps: Iterable[Gap], old: str, new: str) -> bool:
+    """Return whether a change only deletes from a text that was edited since its gaps were recorded.
+
+    The variable's place in such a text is unknown, so whatever is deleted may be its value.
+    """
+    if old == new or any(gap.after in old.partition(gap.before)[2] for gap in gaps):
+        return False
+    remaining = iter(_PIECE.findall(old))
+    return all(piece in remaining for piece in _PIECE.findall(new))
 
 
 def differs_only_at(gaps: Iterable[Gap], old: str, new: str) -> bool:

@@ -1,12 +1,12 @@
 """`stack deploy` and the library report no inputs, but the record shows which values their specs lose."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
-from cluster.inputs.gaps import differs_only_at, opened, texts_of
+from cluster.inputs.gaps import differs_only_at, opened, shrinks_unexplained, texts_of
 from cluster.inputs.specs import environment_of, with_field
 from cluster.objects.stacks.inputs import CLUSTER, ENVIRONMENT, GIT, Gap, Input, InputKind
 from cluster.spec import ServiceSpec
@@ -14,7 +14,7 @@ from cluster.values.stack_label import ALLOW_UNSET_LABEL
 
 
 class _Loss(NamedTuple):
-    """A key loses a variable's value: at these gaps, or as a whole because an env file lacks its line."""
+    """A key loses a variable's value: at these gaps, or as a whole if the place is not known."""
 
     variable: str
     key: str
@@ -38,20 +38,15 @@ def with_unset_kept(
     allowed = labels.pop(ALLOW_UNSET_LABEL, "").replace(",", " ").split()
     spec = replace(spec, labels=labels) if allowed else spec
     old, new = texts_of(former), texts_of(spec)
-    found = [
-        _Loss(had.name, key, gaps)
-        for had in inputs
-        for key in had.gaps.keys() & new.keys()
-        if not (had.missing or (had.unused and runs and key in old))
-        and (gaps := opened(had.gaps[key], old.get(key, ""), new[key]))
-    ]
+    found = list(_lost_values(old, new, inputs, runs=runs))
     found += _lost_lines(environment_of(former).keys() - environment_of(spec).keys(), inputs, kept_values)
     if not (losses := [each for each in found if each.variable not in allowed]):
         return spec, []
     keys, names = sorted({each.key for each in losses}), sorted({each.variable for each in losses})
     advice = (
-        f"{_remedy(losses)} and deploy again, or use `shoal deploy`. To go without, write "
-        f"`{ALLOW_UNSET_LABEL}: {','.join([*allowed, *names])}` under the service's `deploy.labels`"
+        f"{_remedy(losses)} and deploy again, or use `shoal deploy`. If you mean the empty or default "
+        f"value, write `{ALLOW_UNSET_LABEL}: {','.join([*allowed, *names])}` under the service's "
+        "`deploy.labels`"
     )
     reason = f"as this client seems to lack {', '.join(names)}. {advice}"
     for key in keys:
@@ -61,6 +56,18 @@ def with_unset_kept(
             raise InvalidArgument(f"service {spec.name} would lose values in {', '.join(keys)}, {reason}")
         spec = completed
     return spec, [f"service {spec.name} keeps its {', '.join(keys)}, {reason}"]
+
+
+def _lost_values(
+    old: Mapping[str, str], new: Mapping[str, str], inputs: Sequence[Input], *, runs: bool
+) -> Iterator[_Loss]:
+    for had in (each for each in inputs if not each.missing):
+        for key in had.gaps.keys() & new.keys():
+            if had.unused and runs and key in old:
+                continue  # the running text does not use the variable any more
+            change = (had.gaps[key], old.get(key, ""), new[key])
+            if (gaps := opened(*change)) or shrinks_unexplained(*change):
+                yield _Loss(had.name, key, gaps)
 
 
 def _lost_lines(gone: set[str], inputs: Sequence[Input], kept_values: Collection[str]) -> Iterator[_Loss]:

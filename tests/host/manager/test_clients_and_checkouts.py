@@ -285,6 +285,10 @@ async def test_docker_may_change_a_value_but_not_lose_it(sequence: Sequence, mon
     changed = await deploy(edits[1], PW="new", TAG="3")
     assert changed.code == 0
     assert "lack" not in changed.err, changed.err
+    reworded = edits[1].replace("--requirepass", "--masterauth")
+    await deploy(reworded, PW="new", TAG="3")
+    assert "keeps its command" in (await deploy(reworded, TAG="3")).err
+    Path("compose.yml").write_text(edits[1])
     await sequence._deploy_from_laptop()  # U and REL have always had their defaults
 
     task = sequence.live.view.tasks_of_service(sequence.live.service("db").id)[0]
