@@ -106,8 +106,9 @@ def _judge_deployment(checkout: Checkout, stack: Holding, others: Holdings) -> V
     objections = list(_misplaced_values(checkout, stack, others))
     if foreign := _foreign(checkout, stack, others):
         objections.append(
-            f"{foreign}. If this project has moved or was renamed, {TAKE_OVER} goes on with its values and "
-            "volumes. If it is a different project, give it another `name` in its file"
+            f"{foreign}. If this checkout is behind, pull first. If this project has moved or was renamed, "
+            f"{TAKE_OVER} goes on with its values and volumes. If it is a different project, "
+            "give it another `name` in its file"
         )
     settled = not objections and _is_proven(checkout, stack)
     return Verdict(objections=objections, flag=TAKE_OVER, settled=settled, warnings=warnings)
