@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from cluster.api.deployments import Refusal
 from cluster.api.stacks.inputs import ALLOW_UNSET, DROP_INPUT, InputVerdict
+from cluster.inputs.dropping import for_services
 from cluster.objects.stacks.inputs import EVERYTHING, Input, InputKind
 
 _NAMED = 5
@@ -18,6 +19,10 @@ class Outcome(Enum):
     KEPT = auto()
     DEFAULTED = auto()
     """A default applies again, in a field that the plan shows."""
+    UNDONE = auto()
+    """Only a release that no longer runs had it."""
+    WITHHELD = auto()
+    """A kept value has fed a secret, so it does not become a plain variable."""
     DROPPED = auto()
     """The deployment goes on without it."""
     OLDER = auto()
@@ -37,18 +42,24 @@ class Finding(NamedTuple):
 
 
 def _by_input(findings: Sequence[Finding], *outcomes: Outcome) -> list[list[Finding]]:
-    groups: dict[tuple[Outcome, InputKind, str], list[Finding]] = {}
+    groups: dict[tuple[Outcome, InputKind, str, frozenset[str]], list[Finding]] = {}
     for each in findings:
         if each.outcome in outcomes:
-            groups.setdefault((each.outcome, each.input.kind, each.input.name), []).append(each)
+            # Services share a sentence about what they keep only if it is true of each.
+            kept = frozenset(each.keys if each.outcome is Outcome.KEPT else ())
+            groups.setdefault((each.outcome, each.input.kind, each.input.name, kept), []).append(each)
     return list(groups.values())
 
 
-def verdict_of(findings: Sequence[Finding], kept_objects: Iterable[str]) -> InputVerdict:
-    """Return the findings with which a deployment goes on."""
+def verdict_of(
+    findings: Sequence[Finding], kept_objects: Iterable[str], unmatched: Iterable[str]
+) -> InputVerdict:
+    """Return the findings with which a deployment goes on. `unmatched` arguments name no input."""
+    noted = _by_input(findings, Outcome.KEPT, Outcome.DEFAULTED, Outcome.UNDONE, Outcome.WITHHELD)
+    ignored = [f"{DROP_INPUT}={each} has no effect: no service has such an input" for each in unmatched]
     return InputVerdict(
-        notes=list(map(_sentence, _by_input(findings, Outcome.KEPT, Outcome.DEFAULTED))),
-        warnings=list(map(_sentence, _by_input(findings, Outcome.DROPPED, Outcome.OLDER))),
+        notes=list(map(_sentence, noted)),
+        warnings=[*map(_sentence, _by_input(findings, Outcome.DROPPED, Outcome.OLDER)), *ignored],
         kept_objects=sorted(kept_objects),
     )
 
@@ -56,10 +67,13 @@ def verdict_of(findings: Sequence[Finding], kept_objects: Iterable[str]) -> Inpu
 def refusals_of(findings: Sequence[Finding], env_set: str) -> list[Refusal]:
     """Return a refusal for each input that stops a deployment. `env_set` is as in `InputReport`."""
     refusals = []
+    partly_kept = {each.input.name for each in findings if each.outcome is Outcome.KEPT}
     for group in _by_input(findings, Outcome.STOPS, Outcome.NEEDED):
         given = group[0].input
         advice = "Add it here, or deploy from a checkout that has it"
-        flag = f"{DROP_INPUT}={given.name}" if group[0].outcome is Outcome.STOPS else ""
+        services = [each.service for each in group]
+        argument = for_services(given, services) if given.name in partly_kept else given.name
+        flag = f"{DROP_INPUT}={argument}" if group[0].outcome is Outcome.STOPS else ""
         if given.kind is InputKind.VARIABLE:
             advice, flag = (
                 f"Set it here, or for every checkout with `{env_set} {given.name}=VALUE`",
@@ -84,7 +98,19 @@ def _sentence(group: Sequence[Finding]) -> str:
     absence = given.absence or f"{given.name} is missing or incomplete here"
     if given.kind is InputKind.ENV_FILE and not (given.missing or given.absence):
         absence = f"{given.name} lacks lines here that another checkout has deployed or brought back"
-    if outcome is Outcome.OLDER:
+    if outcome is Outcome.WITHHELD:
+        text = (
+            f"`env_file` leaves out the kept values that have fed secrets: {keys}. "
+            "A service that needs one as a plain variable must name it under `environment`"
+        )
+    elif outcome is Outcome.UNDONE:
+        text = f"{absence}. Only an earlier release of {services} had {keys}, which this one does not add"
+    elif outcome is Outcome.OLDER and given.kind is InputKind.ENV_FILE:
+        text = (
+            f"this env file is older here than a copy that was deployed, so {keys} of {services} may "
+            "return to earlier values. Get the newer copy from the checkout that has it"
+        )
+    elif outcome is Outcome.OLDER:
         text = (
             f"{given.name} is older here than the copy that was last deployed, so "
             f"{given.target.replace(':', ' ')} may return to an earlier content. "

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from cluster.inputs.specs import container_of, files_of, object_of
-from cluster.objects.stacks.inputs import Input, InputKind, ServiceInputs
+from cluster.objects.stacks.inputs import CLUSTER, Input, InputKind, ServiceInputs
 from cluster.spec import ServiceSpec
 
 Records = dict[str, ServiceInputs]
@@ -55,6 +55,16 @@ class History:
         uses = self._by_name.get((InputKind.VARIABLE, name), ())
         return {source for had in uses for sources in had.feeds.values() for source in sources}
 
+    def has_fed_secret(self, variable: str) -> bool:
+        """Return whether a variable has ever had the content of a service's secret."""
+        uses = self._by_name.get((InputKind.CONTENT, variable), ())
+        return any(had.target.startswith("secret:") for had in uses)
+
+    def _is_given_up(self, given: Input) -> bool:
+        """Return whether a variable loses its value, other than by `env rm`, which all checkouts see."""
+        sources = self.variable_sources(given.name) if given.missing else set()
+        return bool(sources) and not (given.optional and CLUSTER in sources)
+
     def own(self, service: str, given: Input) -> Input | None:
         """Return the service's record of exactly this input."""
         return next((had for had in self._of(service).inputs if _identity(had) == _identity(given)), None)
@@ -92,7 +102,7 @@ class History:
             unused = [replace(had, unused=True) for had in old.inputs if _identity(had) not in superseded]
             fingerprints = [_fingerprint(specs[service])] if service in specs else []
             # Earlier specs still have the value of a variable that is given up now.
-            if not any(each.missing and self.variable_sources(each.name) for each in used):
+            if not any(map(self._is_given_up, used)):
                 fingerprints += old.fingerprints
             records[service] = ServiceInputs(
                 fingerprints=tuple(dict.fromkeys(fingerprints))[:_FINGERPRINTS], inputs=(*used, *unused)

@@ -1,7 +1,9 @@
 """Something was deleted only if the client can read the source that it came from. Otherwise it is missing.
 
-What a missing file has given a service is kept if the service still has it, and otherwise stops the
-deployment. A missing variable or override file stops it if that would change the service: its value is mixed
+What a missing file has given a service is kept if the service still has it. Otherwise it stops the
+deployment, unless the service already runs without it, as after a rollback.
+
+A missing variable or override file stops it if that would change the service: its value is mixed
 with the file's text, and can't be taken out again.
 """
 
@@ -12,7 +14,7 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import Refusal, StepReport
 from cluster.api.stacks.inputs import InputReport, InputVerdict
-from cluster.inputs import specs
+from cluster.inputs import dropping, specs
 from cluster.inputs.findings import Finding, Outcome, refusals_of, verdict_of
 from cluster.inputs.gaps import texts_of
 from cluster.inputs.history import History, stored_form
@@ -96,9 +98,18 @@ class Judgement:
                     self._check_age(service, given, by_object)
                 elif given.kind in (InputKind.COMPOSE_FILES, InputKind.BUILD):
                     self._check_files_read(service, given, by_object)
-        return verdict_of(self._findings, self._kept_objects), refusals_of(
-            self._findings, self._report.env_set
-        )
+        verdict = verdict_of(self._findings, self._kept_objects, self._unmatched_drops())
+        return verdict, refusals_of(self._findings, self._report.env_set)
+
+    def _unmatched_drops(self) -> list[str]:
+        """Return the arguments of `--drop-input` that name nothing which the stack has or has had."""
+        if not self._report.dropped:
+            return []
+        known = [given for service in self._wanted for given in self._inputs(service)]
+        known += [had for record in self._history.records.values() for had in record.inputs]
+        known += [replace(each.input, feeds=dict.fromkeys(each.keys, ())) for each in self._findings]
+        arguments = self._report.dropped
+        return [each for each in arguments if not any(dropping.matches(each, given) for given in known)]
 
     def _inputs(self, service: str) -> list[Input]:
         return [*self._report.services.get(service, ()), *self._report.shared]
@@ -133,17 +144,27 @@ class Judgement:
         lost = [key for key in lacking if key not in keepable and key not in had.deleted]
         if not (given.optional or kept) and (had.feeds or self._history.own(service, given) is None):
             self._find(Outcome.NEEDED, given, service)
-        elif lost:
+        elif lost and self._runs_without(service, given, lost):
+            self._find(Outcome.UNDONE, given, service, lost)
+        else:
             self._stop(given, service, lost)
-        elif kept and given.optional and given.name in self._report.dropped:
-            self._find(Outcome.DROPPED, given, service, kept)
-            kept = []
+        dropped = {key for key in kept if dropping.removes(self._report.dropped, given, key)}
+        if dropped and given.optional:
+            self._find(Outcome.DROPPED, given, service, dropped)
+            kept = [key for key in kept if key not in dropped]
         if kept:
             self._find(Outcome.KEPT, given, service, kept)
         gone = (had.feeds.keys() & absent).difference(kept, given.feeds)
         deleted = [key for key in dict.fromkeys([*had.deleted, *sorted(gone)]) if key in gone][-_DELETED:]
         self._record(service, replace(given, deleted=tuple(deleted)), had, [*kept, *deleted])
         return kept
+
+    def _runs_without(self, service: str, given: Input, keys: Collection[str]) -> bool:
+        """Return whether a service was last deployed with this input, but runs without these lost keys."""
+        own = self._history.own(service, given)
+        if service not in self._running or own is None or own.unused:
+            return False
+        return specs.files_of(self._running[service]).keys().isdisjoint(keys)
 
     def _keep_variables(self, spec: ServiceSpec, given: Input) -> ServiceSpec:
         had, running = self._recorded(spec.name, given), self._running.get(spec.name, ServiceSpec())
@@ -163,7 +184,41 @@ class Judgement:
         if given.missing and self._history.own(spec.name, given) is None:
             # Several files may have moved at once, and the first has kept what all of them gave.
             absent.update(*(had.feeds.keys() & each.keys for each in self._kept_env_files(spec.name)))
+        already_plain = present | (had.feeds.keys() - had.deleted)
+        spec, given = self._without_former_secrets(spec, given, already_plain)
+        given, had = self._check_env_file_age(spec, given, had)
         return specs.with_variables(spec, running, self._kept(spec.name, given, had, absent, present))
+
+    def _without_former_secrets(
+        self, spec: ServiceSpec, given: Input, already_plain: Collection[str]
+    ) -> tuple[ServiceSpec, Input]:
+        """Leave out the kept values of secrets that the files no longer name, as viewers read variables."""
+        withheld = [
+            name
+            for name, sources in given.feeds.items()
+            if CLUSTER in sources and name not in already_plain and self._history.has_fed_secret(name)
+        ]
+        if not withheld:
+            return spec, given
+        self._find(Outcome.WITHHELD, given, spec.name, withheld)
+        feeds = {name: sources for name, sources in given.feeds.items() if name not in withheld}
+        return specs.without_variables(spec, withheld), replace(given, feeds=feeds)
+
+    def _check_env_file_age(self, spec: ServiceSpec, given: Input, had: Input) -> tuple[Input, Input]:
+        """Warn if an older env file changes values. Return the input and its record, as they count now."""
+        old = specs.environment_of(self._running.get(spec.name, ServiceSpec()))
+        new = specs.environment_of(spec)
+        changed = [
+            name
+            for name, sources in (had.feeds | given.feeds).items()
+            if old.get(name) != new.get(name)
+            and any(each in given.readable and _is_untracked(each) for each in sources)
+        ]
+        if changed and 0 < given.modified < had.modified:
+            self._find(Outcome.OLDER, given, spec.name, changed)
+            # A line that a stale copy brings back is not new: the checkout that deleted it does so again.
+            had = replace(had, deleted=tuple(name for name in had.deleted if name not in given.feeds))
+        return replace(given, modified=max(had.modified, given.modified if changed else 0)), had
 
     def _kept_env_files(self, service: str) -> list[Finding]:
         wanted = (service, Outcome.KEPT, InputKind.ENV_FILE)
@@ -209,8 +264,9 @@ class Judgement:
 
     def _stop(self, given: Input, service: str, keys: Iterable[str]) -> None:
         any_variable = self._report.allow_unset and given.kind is InputKind.VARIABLE
-        allowed = any_variable or given.name in self._report.dropped
-        self._find(Outcome.DROPPED if allowed else Outcome.STOPS, given, service, keys)
+        for key in keys:
+            allowed = any_variable or dropping.allows_loss(self._report.dropped, given, service, key)
+            self._find(Outcome.DROPPED if allowed else Outcome.STOPS, given, service, [key])
 
     def _check_variable(self, service: str, given: Input, steps: _Steps) -> None:
         had, is_exact = self._history.own(service, given), self._history.explains(service)
@@ -279,6 +335,10 @@ class Judgement:
             if overlaps and (also_new or change.how != "added"):
                 return True
         return False
+
+
+def _is_untracked(source: str) -> bool:
+    return source != CLUSTER and not source.endswith(f"@{GIT}")
 
 
 def _is_lacking(given: Input, key: str, sources: Sequence[str]) -> bool:

@@ -38,6 +38,12 @@ def with_variables(spec: ServiceSpec, running: ServiceSpec, names: Collection[st
     return with_container(spec, env=sorted((environment_of(spec) | kept).values())) if kept else spec
 
 
+def without_variables(spec: ServiceSpec, names: Collection[str]) -> ServiceSpec:
+    """Return the spec without these variables."""
+    others = [entry for name, entry in environment_of(spec).items() if name not in names]
+    return with_container(spec, env=others or None)
+
+
 def with_field(spec: ServiceSpec, running: ServiceSpec, key: str) -> ServiceSpec | None:
     """Return the spec with the running value of a Compose key; None if that key can't be kept alone."""
     old, new, label = container_of(running), container_of(spec), key.partition("labels.")[2]

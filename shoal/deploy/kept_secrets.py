@@ -66,7 +66,10 @@ def left_configs(stack: Stack, deployed: Sequence[ServiceJson], kept: Collection
     }
     left = used.difference(kept) - {each.name for each in (*stack.configs, *stack.secrets)}
     if names := " ".join(sorted(filter(_BOUND.fullmatch, left))):
-        yield f"files that are no longer bound stay readable as configs until `shoal config rm {names}`"
+        yield (
+            f"files that are no longer bound stay readable as configs until `shoal config rm {names}`, "
+            "after which you can't roll back to a release that had them"
+        )
 
 
 def _moved(spec: ServiceSpec, names: Collection[str]) -> ServiceSpec:

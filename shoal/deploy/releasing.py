@@ -209,6 +209,9 @@ class Releasing(Preparation):
             *(preview.lines if changes else preview.image_lines or [NOTHING]),
             *_obstacles(outcome),
         ]
+        if not self._choices.allow_empty_volumes:  # the refusal that follows says the same
+            refused = {f"Warning: {each['Message']}." for each in outcome.get("EmptyVolumes", ())}
+            result.plan = [line for line in result.plan if line not in refused]
         if changes:  # otherwise even an old commit undoes nothing
             commits, warnings = compare(self._project.folder, self._commit, preview.running_commit)
             result.plan = [*commits, *result.plan]

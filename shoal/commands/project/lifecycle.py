@@ -1,5 +1,6 @@
 """`shoal compose` stops, starts, restarts, scales and removes the services that are deployed."""
 
+import os
 import time
 from collections.abc import Collection, Sequence
 from functools import partial
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 from cluster.api.stacks.checkout import Checkout, Purpose
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.extensions.autoscaling import scaling
+from cluster.objects.stacks.inputs import InputKind
 from shoal.cli.forms import Command, flag, options
 from shoal.cli.output import eprint, print_warnings
 from shoal.cli.progress import display, wait
@@ -18,7 +20,7 @@ from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.api import scaled
 from shoal.client.convergence import Convergence, combined
 from shoal.client.observing import get_service, list_tasks, nodes_by_id, observe
-from shoal.client.stacks import variables
+from shoal.client.stacks import stored, variables
 from shoal.client.task_ends import ENDED, hostname, is_job, is_scheduled, replicas
 from shoal.client.typed import spec_of
 from shoal.commands import here
@@ -171,6 +173,8 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
             session, stack, Purpose.DELETE_DATA, partial(_with_undeclared_volumes, session, stack)
         )
     services = list(deployed.services.values())
+    if services and not is_preview:
+        _warn_of_missing_files(session, stack)
     try:
         with project_config.kept(
             session.engine, stack, services, lambda: not is_preview and _has_data(session, stack)
@@ -182,6 +186,22 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
         if deployed.services:
             raise
         print_warnings(f"stack {stack} has nothing to remove")
+
+
+def _warn_of_missing_files(session: Session, stack: str) -> None:
+    """Name the untracked files of secrets and configs that this checkout could not deploy again."""
+    record = stored.inspect(session.engine, stack)
+    untracked = {
+        had.name
+        for inputs in (record.inputs.values() if record else ())
+        for had in inputs
+        if had.kind is InputKind.CONTENT and had.modified and not had.unused
+    }
+    if missing := sorted(name for name in untracked if not os.path.lexists(here.folder(session) / name)):
+        print_warnings(
+            f"this removes the cluster's copies of {', '.join(missing)}, which this checkout lacks. Only a "
+            f"checkout that has them can deploy stack {stack} again, and no rollback brings them back"
+        )
 
 
 def _has_data(session: Session, stack: str) -> bool:

@@ -214,7 +214,7 @@ def load_project(
         values.check(work)
         if environment is not None:
             check_own(work, environment)
-        builds = _translate(work, inactive)
+        builds = _translate(work, inactive, environment)
         if implied:
             builds = {key: replace(build, ignored=UNSENT) for key, build in builds.items()}
         _check_names(work)
@@ -296,14 +296,16 @@ def _payload(key: str, node: Node, *, secret: bool = False) -> LongPayload:
     return payload
 
 
-def _translate(work: Translation, left_out: Mapping[str, Node]) -> dict[str, Build]:
+def _translate(
+    work: Translation, left_out: Mapping[str, Node], environment: environments.Environment | None
+) -> dict[str, Build]:
     """Translate the project, and return its builds."""
     builds = read_builds(work)
     note_services(work.files, work.name, work.inputs, work.remarks.incomplete)
     for part in ("secrets", "configs"):
         work.config[part] = used_payloads(work.config, part)
         _check_not_empty(work, part)
-    _check_secret_files(work)
+    _check_secret_files(work, environment)
     for key, secret in work.config["secrets"].items():
         if warning := payloads.ignored_command(secret):
             work.warn(work.files.at("secrets", key), warning)
@@ -334,8 +336,12 @@ def _check_not_empty(work: Translation, part: PayloadPart) -> None:
         work.config[part][key] = {"external": True}  # so that it is reported once
 
 
-def _check_secret_files(work: Translation) -> None:
+def _check_secret_files(work: Translation, environment: environments.Environment | None) -> None:
     """Say how a checkout without a secret's file, as in CI, can create the stack."""
+    selection = f"-p {work.name}"
+    if environment is not None:
+        pattern = environment.previews.removeprefix(f"{environment.project}-")
+        selection = f"-e '{pattern}'" if pattern else f"-e {environment.name}"
     for key, secret in work.config["secrets"].items():
         is_read = "file" in secret and not (secret.get("external") or "driver" in secret)
         if is_read and not os.path.lexists(secret["file"]):
@@ -344,7 +350,7 @@ def _check_secret_files(work: Translation) -> None:
                 work.files.at("secrets", key, "file"),
                 f"can't read {secret['file']}: No such file or directory. Deploy once from a checkout that "
                 f"has it. Or write `environment: {variable}` in place of `file`, and keep the value in the "
-                "cluster with `shoal env set`",
+                f"cluster with `shoal env set {selection} {variable}=VALUE`",
             )
             work.config["secrets"][key] = {"external": True}  # so that it is reported once
 

@@ -174,6 +174,7 @@ class ServiceReader:
             feeds={name: (source,) for name, source in sources.items()},
             readable=(CLUSTER, *map(inputs.source_of, files)),
             absence=self._values.absence(file) if self._values else "",
+            modified=max((int(each.stat().st_mtime) for each in files if each.is_file()), default=0),
         )
 
     def _without_secrets(

@@ -95,7 +95,10 @@ class Values:
             )
         local = discovered.variables
         if hidden := sorted(name for name, value in self.kept.items() if local.get(name, value) != value):
-            yield f"the cluster's values of {', '.join(hidden)} count, not those of this machine"
+            yield (
+                f"the cluster's values of {', '.join(hidden)} count, not those of this machine, in `${{…}}` "
+                "and for `env_file: .env`. Other env files give their own values"
+            )
 
     def surprises(self, environ: Mapping[str, str], root: Node) -> Iterator[str]:
         """Yield a warning for values that only `.env` has, and for those that the shell hides."""

@@ -246,3 +246,64 @@ async def test_a_line_that_another_checkout_brings_back_is_kept(shoal: Shell, li
         deployed = await shoal.deploy()
     assert "another checkout has deployed or brought back" in deployed["Told"]
     assert "A=2" in given(live)
+
+
+async def test_the_value_of_a_retired_secret_stays_out(shoal: Shell, live: Live) -> None:
+    check_out(FILES)
+    Path(".env").unlink()
+    await shoal("env set TOKEN=hidden")
+    await shoal.deploy()
+    Path("compose.yml").write_text(FILES.replace(", token]", "]").partition("  token:")[0])
+    assert "have fed secrets: TOKEN" in (await shoal.deploy())["Told"]
+    assert (await shoal.deploy())["Status"] == "unchanged"
+    assert "TOKEN=hidden" not in given(live)
+    os.chdir("../clone")
+    assert "copies of key.local, which this checkout lacks" in (await shoal("compose down")).err
+
+
+async def test_what_a_rollback_undid_stops_nobody(shoal: Shell, live: Live) -> None:
+    check_out(OPTIONAL)
+    Path(".env").unlink()
+    await shoal("env set B=2")
+    await shoal.deploy()
+    whole = given(live)
+    await shoal("env rm B")
+    Path("own.local").write_text("LEVEL=low\nOWN=1\nNEW=1")
+    Path("conf/new.local").write_text("text")
+    await shoal.deploy()
+    await live.roll_back()
+    os.chdir("../clone")
+    await shoal.deploy()
+    assert whole ^ given(live) == {"MODE=2", "MODE=dev"}
+
+
+async def test_only_what_is_named_is_dropped(shoal: Shell, live: Live) -> None:
+    compose = OPTIONAL.replace("${B:-dev}", "dev")
+    check_out(compose)
+    await shoal.deploy()
+    whole = given(live)
+    os.chdir("../clone")
+    Path("compose.yml").write_text(compose.replace("web:", "web: &web") + "  new: *web")
+    refused = await shoal(DEPLOY)
+    for _ in range(2):
+        await shoal.follow(refused)
+        assert given(live) == whole
+    for _ in range(2):
+        deployed = await shoal.deploy("--drop-input OWN --drop-input conf/in/c.local --drop-input typo")
+        assert whole - given(live) == {"OWN=1", "/conf/in/c.local"}
+        (ignored,) = (each for each in deployed["Warnings"] if "no effect" in each)
+        assert "typo" in ignored
+
+
+async def test_a_stale_env_file_warns_and_the_newer_one_repairs_it(shoal: Shell, live: Live) -> None:
+    check_out(OPTIONAL.replace("${B:-dev}", "dev"))
+    await shoal.deploy()
+    os.utime(Path("own.local").rename("../clone/own.local"), (1, 1))
+    Path("own.local").write_text("OWN=rotated")
+    await shoal.deploy()
+    rotated = given(live)
+    os.chdir("../clone")
+    assert "LEVEL, OWN of shop_web may return" in str(await shoal.deploy())
+    os.chdir("../laptop")
+    assert "is older" not in str(await shoal.deploy())
+    assert given(live) == rotated
