@@ -56,7 +56,7 @@ def test_each_refusal_has_a_case() -> None:
 
 
 def test_each_case_is_a_test_or_has_a_reason() -> None:
-    folders = ("unit/advice", "unit/deployments", "playground")
+    folders = ("unit/advice", "unit/deployments", "host/manager", "playground")
     files = (file for folder in folders for file in (ROOT / "tests" / folder).glob("*.py"))
     tests = "".join(file.read_text() for file in files)
     cases = {case for cases in INVENTORY["refusals"].values() for case in cases} - INVENTORY["reasons"].keys()

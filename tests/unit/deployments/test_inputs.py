@@ -307,3 +307,19 @@ async def test_a_stale_env_file_warns_and_the_newer_one_repairs_it(shoal: Shell,
     os.chdir("../laptop")
     assert "is older" not in str(await shoal.deploy())
     assert given(live) == rotated
+
+
+async def test_a_rollback_to_a_clone_s_release_brings_its_kept_secret_back(shoal: Shell, live: Live) -> None:
+    check_out(FILES)
+    await shoal.deploy()
+    kept = container_of(live.service("web").spec).secrets
+    os.chdir("../clone")
+    Path("compose.yml").write_text(FILES.replace("v1:1", "v2:1"))
+    await shoal.deploy()
+    os.chdir("../laptop")
+    Path("key.local").write_text("rotated")
+    await shoal.deploy()
+    assert container_of(live.service("web").spec).secrets != kept
+    await live.roll_back()
+    assert container_of(live.service("web").spec).secrets == kept
+    assert live.images()["web"] == {"v2:1"}
