@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from cluster.api.deployments import Progress
-from cluster.objects import Deployment, DeploymentStep, Quota, Service, Task
+from cluster.objects import Deployment, DeploymentStep, Node, Quota, Service, Task
 from cluster.objects.deployment import DeploymentStatus, StepKind
 from cluster.quotas.measures import RELEASE_SIZE, RELEASES, STACKS
 from cluster.quotas.stored import stored_bound
@@ -34,6 +34,7 @@ from manager.orchestrator.snapshot import group
 from manager.rbac.quotas import storage_quota
 from manager.rbac.stack_use import live_stacks, release_size, stacks_with_releases
 from manager.store import View
+from manager.task_versions import dirty
 
 WATCHED = 600 * SECOND
 """A crash loop that begins so soon after a deployment is that release's."""
@@ -79,10 +80,18 @@ def _crash(view: View, release: Deployment, step: DeploymentStep) -> Iterator[st
         return
     for slot in group(view.tasks_of_service(service.id)).values():
         failed = [task for task in slot.tasks if has_crashed(task) and task.version > release.version]
+        failed = [task for task in failed if _is_of_release(view, step, service, task)]
         if (len(failed) > 1 or (failed and slot.newest.has_no_successor)) and not interference(view, step):
             how = "keeps crashing" if len(failed) > 1 else "has crashed, and is not restarted"
             advice = f". {RESTART_ADVICE}" if is_never_restarted(service) else ""
             yield f"service {step.name} {how}: {failed[-1].status.error}{advice}"
+
+
+def _is_of_release(view: View, step: DeploymentStep, service: Service, task: Task) -> bool:
+    """A task of neither the released nor the present spec is from another update, which has gone back."""
+    released = replace(service, spec=step.service or service.spec, spec_version=0)
+    node = view.get(Node, task.node_id)
+    return not (dirty(service, task, node) and dirty(released, task, node))
 
 
 def is_never_restarted(service: Service) -> bool:

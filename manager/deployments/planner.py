@@ -189,7 +189,11 @@ class Planner:
             step = replace(step, position=len(self.steps), was_ready=was_ready)
             if step.object_kind is StepKind.SERVICE:
                 released = self._released.get((step.object_kind, step.name))
-                changes = service_changes(self.view, step, released, self._written.get(step.name))
+                written, goes_back = (
+                    self._written.get(step.name),
+                    bool(deployment.restores or deployment.backup),
+                )
+                changes = service_changes(self.view, step, released, written, goes_back=goes_back)
                 step = replace(step, changes=changes)
             self.warnings += by_hand_warning(step)
             if not (deployment.as_docker or deployment.restores or deployment.backup):

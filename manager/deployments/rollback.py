@@ -15,9 +15,11 @@ from cluster.objects import Deployment, DeploymentStep, Network
 from cluster.objects.deployment import DeploymentStatus, StepAction, StepKind
 from cluster.spec import ContainerSpec, NetworkSpec, ReplicatedMode, ServiceMode, ServiceSpec
 from manager.deployments import expiry
+from manager.deployments.changes import undone_between_releases
 from manager.deployments.kinds.networks import is_remade
 from manager.deployments.kinds.services import way_back
 from manager.deployments.releases import history, last_good, services_of
+from manager.planning.comparison import listed, printable
 from manager.store import View
 
 _WHOLE = (DeploymentStatus.DEPLOYED, DeploymentStatus.CRASHING, DeploymentStatus.CANARY)
@@ -30,6 +32,7 @@ class Rollback(NamedTuple):
     steps: Sequence[DeploymentStep]
     wanted: WantedStack
     irreversible: list[str]
+    warnings: Sequence[str] = ()
 
 
 def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
@@ -80,7 +83,31 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
     mounts = (mount for each in wanted.services for mount in each.spec.task_template.mounts)
     if any(mount.type != "tmpfs" and not mount.read_only for mount in mounts):
         irreversible.append("the data in volumes stays as it is now")
-    return Rollback(release, steps, wanted, irreversible)
+    return Rollback(release, steps, wanted, irreversible, _outside_warnings(view, services, later))
+
+
+def _outside_warnings(
+    view: View, services: Sequence[DeploymentStep], later: Sequence[tuple[Deployment, DeploymentStep]]
+) -> list[str]:
+    """Warn if a rollback passes over a state that is no release, such as one of `docker stack deploy`."""
+    since: dict[str, list[DeploymentStep]] = {}
+    for _, step in reversed(later):
+        if step.object_kind is StepKind.SERVICE:
+            since.setdefault(step.name, []).append(step)
+    undone = [
+        f"{step.name} ({listed(keys)})"
+        for step in services
+        if (keys := undone_between_releases(view, step, since.get(step.name, ())))
+    ]
+    if not undone:
+        return []
+    last = later[0][0]
+    text = (
+        f"this also undoes changes that were made outside releases, as by docker: {listed(undone)}. "
+        f"To return to the state just before release {last.number} instead, run "
+        f"`shoal rollback --stack {last.stack} --to {last.created_version - 1}`"
+    )
+    return [printable(text)]
 
 
 def _subnets(spec: NetworkSpec) -> list[str]:

@@ -14,6 +14,10 @@ class RemovedImage(Record, frozen=True):
     """A removed service ran this image, and pulled it with this chain of logins, which is never shown."""
 
     image: str
+    digest: str = ""
+    """A server last ran this digest of its tag. A job has none, as it follows the servers."""
+    index: int = 0
+    """The service was removed after this Raft index."""
     has_data: bool = False
     registry_auth: str = ""
     is_shared: bool = False

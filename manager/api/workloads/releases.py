@@ -105,7 +105,7 @@ async def _deploy(
         *earlier,
         find_vacant=access.agents.vacant,
     )
-    warnings = (*planned.deployment.warnings, *image_warnings)
+    warnings = (*planned.deployment.warnings, *image_warnings, *(back.warnings if back else ()))
     planned = dataclasses.replace(planned, deployment=replace(planned.deployment, warnings=warnings))
     planned = await pace(request).compute(partial(inputs.judge, planned), size)
     if dry_run:

@@ -25,6 +25,7 @@ from cluster.spec import ServiceSpec
 from cluster.spec.sent_objects import sent_objects
 from cluster.states import TaskState
 from cluster.validation.specs import mode_word
+from cluster.values.stack_label import IMAGE
 from cluster.volumes.empty_volumes import ALLOW, HEADER, REFUSE
 from manager.admission.consent import add_docker_advice, consent_to, split_consent
 from manager.admission.data_loss import DataLoss
@@ -40,6 +41,7 @@ from manager.api.reads import confirm, state
 from manager.api.registries.logins import Offer, settle
 from manager.api.versions import STATUS, understood
 from manager.deployments.images.logins import has_logins, remember_images
+from manager.deployments.images.unresolved import with_kept_digest
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job, of_iteration
 from manager.orchestrator.jobs.replicated_job import is_replicated_job, max_concurrent
@@ -158,20 +160,24 @@ def admitted(
     now, asked = request.app[ACCESS].clock.now(), request.headers.get(HEADER)
     from_shoal = asked is not None or LEASE in request.headers
     spec, consent = split_consent(spec)
+    kept: list[str] = []
+    if origin is Origin.USER and not from_shoal and spec.labels and IMAGE in spec.labels:
+        spec, kept = with_kept_digest(unscoped(tx), spec, old)
     attempt = partial(
         admit, tx, spec, old, now, origin=origin, new_id=new_id, from_shoal=from_shoal, vacant=vacant
     )
     try:
-        return attempt(allow_empty_volumes=asked == ALLOW, refuse_empty_volumes=asked == REFUSE)
+        result = attempt(allow_empty_volumes=asked == ALLOW, refuse_empty_volumes=asked == REFUSE)
     except DataLoss as refusal:
-        if consent == consent_to(refusal):
-            return attempt(allow_empty_volumes=True)
-        # A caller who may not make the change learns nothing of the volumes.
-        (tx.create if old is None else tx.update)(refusal.service)
-        check_changes(tx, caller(request))
-        if not from_shoal and "/shoal/" not in request.path:
-            add_docker_advice(refusal, is_new=old is None, is_rollback=origin is Origin.ROLLBACK)
-        raise
+        if consent != consent_to(refusal):
+            # A caller who may not make the change learns nothing of the volumes.
+            (tx.create if old is None else tx.update)(refusal.service)
+            check_changes(tx, caller(request))
+            if not from_shoal and "/shoal/" not in request.path:
+                add_docker_advice(refusal, is_new=old is None, is_rollback=origin is Origin.ROLLBACK)
+            raise
+        result = attempt(allow_empty_volumes=True)
+    return result._replace(warnings=[*kept, *result.warnings]) if kept else result
 
 
 async def update_service(request: web.Request) -> web.Response:

@@ -1,4 +1,4 @@
-"""An image name's digest is a fact of the stack: that of its release in force. Pure."""
+"""An image name's digest is a fact of the stack: the one that its servers run, or last ran. Pure."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from cluster.objects import Service
 from cluster.objects.deployment import DeploymentStatus
+from cluster.objects.stacks.images import RemovedImage
 from cluster.spec import ServiceSpec
 from cluster.values.image_names import digest_in, tag_name
 from cluster.values.stack_label import IMAGE, STACK
@@ -43,18 +44,59 @@ class StackImage:
 
 
 def stack_images(view: View, stack: str) -> dict[str, StackImage]:
-    """Return the images of a stack's services and of its last good release, by name."""
+    """Return the images of a stack's present and removed services and of its last good release, by name."""
     images: dict[str, StackImage] = {}
     for service in sorted(services_of(view, stack), key=lambda each: each.created_version):
         if name := _open_name(service.spec):
             images.setdefault(name, StackImage()).present[service.spec.name] = service
+    removed = _removed_servers(view, stack)
+    for name in removed:
+        images.setdefault(name, StackImage())
     _add_releases(view, stack, images)
-    removed = [] if view.has_in_stack(Service, stack) else read_stack(view, stack).removed_images.values()
-    on_data = {tag_name(each.image): digest_in(each.image) for each in removed if each.has_data}
     for name, image in images.items():
-        # The data may be too new for the last good release's image.
-        image.digest = on_data.get(name) or _in_force(view, image)
+        has_servers = not all(runs_once(each.spec) for each in image.present.values())
+        is_removed = name in removed and not has_servers
+        image.digest = _last_run(image, removed[name]) if is_removed else _in_force(view, image)
     return images
+
+
+def last_digest(view: View, service: Service, *, has_data: bool) -> str:
+    """Return the digest with which a server returns after its removal, or "" if it has no say."""
+    is_on_trial = service.last_good is not None and not has_data
+    if runs_once(service.spec) or is_on_trial or not _open_name(service.spec):
+        return ""
+    return digest_of(view, service)
+
+
+def _removed_servers(view: View, stack: str) -> dict[str, list[RemovedImage]]:
+    """Return the removed servers by image name, unless the service or the image has been deployed since."""
+    removed = {
+        name: each
+        for name, each in read_stack(view, stack).removed_images.items()
+        if each.digest and view.by_name(Service, name) is None
+    }
+    releases = history(view, stack) if removed else []
+    standing = [each for each in releases if each.status in _STANDING]
+    if releases and not standing:  # a stack that has never worked begins anew
+        return {}
+    service_deployed: dict[str, int] = {}
+    image_deployed: dict[str, int] = {}
+    for release in standing:
+        for step in view.steps_of(release.id):
+            if step.service is not None and not step.recorded:
+                service_deployed.setdefault(step.name, release.created_version)
+                image_deployed.setdefault(_open_name(step.service), release.created_version)
+    servers: dict[str, list[RemovedImage]] = {}
+    for service_name, server in removed.items():
+        name = tag_name(server.image)
+        if max(service_deployed.get(service_name, 0), image_deployed.get(name, 0)) <= server.index:
+            servers.setdefault(name, []).append(server)
+    return servers
+
+
+def _last_run(image: StackImage, servers: Iterable[RemovedImage]) -> str:
+    """Where removed servers disagree, one with data decides, as that may be too new for another image."""
+    return max(servers, key=lambda each: (each.has_data, each.index, each.digest in image.released)).digest
 
 
 def with_stack_digest(view: View, service: Service) -> Service:

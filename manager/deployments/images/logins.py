@@ -11,6 +11,7 @@ from cluster.objects.stacks.images import RemovedImage
 from cluster.rbac import Caller, UserRole
 from cluster.values.image_names import repository_of
 from cluster.values.logins import bound, login_for, registry_in, unchained
+from manager.deployments.images.in_force import last_digest
 from manager.deployments.images.running import with_image
 from manager.orchestrator.jobs.job import is_job
 from manager.rbac import check_changes
@@ -71,10 +72,16 @@ def remember_images(tx: Transaction, name: str, services: Iterable[Service]) -> 
         writes = any(mount.type != "tmpfs" and not mount.read_only for mount in template.mounts)
         has_data = writes and not is_job(service)
         removed.pop(service.spec.name, None)
-        if repository_of(template.image) and (login or (has_data and "@" in template.image)):
+        digest = last_digest(tx, service, has_data=has_data)
+        if repository_of(template.image) and (login or digest):
             is_shared = bool(login) and _may_use(tx.base, _team(name), service)
             removed[service.spec.name] = RemovedImage(
-                image=template.image, has_data=has_data, registry_auth=login, is_shared=is_shared
+                image=template.image,
+                digest=digest,
+                index=tx.index,
+                has_data=has_data,
+                registry_auth=login,
+                is_shared=is_shared,
             )
     while sum(len(each.image) + len(each.registry_auth) for each in removed.values()) > _MAX_REMOVED_BYTES:
         del removed[next(iter(removed))]

@@ -138,10 +138,15 @@ def roll_back(
     last = listed.releases[0]
     _check_free(last)
     if not (number := number or listed.rollback_to):
+        again = shoal_line("rollback", "--stack", name, "--release", str(last.number))
+        undo = (
+            f"`{again}` undoes what docker or a user has changed since. " if last.status == "deployed" else ""
+        )
         raise Conflict(
             f"stack {name} is at release {last.number} ({_row(last)['Result']}), and has no good release "
             "before that; those from before a removal of the stack do not count. "
             f"`{shoal_line('releases', '--stack', name)}` lists them, and --release N takes any that ran. "
+            + undo
             + _by_version(name)
         )
     wanted = WantedRelease(

@@ -9,6 +9,7 @@ from cluster.objects import Task, TaskStatus
 from cluster.rbac import STACK
 from cluster.values.image_names import digest_in
 from cluster.values.logins import account_of, chained, unchained
+from cluster.values.stack_label import IMAGE
 from manager.admission.logins import MAX_LOGINS
 from tests.fakes.private_registry import PrivateRegistry, login, tried_by_node
 from tests.unit.deployments.command_line import Shell
@@ -286,3 +287,56 @@ async def test_a_mistyped_tag_stops_a_client_without_a_login(
     assert "does not exist, says its registry" in (await shoal("deploy -y")).err
     registry.push(f"{APP}x")
     assert (await shoal("deploy -y")).code == 0
+
+
+async def deploy_as_docker(live: Live, image: str) -> None:
+    for name in ("web", "worker"):
+        await update(live, "", name, image)
+    await live.run(40)
+
+
+async def test_what_last_ran_outlasts_down_and_a_pull(
+    live: Live, registry: PrivateRegistry, shoal: Shell
+) -> None:
+    await shoal("deploy -y")
+    registry.push(APP)
+    await shoal("compose pull")
+    await deploy_as_docker(live, f"{APP}@{(ran := registry.push(APP))}")
+    registry.push(APP)
+    for line in ("down -y", "up -d"):
+        assert (await shoal(f"compose {line}")).code == 0
+    assert digests(live, "web", "worker") == {ran}
+
+
+async def test_a_file_without_digests_unpins_nothing(
+    live: Live, registry: PrivateRegistry, shoal: Shell
+) -> None:
+    await shoal("deploy -y")
+    for name, path in (("web", f"shop_web/update?version={live.service('web').version}"), ("new", "create")):
+        spec = service(name, APP, Spec={"Labels": {STACK: "shop", IMAGE: APP}})["Spec"]
+        assert "keeps the digest" in str(await live.api.ok("POST", f"/services/{path}", spec))
+    assert digests(live, "web", "new") == {registry.tags[APP]}
+    await update(live, "", image=APP)
+    assert digests(live, "web") == {""}
+
+
+async def test_a_rollback_names_what_docker_deployed(
+    live: Live, registry: PrivateRegistry, shoal: Shell
+) -> None:
+    await shoal("deploy -y")
+    await deploy_as_docker(live, f"{APP}@{registry.push(APP)}")
+    assert "rollback --stack shop --release 1`" in (await shoal("rollback -y")).err
+    registry.push(APP)
+    await shoal("compose pull")
+    assert "by hand" not in (await shoal("deploy -y")).out
+    plan = await shoal("rollback --dry-run")
+    assert "shop_web (image)" in plan.out + plan.err
+
+
+async def test_another_update_s_crash_is_not_the_release_s(
+    live: Live, registry: PrivateRegistry, shoal: Shell
+) -> None:
+    await shoal("deploy -y")
+    await deploy_as_docker(live, "r.example/app:crash")
+    assert digests(live, "web") == {registry.tags[APP]}
+    assert (await live.api.ok("GET", f"{PATH}/1"))["Status"] == "deployed"
