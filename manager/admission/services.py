@@ -133,11 +133,11 @@ def admit(
         tx = with_references(tx, old)
     warnings: list[str] = []
     kept: list[str] = []
-    # A deployment's inputs were judged with its plan. A stranger to the stack must learn nothing of them.
-    if origin is Origin.USER and not with_stack and (old or sees(tx, Service(id=new_id, spec=spec))):
-        spec, kept = keep_unreported(unscoped(tx), spec, old)
     if origin is Origin.USER:
-        if not with_stack and (stack := safe_stack_of(tx, spec, old)):
+        stack = "" if with_stack else safe_stack_of(tx, spec, old)
+        # A stranger's write is refused later, and must learn nothing of what the stack remembers.
+        if stack and (old or sees(tx, Service(id=new_id, spec=spec))):
+            spec, kept = keep_unreported(unscoped(tx), spec, old)
             spec, warnings = with_policy(tx, stack, spec, old, from_shoal=from_shoal or planned)
         else:
             spec = named(tx, spec, old)
