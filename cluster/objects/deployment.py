@@ -111,7 +111,7 @@ class Deployment(StoreObject, frozen=True):
     cancelled_by: str = ""
     warnings: tuple[str, ...] = ()
     repeats: int = 0
-    """It only restarts tasks of the good release of this number."""
+    """It changes nothing of the good release of this number, but may restart tasks or bring logins."""
     routes: dict[str, RouteState] = {}
     doubted: dict[str, RouteDoubt] = {}
     probed: dict[str, int] = {}

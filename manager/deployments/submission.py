@@ -230,7 +230,8 @@ def _crash_warning(view: View, releases: Sequence[Deployment]) -> list[str]:
 
 
 def _repeated(view: View, releases: Sequence[Deployment], steps: Sequence[DeploymentStep]) -> int:
-    """Return the number of the good release in force, if the steps only restart it or bring logins; or 0."""
+    """Return the number of the good release in force, if the steps only restart it, bring logins, or
+    confirm it after a failed release; or 0."""
     last = in_force(releases)
     changing = [step for step in steps if step.changed and step.object_kind is not StepKind.IMAGE]
     if last is None or last.status is not DeploymentStatus.DEPLOYED:
@@ -240,7 +241,8 @@ def _repeated(view: View, releases: Sequence[Deployment], steps: Sequence[Deploy
         is_same = all(
             released.get(step.name) == step.service for step in steps if step.service and not step.one_way
         )
-        if not (is_same and any(step.registry_auth for step in steps)):
+        follows_a_failure = last is not releases[0]
+        if not (is_same and (follows_a_failure or any(step.registry_auth for step in steps))):
             return 0
     return last.repeats or last.number if all(map(is_only_restarted, changing)) else 0
 

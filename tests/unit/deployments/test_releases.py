@@ -5,6 +5,7 @@ import pytest
 from cluster.objects import Deployment, DeploymentStep, Task
 from tests.unit.deployments.following import problems
 from tests.unit.deployments.live import PATH, Json, Live, service
+from tests.unit.deployments.shop import secret, with_secret
 
 WAY_BACK = "`shoal rollback --stack shop` returns to release 1."
 
@@ -161,3 +162,12 @@ async def test_a_pattern_keeps_the_releases_of_as_many_removed_stacks_as_it_may_
         await live.run(1)
     assert {each.stack for each in live.view.all(Deployment)} == {"pr-3", "pr-4"}
     assert {each.stack for each in live.view.all(DeploymentStep)} == {"pr-3", "pr-4"}
+
+
+async def test_reverting_a_failed_release_keeps_the_way_further_back(live: Live) -> None:
+    for image, content in (("v1", "one"), ("v2", "two"), ("crash", "two"), ("v2", "two")):
+        await live.deploy(with_secret("web", image), **secret(content))
+    await live.run(60)
+    assert await listed(live) == (["deployed", "rolled-back", "deployed", "deployed"], 1)
+    await live.roll_back()
+    assert live.images() == {"web": {"v1"}}
