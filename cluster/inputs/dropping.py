@@ -18,10 +18,14 @@ def _services_in(argument: str, given: Input) -> list[str]:
     return services.split(",") if at and name == given.name else []
 
 
+def path_in_checkout(bind: Input, key: str) -> str:
+    """Return the argument that names one file of a bind."""
+    return (bind.name + key.removeprefix(bind.target)).removeprefix("./")
+
+
 def _names_of(given: Input, key: str) -> set[str]:
     if given.kind is InputKind.BIND:
-        in_checkout = (given.name + key.removeprefix(given.target)).removeprefix("./")
-        return {given.name, key, in_checkout}
+        return {given.name, key, path_in_checkout(given, key)}
     return {given.name} if given.kind is InputKind.VARIABLE else {given.name, key}
 
 

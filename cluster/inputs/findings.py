@@ -7,10 +7,12 @@ from typing import NamedTuple
 
 from cluster.api.deployments import Refusal
 from cluster.api.stacks.inputs import ALLOW_UNSET, DROP_INPUT, InputVerdict
-from cluster.inputs.dropping import for_services
+from cluster.inputs.dropping import for_services, path_in_checkout
 from cluster.objects.stacks.inputs import EVERYTHING, Input, InputKind
 
 _NAMED = 5
+_SINGLE_FILES = 3
+"""Advice names up to so many files of a bound folder, and otherwise the folder."""
 
 
 class Outcome(Enum):
@@ -51,6 +53,16 @@ def _by_input(findings: Sequence[Finding], *outcomes: Outcome) -> list[list[Find
     return list(groups.values())
 
 
+def _by_argument(group: Sequence[Finding]) -> dict[str, list[Finding]]:
+    """Split an input's findings by the narrowest arguments of `--drop-input` that are worth typing."""
+    given = group[0].input
+    by_file: dict[str, list[Finding]] = {}
+    for each in group if given.kind is InputKind.BIND else ():
+        for key in each.keys:
+            by_file.setdefault(path_in_checkout(each.input, key), []).append(each._replace(keys=[key]))
+    return by_file if 0 < len(by_file) <= _SINGLE_FILES else {given.name: list(group)}
+
+
 def verdict_of(
     findings: Sequence[Finding], kept_objects: Iterable[str], unmatched: Iterable[str]
 ) -> InputVerdict:
@@ -68,11 +80,15 @@ def refusals_of(findings: Sequence[Finding], env_set: str) -> list[Refusal]:
     """Return a refusal for each input that stops a deployment. `env_set` is as in `InputReport`."""
     refusals = []
     partly_kept = {each.input.name for each in findings if each.outcome is Outcome.KEPT}
+    named_groups: list[tuple[str, list[Finding]]] = []
     for group in _by_input(findings, Outcome.STOPS, Outcome.NEEDED):
+        name = group[0].input.name
+        named_groups += [(name, group)] if name in partly_kept else _by_argument(group).items()
+    for name, group in named_groups:
         given = group[0].input
         advice = "Add it here, or deploy from a checkout that has it"
         services = [each.service for each in group]
-        argument = for_services(given, services) if given.name in partly_kept else given.name
+        argument = for_services(given, services) if given.name in partly_kept else name
         flag = f"{DROP_INPUT}={argument}" if group[0].outcome is Outcome.STOPS else ""
         if given.kind is InputKind.VARIABLE:
             advice, flag = (
@@ -80,7 +96,7 @@ def refusals_of(findings: Sequence[Finding], env_set: str) -> list[Refusal]:
                 ALLOW_UNSET,
             )
         message = f"{_sentence(group)}. {advice}"
-        refusals.append(Refusal(kind="input", name=given.name, message=message, flag=flag))
+        refusals.append(Refusal(kind="input", name=name, message=message, flag=flag))
     return refusals
 
 
@@ -117,7 +133,8 @@ def _sentence(group: Sequence[Finding]) -> str:
             "A checkout without the file keeps what is deployed"
         )
     elif given.kind is InputKind.VARIABLE:
-        text = f"the variable {given.name} is not set, which changes {keys} of {services}"
+        absence = given.absence or f"the variable {given.name} is not set"
+        text = f"{absence}, which changes {keys} of {services}"
     elif outcome is Outcome.NEEDED:
         absence = given.absence or f"{given.name} is missing here"
         text = f"{absence}, and nothing deployed can stand in for it in {services}"
@@ -125,7 +142,8 @@ def _sentence(group: Sequence[Finding]) -> str:
         text = f"{given.name} is missing here, so {given.target.replace(':', ' ')} stays as deployed"
     elif outcome is Outcome.KEPT:
         text = f"{absence}. Kept as deployed in {services}: {keys}"
-        text += f". To remove that, add {DROP_INPUT}={shlex.quote(given.name)}" if given.optional else ""
+        flags = " ".join(f"{DROP_INPUT}={shlex.quote(each)}" for each in _by_argument(group))
+        text += f". To remove that, add {flags}" if given.optional else ""
     else:
         text = f"{absence}, which changes {keys} of {services}"
     return f"{given.place}: {text}" if given.place else text

@@ -142,6 +142,7 @@ class Judgement:
         lacking = [key for key in sorted(absent) if _is_lacking(given, key, had.feeds.get(key, ()))]
         kept = [key for key in lacking if key in keepable]
         lost = [key for key in lacking if key not in keepable and key not in had.deleted]
+        lost = without_bytecode(given, lost)
         if not (given.optional or kept) and (had.feeds or self._history.own(service, given) is None):
             self._find(Outcome.NEEDED, given, service)
         elif lost and self._runs_without(service, given, lost):
@@ -152,8 +153,8 @@ class Judgement:
         if dropped and given.optional:
             self._find(Outcome.DROPPED, given, service, dropped)
             kept = [key for key in kept if key not in dropped]
-        if kept:
-            self._find(Outcome.KEPT, given, service, kept)
+        if noted := without_bytecode(given, kept):
+            self._find(Outcome.KEPT, given, service, noted)
         gone = (had.feeds.keys() & absent).difference(kept, given.feeds)
         deleted = [key for key in dict.fromkeys([*had.deleted, *sorted(gone)]) if key in gone][-_DELETED:]
         self._record(service, replace(given, deleted=tuple(deleted)), had, [*kept, *deleted])
@@ -168,6 +169,7 @@ class Judgement:
 
     def _keep_variables(self, spec: ServiceSpec, given: Input) -> ServiceSpec:
         had, running = self._recorded(spec.name, given), self._running.get(spec.name, ServiceSpec())
+        spec, given = self._without_placeholders(spec, given, had)
         present, wanted = specs.environment_of(running).keys(), specs.environment_of(spec).keys()
         absent = had.feeds.keys() - wanted
         came_from_file = any(CLUSTER not in sources for sources in had.feeds.values())
@@ -188,6 +190,26 @@ class Judgement:
         spec, given = self._without_former_secrets(spec, given, already_plain)
         given, had = self._check_env_file_age(spec, given, had)
         return specs.with_variables(spec, running, self._kept(spec.name, given, had, absent, present))
+
+    def _without_placeholders(self, spec: ServiceSpec, given: Input, had: Input) -> tuple[ServiceSpec, Input]:
+        """Leave out the empty lines, as of a copied example, that would blank another checkout's values."""
+        old = specs.environment_of(self._running.get(spec.name, ServiceSpec()))
+        new = specs.environment_of(spec)
+        placeholders = [
+            name
+            for name, sources in given.feeds.items()
+            if new.get(name) == f"{name}="
+            and old.get(name, "").partition("=")[2]
+            and all(map(_is_untracked, sources))
+            and had.feeds.get(name)
+            and _is_lacking(given, name, had.feeds[name])
+            and not dropping.removes(self._report.dropped, given, name)
+        ]
+        if not placeholders:
+            return spec, given
+        feeds = {name: sources for name, sources in given.feeds.items() if name not in placeholders}
+        absence = f"{given.name} lacks values here that another checkout has deployed"
+        return specs.without_variables(spec, placeholders), replace(given, feeds=feeds, absence=absence)
 
     def _without_former_secrets(
         self, spec: ServiceSpec, given: Input, already_plain: Collection[str]
@@ -277,7 +299,8 @@ class Judgement:
         if not given.missing or (is_exact and had and had.missing and given.feeds.keys() <= had.feeds.keys()):
             return
         was_deleted = not sources.isdisjoint(given.readable)
-        if given.optional and (was_deleted or (is_exact and not sources)):
+        is_empty = bool(given.absence)
+        if given.optional and (was_deleted or ((is_exact or is_empty) and not sources)):
             return
         # As after `TAG=v2 shoal deploy`. Without a record, the default itself may have been edited.
         may_be_one_off = sources <= {f"{SHELL}@{self._report.checkout}"}
@@ -335,6 +358,12 @@ class Judgement:
             if overlaps and (also_new or change.how != "added"):
                 return True
         return False
+
+
+def without_bytecode(given: Input, keys: list[str]) -> list[str]:
+    """Return the keys that matter to users. A bytecode cache is kept only so that no task restarts."""
+    is_folder = given.kind is InputKind.BIND and given.optional
+    return [key for key in keys if not (is_folder and "/__pycache__/" in key)]
 
 
 def _is_untracked(source: str) -> bool:

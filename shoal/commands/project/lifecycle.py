@@ -1,6 +1,5 @@
 """`shoal compose` stops, starts, restarts, scales and removes the services that are deployed."""
 
-import os
 import time
 from collections.abc import Collection, Sequence
 from functools import partial
@@ -11,7 +10,6 @@ from msgspec.structs import replace
 from cluster.api.stacks.checkout import Checkout, Purpose
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.extensions.autoscaling import scaling
-from cluster.objects.stacks.inputs import InputKind
 from shoal.cli.forms import Command, flag, options
 from shoal.cli.output import eprint, print_warnings
 from shoal.cli.progress import display, wait
@@ -27,6 +25,7 @@ from shoal.commands import here
 from shoal.commands.project.advice import compose_line
 from shoal.commands.project.deployed import Deployed
 from shoal.commands.project.unsupported import no_dry_run, no_stop_timeout, refused
+from shoal.commands.replacing import confirm_replacing
 from shoal.commands.stacks.volumes import remove_stacks, unused_volumes
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.selection import check_one_writer, replica_counts
@@ -139,7 +138,7 @@ def scale(session: Session, targets: tuple[str, ...], no_deps: bool, wait_timeou
 @_services
 @_usual
 @flag("-v --volumes", "Also delete the stack's own volumes, with their data")
-@flag("-y --yes", "Don't ask before deleting volumes")
+@flag("-y --yes", "Don't ask before deleting volumes, or inputs that this checkout lacks")
 @flag("--remove-orphans", "Remove services that the files no longer have, as always", expose_value=False)
 @refused("--rmi", "the nodes remove unused images by themselves")
 @no_stop_timeout
@@ -174,7 +173,7 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
         )
     services = list(deployed.services.values())
     if services and not is_preview:
-        _warn_of_missing_files(session, stack)
+        _confirm_lost_inputs(session, stack, yes=yes)
     try:
         with project_config.kept(
             session.engine, stack, services, lambda: not is_preview and _has_data(session, stack)
@@ -188,20 +187,25 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
         print_warnings(f"stack {stack} has nothing to remove")
 
 
-def _warn_of_missing_files(session: Session, stack: str) -> None:
-    """Name the untracked files of secrets and configs that this checkout could not deploy again."""
+def _confirm_lost_inputs(session: Session, stack: str, *, yes: bool) -> None:
+    """Name the inputs that this checkout could not deploy again, and ask on a terminal. Raises Abort."""
+    from shoal.deploy import inputs
+
     record = stored.inspect(session.engine, stack)
-    untracked = {
-        had.name
-        for inputs in (record.inputs.values() if record else ())
-        for had in inputs
-        if had.kind is InputKind.CONTENT and had.modified and not had.unused
-    }
-    if missing := sorted(name for name in untracked if not os.path.lexists(here.folder(session) / name)):
+    if record is None or not any(record.inputs.values()):
+        return
+    running = inputs.running_specs(session.engine, stack)
+    try:
+        missing = inputs.lacking_after_removal(here.load(session), running, record.inputs)
+    except ShoalError:  # a stack can be removed without files that load
+        missing = inputs.from_other_checkouts(here.folder(session), running, record.inputs)
+    if missing:
         print_warnings(
-            f"this removes the cluster's copies of {', '.join(missing)}, which this checkout lacks. Only a "
-            f"checkout that has them can deploy stack {stack} again, and no rollback brings them back"
+            f"this removes the cluster's copies of {', '.join(sorted(missing))}, which this checkout lacks. "
+            f"Only a checkout that has them can deploy stack {stack} again as it is now. "
+            f"Unlike this command, `{compose_line(session, 'stop')}` keeps them"
         )
+        confirm_replacing(session, f"/shoal/stacks/{stack}/removal", f"This removes stack {stack}.", yes=yes)
 
 
 def _has_data(session: Session, stack: str) -> bool:

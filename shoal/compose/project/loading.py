@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from cluster.errors import InvalidArgument
+from cluster.errors import InvalidArgument, ShoalError
 from cluster.spec import ServiceSpec
 from cluster.values.booleans import yes_or_no
 from shoal.client.stacks.namespace import Namespace
@@ -188,8 +188,14 @@ def load_project(
     with without_collector():
         start = absolute(folder, ".")
         trees = Trees(start, remarks, values, implied)
-        whole = trees.project(discovered.files, discovered.folder, variables)
-        remarks.check()
+        try:
+            whole = trees.project(discovered.files, discovered.folder, variables)
+            remarks.check()
+        except ComposeError as error:
+            with suppress(ShoalError):  # the mistake is reported also without a cluster
+                if remarks.lacks_required_variable and deployed(name):
+                    error.args = (f"{error}\n{_deployed_values_advice(name, environment)}",)
+            raise
         root, left_out = with_profiles(
             whole, profiles or listed(variables.get("COMPOSE_PROFILES", "")), remarks
         )
@@ -256,6 +262,16 @@ def load_project(
         remarks.mistakes.append(error)
     remarks.check()
     return project
+
+
+def _deployed_values_advice(stack: str, environment: environments.Environment | None) -> str:
+    """Warn against making up a required value, such as a database's password, for a stack that runs."""
+    selection = f"-e {environment.name}" if environment else f"-p {stack}"
+    return (
+        f"Stack {stack} is already deployed, and a new value would override the one that it runs with. "
+        "Get the values from the checkout that deployed it, and keep them for every checkout with "
+        f"`shoal env set {selection} NAME=VALUE`"
+    )
 
 
 def _split_own_keys(root: Node) -> tuple[Node, dict[str, Node]]:

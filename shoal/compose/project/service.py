@@ -146,8 +146,12 @@ class ServiceReader:
         given, inputs = read_env_file(item, {"format": reading.choice("raw")}), self._inputs
         file, required = path(item.items.get("path", item)), given.get("required", True)
         files, kept = self._sources(item, file)
-        if files == [file] and not file.exists() and (not required or (service and inputs.running)):
+        if files == [file] and not file.exists() and (not required or service):
             files = []
+            if required and not inputs.running:
+                reason = f"{file}: can't be read: No such file or directory"
+                advice = "Add it here, or deploy from a checkout that has it"
+                inputs.mistakes.append(ComposeError(item, f"{reason}. {advice}"))
         known = {**{k: v for k, v in own.items() if v is not None}, **origin(item).variables}
         sources: dict[str, str] = {}
         with placed(item):

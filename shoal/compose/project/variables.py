@@ -23,6 +23,10 @@ _BRACED = re.compile(rf"({_NAME})(?:(:?)([-+?])(.*))?", re.DOTALL)
 _BRACE = re.compile("[{}]")
 
 
+class _RequiredVariable(InvalidArgument):
+    """`${NAME:?…}` has no value."""
+
+
 def substitute(text: str, values: Mapping[str, str], unset: Callable[[str], None], depth: int = 0) -> str:
     """Return the text with its variables replaced. `unset` is told the names that have no value and no
     default. Raises InvalidArgument."""
@@ -69,14 +73,18 @@ def _value(given: re.Match[str], values: Mapping[str, str], unset: Callable[[str
         return value or ""
     other = substitute(rest, values, unset, depth + 1)
     if operator == "?":
-        raise InvalidArgument(f"required variable {name} is missing a value: {other}".rstrip(": "))
+        raise _RequiredVariable(f"required variable {name} is missing a value: {other}".rstrip(": "))
     return other
 
 
 def fill(values: Mapping[str, str], remarks: Remarks, text: str, node: Node) -> str:
     """Return a text of a Compose file with its variables replaced. Raises ComposeError."""
     with placed(node):
-        return Filled.of(substitute(text, values, lambda name: remarks.tell(_unset(name))), text)
+        try:
+            return Filled.of(substitute(text, values, lambda name: remarks.tell(_unset(name))), text)
+        except _RequiredVariable:
+            remarks.lacks_required_variable = True
+            raise
 
 
 def _unset(name: str) -> str:

@@ -125,6 +125,7 @@ class Remarks:
     incomplete: dict[str, str] = field(default_factory=dict)
     """Each of these variables of an env file needs that one, which is not set."""
     expanded: int = 0
+    lacks_required_variable: bool = False
 
     def expand(self, node: Node | None, characters: int) -> None:
         """Count text that a place stands for without holding it. Raises InvalidArgument beyond the limit."""

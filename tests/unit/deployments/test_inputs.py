@@ -258,7 +258,25 @@ async def test_the_value_of_a_retired_secret_stays_out(shoal: Shell, live: Live)
     assert (await shoal.deploy())["Status"] == "unchanged"
     assert "TOKEN=hidden" not in given(live)
     os.chdir("../clone")
-    assert "copies of key.local, which this checkout lacks" in (await shoal("compose down")).err
+    warning = (await shoal("compose down")).err.partition("which this checkout lacks")[0]
+    for name in ("key.local", "own.local", "app.local", "conf/in/c.local"):
+        assert name in warning
+
+
+async def test_a_copied_example_blanks_nothing(shoal: Shell, live: Live) -> None:
+    check_out(OPTIONAL)
+    await shoal.deploy()
+    for folder in ("laptop", "clone"):
+        os.chdir(f"../{folder}")
+        Path(".env").write_text("B=")
+        Path("own.local").write_text("OWN=")
+    refused = await shoal(DEPLOY)
+    assert "B is empty here" in refused.err
+    await shoal.follow(refused)
+    assert "OWN=1" in given(live)
+    os.chdir("../laptop")
+    await shoal.deploy()
+    assert "OWN=" in given(live)
 
 
 async def test_what_a_rollback_undid_stops_nobody(shoal: Shell, live: Live) -> None:

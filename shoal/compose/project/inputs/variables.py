@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from cluster.errors import InvalidArgument
 from cluster.inputs.gaps import EDGE, TEXT_KEYS, plain
 from cluster.objects.stacks.inputs import ENVIRONMENT, STACK_SETTING, Gap, Input
-from shoal.compose.project.inputs.noted import Inputs, place_of
+from shoal.compose.project.inputs.noted import FILE, Inputs, place_of
 from shoal.compose.project.origin import origin
 from shoal.compose.project.variables import substitute
 from shoal.compose.syntax.interpolation import Filled
@@ -36,10 +36,21 @@ def variable_uses(item: Node, inputs: Inputs, incomplete: Mapping[str, str], fee
 
     for key, node, inherited in _values(item, ""):
         own.add(key)
-        used = {inherited: True} if inherited and key.startswith(_INHERITING) else _used_in(node)
-        for name, optional in used.items():
-            is_set = name in origin(node).variables
+        inherits = bool(inherited) and key.startswith(_INHERITING)
+        used = {inherited: True} if inherits else _used_in(node)
+        # An env file's empty line may be a placeholder, so it is judged like a line that is not there.
+        empty = [
+            name
+            for name in ([inherited] if inherits else _without_effect(node, used))
+            if origin(node).variables.get(name) == ""
+            and inputs.variable_sources.get(name, "").startswith(FILE)
+            and name not in incomplete
+        ]
+        for name, optional in (used | dict.fromkeys(empty, True)).items():
+            is_set = name in origin(node).variables and name not in empty
             use = inputs.variable(name, feeds or key, is_set=is_set, optional=optional, place=place_of(node))
+            if name in empty:
+                use = replace(use, absence=f"the variable {name} is empty here")
             if key.startswith(TEXT_KEYS) and not feeds:
                 written = f"${{{name}}}" if inherited else _field_text(item, key, node)
                 use = replace(use, gaps={key: tuple(_gaps(written, name))})
@@ -107,6 +118,12 @@ def _used_in(node: Node) -> dict[str, bool]:
         if otherwise != whole:
             used[name] = without is not None and name not in unset
     return used
+
+
+def _without_effect(node: Node, used: Mapping[str, bool]) -> list[str]:
+    """Return the variables that a text names besides the `used` ones."""
+    written = node.value.written if isinstance(node.value, Filled) else ""
+    return [name for name in _USED.findall(written.replace("$$", "")) if name not in used]
 
 
 def _filled(written: str, values: Mapping[str, str], unset: list[str]) -> str | None:
