@@ -9,10 +9,10 @@ from cluster.extensions.cron import schedule
 from cluster.extensions.parsers import share
 from cluster.objects import GoodVersion, Node, Service, UpdateStatus
 from cluster.spec import ServiceSpec
+from cluster.spec.image_names import repository_of
 from cluster.spec.stored_form import with_defaults
 from cluster.states import UpdateState
 from cluster.values.cluster_images import is_cluster_image
-from cluster.values.image_names import repository_of
 from cluster.values.logins import bound, registry_of
 from manager.orchestrator.jobs.job import executed, is_job
 from manager.orchestrator.rollout import (

@@ -13,7 +13,7 @@ from cluster.objects import Service
 from cluster.objects.stacks.stack import Defaults
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
-from cluster.values.image_names import repository_of
+from cluster.spec.image_names import repository_of
 from cluster.values.logins import registry_in
 from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.file_servers import is_file_server

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from cluster.api.deployments import Pinning
-from cluster.values.image_names import digest_in, tag_name
+from cluster.spec.image_names import digest_in, tag_name
 from shoal.client.answers import ServiceJson, SpecJson
 from shoal.client.engine.requests import Engine
 from shoal.client.stacks.namespace import IMAGE

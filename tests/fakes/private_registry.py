@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cluster.objects import Service
 from cluster.protocol.registries import RegistryAnswer, RegistryQuestion
-from cluster.values.image_names import digest_in, tag_name
+from cluster.spec.image_names import digest_in, tag_name
 from cluster.values.logins import account_of
 from cluster.values.reference import Reference
 from manager.orchestrator.snapshot import TaskFactory

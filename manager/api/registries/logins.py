@@ -8,7 +8,7 @@ from aiohttp import web
 
 from cluster.api.documented import documented
 from cluster.objects import Service
-from cluster.values.image_names import repository_of
+from cluster.spec.image_names import repository_of
 from cluster.values.logins import bound, chained, login_for, unchained
 from cluster.values.stack_label import STACK
 from manager.admission.logins import MAX_LOGINS, Candidates, choose

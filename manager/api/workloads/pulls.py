@@ -13,7 +13,7 @@ from cluster.errors import InvalidArgument
 from cluster.objects.formats import STORED_STACKS
 from cluster.objects.stacks.images import PulledImage
 from cluster.rbac import UserRole
-from cluster.values.image_names import tag_name
+from cluster.spec.image_names import tag_name
 from cluster.values.logins import unchained
 from manager.admission.logins import MAX_LOGINS
 from manager.api.answer import answer

@@ -9,7 +9,7 @@ from cluster.api.deployments import Pinning, WantedService
 from cluster.objects import Service
 from cluster.objects.stacks.images import PulledImage
 from cluster.spec import Placement, ServiceSpec
-from cluster.values.image_names import digest_in, tag_name
+from cluster.spec.image_names import digest_in, tag_name
 from manager.deployments.images.in_force import StackImage, stack_images
 from manager.deployments.images.running import digest_of, started_digests, with_image
 from manager.planning.comparison import listed

@@ -9,7 +9,7 @@ from cluster.objects import Service
 from cluster.objects.deployment import DeploymentStatus
 from cluster.objects.stacks.images import RemovedImage
 from cluster.spec import ServiceSpec
-from cluster.values.image_names import digest_in, tag_name
+from cluster.spec.image_names import digest_in, tag_name
 from cluster.values.stack_label import IMAGE, STACK
 from manager.deployments.images.running import digest_of, with_image
 from manager.deployments.members import runs_once

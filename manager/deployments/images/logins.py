@@ -9,7 +9,7 @@ from cluster.errors import ShoalError
 from cluster.objects import Service, Stack
 from cluster.objects.stacks.images import RemovedImage
 from cluster.rbac import Caller, UserRole
-from cluster.values.image_names import repository_of
+from cluster.spec.image_names import repository_of
 from cluster.values.logins import bound, login_for, registry_in, unchained
 from manager.deployments.images.in_force import last_digest
 from manager.deployments.images.running import with_image

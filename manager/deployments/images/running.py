@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from cluster.objects import DeploymentStep, Service
 from cluster.objects.deployment import StepKind
 from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
-from cluster.values.image_names import digest_in
+from cluster.spec.image_names import digest_in
 from cluster.values.reference import is_digest
 from cluster.volumes.local_data import started
 from manager.deployments.releases import released_steps

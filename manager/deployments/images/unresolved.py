@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from cluster.objects import Service
 from cluster.spec import Placement, ServiceSpec
-from cluster.values.image_names import digest_in, tag_name
+from cluster.spec.image_names import digest_in, tag_name
 from manager.admission.stack_policy import safe_stack_of
 from manager.deployments.images.in_force import stack_images
 from manager.deployments.images.running import with_image

@@ -4,7 +4,7 @@ import click
 
 from cluster.api.stacks.pulls import Pulled
 from cluster.errors import ErrorCode, FailedPrecondition, NotFound, ShoalError
-from cluster.values.image_names import tag_name
+from cluster.spec.image_names import tag_name
 from shoal.cli.forms import Command, flag
 from shoal.cli.output import eprint
 from shoal.cli.session import Session, pass_session

@@ -341,3 +341,14 @@ async def test_a_rollback_to_a_clone_s_release_brings_its_kept_secret_back(shoal
     await live.roll_back()
     assert container_of(live.service("web").spec).secrets == kept
     assert live.images()["web"] == {"v2:1"}
+
+
+async def test_bytecode_is_no_input(shoal: Shell, live: Live) -> None:
+    check_out(FILES)
+    (cache := Path("conf/__pycache__")).mkdir()
+    (cache / "a.pyc").write_text("compiled")
+    await shoal.deploy()
+    os.chdir("../clone")
+    cloned = await shoal.deploy()
+    assert cloned["Status"] == "unchanged"
+    assert "a.pyc" not in cloned["Told"]

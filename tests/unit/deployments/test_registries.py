@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from cluster.objects import Task, TaskStatus
 from cluster.rbac import STACK
-from cluster.values.image_names import digest_in
+from cluster.spec.image_names import digest_in
 from cluster.values.logins import account_of, chained, unchained
 from cluster.values.stack_label import IMAGE
 from manager.admission.logins import MAX_LOGINS
