@@ -1,20 +1,66 @@
 """A service that is created under a name that its stack has had is judged against its predecessor. Pure."""
 
+from collections.abc import Iterable
+
+import msgspec
+from msgspec.structs import replace
+
 from cluster.objects import Service
 from cluster.objects.deployment import StepState
 from cluster.spec import ContainerSpec, ServiceSpec
+from manager.admission.data_nodes import DataNodes
 from manager.data.writers import stack_in
-from manager.store import View
+from manager.stacks.records import is_safe, read_stack, write_stack
+from manager.store import Transaction, View
 from manager.store.tables import stack_of
+
+_RECORD_BYTES = 256 << 10
+"""The removed specs take at most so much of their stack's object, which must fit into one write."""
 
 
 def predecessor(view: View, spec: ServiceSpec) -> Service | None:
-    """Return the service that a new one replaces, or the removed one as the stack's releases last had it."""
+    """Return the service that a new one replaces, or the removed one of its name."""
     if not (stack := stack_in(spec.labels)):
         return None
     if (present := view.by_name(Service, spec.name)) is not None:
         return present if stack_of(present) == stack else None
-    steps = [step for step in view.steps_about(spec.name) if step.stack == stack]
+    if removed := read_stack(view, stack).removed_specs.get(spec.name):
+        return _as_service(removed)
+    return _last_released(view, stack, spec.name)
+
+
+def remember_specs(tx: Transaction, name: str, services: Iterable[Service]) -> None:
+    """Record a stack's services that are about to be removed, and drop the records whose data is gone."""
+    if not name or not (is_safe(tx, name) or tx.deployments_of(name)):
+        return
+    stack = read_stack(tx, name)
+    specs = {service: spec for service, spec in stack.removed_specs.items() if _has_left_data(tx, spec)}
+    for spec in (each.spec for each in services):
+        specs.pop(spec.name, None)
+        if spec.task_template.mounts or tx.claims_of(spec.name):
+            specs[spec.name] = spec
+    while len(msgspec.msgpack.encode(specs)) > _RECORD_BYTES:
+        # A service that a release knows goes first, as it is not forgotten altogether.
+        del specs[min(specs, key=lambda service: not tx.steps_about(service))]
+    if specs != stack.removed_specs:
+        write_stack(tx, replace(stack, removed_specs=specs))
+
+
+def _as_service(removed: ServiceSpec) -> Service:
+    """The id must not be empty, as that would find the tasks that belong to no service."""
+    return Service(id=f"removed-{removed.name}", spec=removed)
+
+
+def _has_left_data(view: View, spec: ServiceSpec) -> bool:
+    if view.claims_of(spec.name):
+        return True
+    nodes = DataNodes(view, None, _as_service(spec))
+    return any(map(nodes.has_content, nodes.after))
+
+
+def _last_released(view: View, stack: str, name: str) -> Service | None:
+    """Return a service that has no record: it had no data, or was removed under an earlier format."""
+    steps = [step for step in view.steps_about(name) if step.stack == stack]
     for step in sorted(steps, key=lambda each: (each.created_version, each.position), reverse=True):
         if step.state is StepState.APPLIED or (step.state is StepState.FAILED and step.since):
             return Service(id=step.object_id, spec=step.service) if step.service else step.before

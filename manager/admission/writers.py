@@ -11,12 +11,21 @@ from cluster.extensions.min_running import min_running
 from cluster.extensions.storage.data import GUARD, SHARED, is_guarded
 from cluster.objects import Node, Service
 from cluster.objects.formats import DATA_GUARD
-from cluster.spec import ServiceSpec
+from cluster.spec import Mount, ServiceSpec
 from cluster.volumes.sharing import how_to_share, named, place_in_file
-from cluster.volumes.task_data import Data, DataKind, data_of_spec, mount_key
+from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, mount_key
 from manager.constraint.enforcer import available, unfit
 from manager.data.databases import second_server, sharing_warnings
-from manager.data.writers import MAX_PARTNERS, Use, exclusive_data, is_twin, may_share, stack_in, writes
+from manager.data.writers import (
+    MAX_PARTNERS,
+    Use,
+    exclusive_data,
+    is_twin,
+    may_share,
+    stack_in,
+    writes,
+    written_by_replicas,
+)
 from manager.orchestrator.jobs.job import is_job
 from manager.rbac.scoped import unscoped
 from manager.store import Transaction, View
@@ -136,31 +145,60 @@ def _rivals(
     """Yield the data that a service begins to write, each with a writer that may not share it."""
     if not new.spec.task_template.mounts or not _may_run(new.spec):
         return
-    had = data_of_spec(old.id, old.spec) if old is not None and _may_run(old.spec) else []
-    for data in data_of_spec(new.id, new.spec):
-        if not data.written or data.mount is None or any(e.source == data.source and e.written for e in had):
-            continue
-        key, stack = writer_key(mount_key(data.mount)), stack_in(new.spec.labels)
-        others = list(view.services_with(key, [stack]))
-        if others or not with_stack:
-            others += islice(view.services_with(in_stack(key, stack)), MAX_PARTNERS + 1)
-        rivals = [each for each in others if each.id != new.id and _is_rival(view, new, data, each)]
+    had = written_by_replicas(old.id, old.spec) if old is not None and _may_run(old.spec) else []
+    written = written_by_replicas(new.id, new.spec)
+    added = {each.source for each in written} - {each.source for each in had}
+    writers: dict[str, list[tuple[Service, Data]]] = {}
+    for other in _possible_writers(view, new, added, with_stack):
+        for theirs in _written_by(view, other):
+            writers.setdefault(theirs.source, []).append((other, theirs))
+    for data in (each for each in written if each.source in added):
+        others = writers.get(data.source, ())
+        rivals = [other for other, theirs in others if _is_rival(view, new, data, other, theirs)]
         if rivals and _meets(view, new, data, rivals):
             yield data, max(rivals, key=lambda each: stack_in(each.spec.labels) != stack_in(new.spec.labels))
+
+
+def _possible_writers(view: View, new: Service, sources: set[str], with_stack: bool) -> list[Service]:
+    """Return the other services that may write these volumes or folders.
+
+    A template is indexed by the text before its first field, which may be any beginning of the expanded name.
+    """
+    stack, found = stack_in(new.spec.labels), list[Service]()
+    beginnings = {source[:length] for source in sources for length in range(len(source) + 1)}
+    for beginning in sorted(beginnings):
+        key = writer_key(mount_key(Mount(source=beginning)))
+        strangers = list(view.services_with(key, [stack]))
+        found += strangers
+        if strangers or not with_stack:
+            found += islice(view.services_with(in_stack(key, stack)), MAX_PARTNERS + 1)
+        # Nodes name anonymous and image's volumes after their service, and no mount has those names.
+        if beginning.endswith(".") and (owner := view.by_name(Service, beginning[:-1])):
+            found.append(owner)
+    return list({each.id: each for each in found if each.id != new.id}.values())
+
+
+def _written_by(view: View, service: Service) -> list[Data]:
+    """Return what a service writes. Only its tasks and claims have the names that depend on a node."""
+    data = written_by_replicas(service.id, service.spec)
+    data += [
+        Data(DataKind.VOLUME, each.source) for each in view.claims_of(service.spec.name) if each.of_image
+    ]
+    if service.spec.mode.global_ is not None:
+        tasks = (task for task in view.tasks_of_service(service.id) if not task.desired_state.stops)
+        mounts = (None, *service.spec.task_template.mounts)
+        data += [each for task in tasks for each in data_of(task) if each.written and each.mount in mounts]
+    return data
 
 
 def _may_run(spec: ServiceSpec) -> bool:
     return spec.mode.replicated is None or replicas(spec) > 0
 
 
-def _is_rival(view: View, new: Service, data: Data, other: Service) -> bool:
+def _is_rival(view: View, new: Service, data: Data, other: Service, theirs: Data) -> bool:
     """A stopped service keeps its volume from other stacks only."""
     labels = new.spec.labels, other.spec.labels
-    theirs = (
-        each for each in data_of_spec(other.id, other.spec) if each.source == data.source and each.written
-    )
-    use = Use(new.spec.name, labels[0], data)
-    if all(may_share(use, Use(other.spec.name, labels[1], each)) for each in theirs):
+    if may_share(Use(new.spec.name, labels[0], data), Use(other.spec.name, labels[1], theirs)):
         return False
     if is_job(other):
         return any(map(writes, view.tasks_of_service(other.id)))

@@ -17,6 +17,8 @@ from manager.store import View
 MAX_PARTNERS = 32
 """Data with more writers in one file is open to `ANY_PARTNER` of their stack: a label for each pair of them
 would grow with the square of their number."""
+_MAX_SLOTS = 1000
+"""A write is checked for so many replicas. The scheduler holds back a second writer in any slot."""
 
 
 class Writer(NamedTuple):
@@ -54,6 +56,19 @@ def may_share(one: Use, other: Use) -> bool:
     return has_partner(one.labels, one.data, other.service) or has_partner(
         other.labels, other.data, one.service
     )
+
+
+def written_by_replicas(service_id: str, spec: ServiceSpec) -> list[Data]:
+    """Return the data that any of a spec's replicas writes, under the names that their tasks get."""
+    data = data_of_spec(service_id, spec)
+    if any(map(_is_per_replica, data)):
+        for slot in range(2, min(autoscaling.replicas(spec), _MAX_SLOTS) + 1):
+            data += filter(_is_per_replica, data_of_spec(service_id, spec, slot))
+    return [each for each in data if each.written]
+
+
+def _is_per_replica(data: Data) -> bool:
+    return data.mount is not None and ".Task.Slot" in data.mount.source
 
 
 def exclusive_data(service_id: str, spec: ServiceSpec) -> list[Data]:

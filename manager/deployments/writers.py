@@ -12,7 +12,7 @@ from cluster.spec import ServiceSpec
 from cluster.values.stack_label import ANY_PARTNER, SHARES
 from cluster.volumes.task_data import data_of_spec
 from manager.data.databases import second_server, sharing_warnings
-from manager.data.writers import MAX_PARTNERS
+from manager.data.writers import MAX_PARTNERS, written_by_replicas
 from manager.deployments.members import runs_once
 from manager.replicated_volumes.users import MAX_SLOTS
 from manager.store import View
@@ -28,7 +28,7 @@ def with_shares(
     specs = {spec.name: spec for spec in (*spared, *(each.spec for each in services))}
     if not safe and not any(is_guarded(spec.labels) for spec in specs.values()):
         return list(services)
-    data = {name: [each for each in data_of_spec(name, spec) if each.written] for name, spec in specs.items()}
+    data = {name: written_by_replicas(name, spec) for name, spec in specs.items()}
     writers: dict[str, set[str]] = {}
     for name, written in data.items():
         for each in written:
@@ -36,15 +36,16 @@ def with_shares(
     labelled = []
     for service in services:
         spec = service.spec
+        partners: dict[tuple[str, str], set[str]] = {}
+        for each in data[spec.name]:
+            if each.mount:
+                partners.setdefault((each.mount.source, each.mount.target), set()).update(
+                    writers[each.source]
+                )
         shared = sorted(
-            f"{partner}:{each.mount.source}"
-            for each in data[spec.name]
-            if each.mount
-            for partner in (
-                [ANY_PARTNER]
-                if len(writers[each.source]) > MAX_PARTNERS
-                else writers[each.source] - {spec.name}
-            )
+            f"{partner}:{source}"
+            for (source, _), names in partners.items()
+            for partner in ([ANY_PARTNER] if len(names) > MAX_PARTNERS else names - {spec.name})
         )
         if shared and not runs_once(spec):
             spec = replace(spec, labels={**(spec.labels or {}), SHARES: "\t".join(shared)})

@@ -23,6 +23,7 @@ from cluster.objects import (
 from cluster.objects.deployment import DeploymentStatus, Fate, RemovalPhase
 from cluster.rbac import STACK, Caller
 from cluster.seams import Random
+from manager.admission.predecessors import remember_specs
 from manager.audit.records import record_removal
 from manager.deployments.images.logins import remember_images
 from manager.deployments.own_volumes import mounted
@@ -70,6 +71,7 @@ def begin(tx: Transaction, removal: StackRemoval, caller: Caller, rng: Random) -
     stack = removal.id
     tx.create(removal) if tx.get(StackRemoval, stack) is None else tx.update(removal)
     remember_images(tx, stack, tx.of_stack(Service, stack))
+    remember_specs(tx, stack, tx.of_stack(Service, stack))
     remembered = read_stack(tx, stack)
     if (remaining := _as_removed(tx, remembered, removal)) != remembered:
         write_stack(tx, remaining)
@@ -86,7 +88,7 @@ def _as_removed(view: View, stack: Stack, removal: StackRemoval) -> Stack:
     if stack.expiry is not None and (removal.volumes or not stack.expiry.volumes):
         stack = replace(stack, expiry=None)
     if removal.volumes:
-        stack = replace(stack, removed_images={}, pulled_images={})
+        stack = replace(stack, removed_images={}, removed_specs={}, pulled_images={})
     if removal.volumes and (removal.variables or not stack.variables):  # nothing is left to protect
         return replace(stack, project=replace(stack.project, removed_services={}))
     return with_removed_services(stack, [each.spec for each in view.of_stack(Service, stack.id)])

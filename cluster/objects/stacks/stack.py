@@ -8,6 +8,7 @@ from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.objects.stacks.images import PulledImage, RemovedImage
 from cluster.objects.stacks.inputs import ServiceInputs
 from cluster.objects.stacks.project import ProjectIdentity
+from cluster.spec import ServiceSpec
 
 
 class Defaults(StrEnum):
@@ -32,6 +33,8 @@ class Stack(StoreObject, frozen=True):
     """The results of `shoal compose pull`, by image name."""
     removed_images: dict[str, RemovedImage] = {}
     """The images and logins of removed services, by full name, the oldest first. They are confidential."""
+    removed_specs: dict[str, ServiceSpec] = {}
+    """The last specs of removed services that have left data, by full name, the oldest first."""
     variables: dict[str, str] = {}
     """The values of `shoal env`. They are as confidential as secrets, and outlive the services."""
     inputs: dict[str, ServiceInputs] = {}

@@ -26,7 +26,7 @@ from manager.api.caller import writes
 from manager.api.pacing import pace
 from manager.api.reads import confirm
 from manager.api.versions import understood
-from manager.api.workloads.services import checked_credential, created, settled_logins, updated
+from manager.api.workloads.services import checked_credential, created, remove, settled_logins, updated
 from manager.deployments.images.logins import has_logins
 from manager.raft.errors import NotLeader
 from manager.store import Transaction
@@ -142,7 +142,9 @@ def _write(
     if write.id and old is None:
         raise NotFound(f"service {write.id} not found")
     if write.spec is None:
-        tx.delete(Service, write.id)
+        if old is None:
+            raise NotFound(f"service {write.id} not found")
+        remove(tx, old)
         return WriteOutcome(result="removed", id=write.id)
     version = api_version(request)
     ignored = OPERATIONS["POST /services/create"].check({}, write.spec, version)  # shoald's, for single ones

@@ -30,6 +30,7 @@ from cluster.volumes.empty_volumes import ALLOW, HEADER, REFUSE
 from manager.admission.consent import add_docker_advice, consent_to, split_consent
 from manager.admission.data_loss import DataLoss
 from manager.admission.lookup import find_service
+from manager.admission.predecessors import remember_specs
 from manager.admission.references import named
 from manager.admission.revisions import login_warnings, with_credential
 from manager.admission.services import Admitted, Origin, admit
@@ -240,13 +241,18 @@ async def delete_service(request: web.Request) -> web.Response:
     what = request.match_info["id"]
 
     def delete(tx: Transaction) -> None:
-        service = find_service(tx, what)
-        if service.spec.labels and STACK in service.spec.labels:
-            remember_images(unscoped(tx), service.spec.labels[STACK], [service])
-        tx.delete(Service, service.id)
+        remove(tx, find_service(tx, what))
 
     await writes(request).update_retrying(delete)
     return web.Response()
+
+
+def remove(tx: Transaction, service: Service) -> None:
+    """Delete a service. Its stack remembers what a service that returns under its name needs."""
+    if service.spec.labels and STACK in service.spec.labels:
+        remember_images(unscoped(tx), service.spec.labels[STACK], [service])
+        remember_specs(unscoped(tx), service.spec.labels[STACK], [service])
+    tx.delete(Service, service.id)
 
 
 async def settled_logins(

@@ -15,6 +15,7 @@ from cluster.spec.stored_form import with_defaults
 from cluster.states import NodeState, TaskState, UpdateState
 from cluster.validation.handover import claims, port_claim, without_claims
 from cluster.values.logins import reinstated
+from manager.admission.predecessors import remember_specs
 from manager.admission.references import resolve
 from manager.admission.revisions import login_warnings, picked_up, with_credential
 from manager.admission.services import Origin, admit
@@ -36,7 +37,8 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
     if changed := interference(unscoped(tx), step):
         raise Conflict(changed)
     if step.service is None:
-        if tx.get(Service, step.object_id) is not None:
+        if (removed := tx.get(Service, step.object_id)) is not None:
+            remember_specs(unscoped(tx), step.stack, [removed])
             tx.delete(Service, step.object_id)
         return []
     deployment, old = context.deployment, tx.get(Service, step.object_id)

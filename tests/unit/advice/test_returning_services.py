@@ -9,7 +9,7 @@ from manager.removals.nodes import forget
 from shoal.backup.coverage import mounts_left_out
 from shoal.client import Client, Conflict
 from tests.support.advice import advised_commands, write_advised_yaml
-from tests.unit.advice.shop import DB, FILE, deployed, edit, fill, refused, succeeds, write
+from tests.unit.advice.shop import DB, DEPLOY, FILE, deployed, edit, fill, refused, succeeds, write
 from tests.unit.deployments.command_line import Shell
 from tests.unit.deployments.other_clients import DATA, advised_label, db, script
 from tests.unit.deployments.other_clients import write as docker
@@ -145,3 +145,27 @@ async def test_a_volume_that_its_node_has_named_is_mounted_and_backed_up(shoal: 
     assert not list(mounts_left_out({"Spec": spec_json(shoal.live.service("db").spec)}))
     write("web: {image: v2:1}, kv: {image: v3:1}")
     assert "would mount (shop_old on host1)" in (await shoal("deploy --dry-run --resolve-image never")).out
+
+
+@pytest.mark.parametrize(
+    ("name", "removal"), [("db", "service rm shop_db"), ("db", f"{DEPLOY} --prune"), ("web", "compose down")]
+)
+async def test_what_only_docker_added_is_remembered(shoal: Shell, name: str, removal: str) -> None:
+    await deployed(shoal, "web: {image: v2:1}")
+    await docker(shoal.live, db(DATA, name=name)["Spec"])
+    await shoal.live.run(10)
+    await fill(shoal, "host1", "shop_data")
+    await succeeds(shoal, removal)
+    await shoal.live.run(60)
+    _, answer = await docker(shoal.live, db(DATA | {"Source": "shop_new"}, name=name)["Spec"])
+    assert "its data is in volume shop_data" in answer["message"]
+    assert (await docker(shoal.live, db(DATA, name=name)["Spec"]))[0] == 201
+
+
+async def test_a_replica_s_volume_has_one_writer_under_its_expanded_name(shoal: Shell) -> None:
+    await deployed(shoal, "db: {image: v1:1, volumes: [/d], deploy: {replicas: 2}}")
+    line = "service create -d --no-resolve-image --mount dst=/x,src=shop_db.d."
+    refusal = await refused(shoal, f"{line}2 v1:1")
+    assert "shop_db.d.2 beside service shop_db" in refusal.err
+    await succeeds(shoal, f"{line}2 --label {refusal.err.split()[-1]} v1:1", f"{line}3 --name third v1:1")
+    assert "shop_db.d.3 beside service third" in (await refused(shoal, "service scale -d shop_db=3")).err
