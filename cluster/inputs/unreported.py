@@ -1,12 +1,14 @@
 """`stack deploy` and the library report no inputs, but the record shows which values their specs lose."""
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
-from cluster.inputs.gaps import differs_only_at, opened, shrinks_unexplained, texts_of
+from cluster.inputs.fields import items_at, reads_as, value_at, with_value
+from cluster.inputs.gaps import TEXT_KEYS, differs_only_at, opened, shrinks_unexplained, texts_of
 from cluster.inputs.specs import environment_of, with_field
 from cluster.objects.stacks.inputs import CLUSTER, ENVIRONMENT, GIT, Gap, Input, InputKind
 from cluster.spec import ServiceSpec
@@ -34,11 +36,12 @@ def with_unset_kept(
 
     Raises InvalidArgument if such a field has other changes too, or the former spec no longer `runs`.
     """
-    labels = dict(spec.labels or {})
-    allowed = labels.pop(ALLOW_UNSET_LABEL, "").replace(",", " ").split()
-    spec = replace(spec, labels=labels) if allowed else spec
+    if allowed := given_up(spec):
+        labels = {name: value for name, value in (spec.labels or {}).items() if name != ALLOW_UNSET_LABEL}
+        spec = replace(spec, labels=labels)
     old, new = texts_of(former), texts_of(spec)
     found = list(_lost_values(old, new, inputs, runs=runs))
+    found += _lost_settings(former, spec, inputs)
     found += _lost_lines(environment_of(former).keys() - environment_of(spec).keys(), inputs, kept_values)
     if not (losses := [each for each in found if each.variable not in allowed]):
         return spec, []
@@ -50,12 +53,60 @@ def with_unset_kept(
     )
     reason = f"as this client seems to lack {', '.join(names)}. {advice}"
     for key in keys:
+        if runs and not key.startswith(TEXT_KEYS):
+            spec = with_value(spec, key, value_at(former, key))
+            continue
         gaps = [gap for each in losses if each.key == key for gap in each.gaps]
         can_keep = runs and key in old and (not gaps or differs_only_at(gaps, old[key], new[key]))
         if not can_keep or (completed := with_field(spec, former, key)) is None:
             raise InvalidArgument(f"service {spec.name} would lose values in {', '.join(keys)}, {reason}")
         spec = completed
     return spec, [f"service {spec.name} keeps its {', '.join(keys)}, {reason}"]
+
+
+def given_up(spec: ServiceSpec) -> list[str]:
+    """Return the variables that a spec's label allows to be unset."""
+    return (spec.labels or {}).get(ALLOW_UNSET_LABEL, "").replace(",", " ").split()
+
+
+def doubt_warnings(
+    spec: ServiceSpec, former: ServiceSpec, inputs: Sequence[Input], allowed: Collection[str]
+) -> list[str]:
+    """Warn of every field that a variable has fed, and that no longer has all of its former content.
+
+    A new value looks the same as an unset variable beside edited text, so neither can be refused.
+    """
+    old, new = texts_of(former), texts_of(spec)
+
+    def loses_content(key: str) -> bool:
+        if key in old and key not in ("ports", "volumes"):  # their texts leave out the options
+            return bool(Counter(old[key].split()) - Counter(new.get(key, "").split()))
+        return not set(items_at(former, key)) <= set(items_at(spec, key))
+
+    variables = (had for had in _set_variables(inputs) if had.name not in allowed)
+    doubts = {(key, had.name) for had in variables for key in had.feeds if loses_content(key)}
+    if not doubts:
+        return []
+    keys, names = sorted({key for key, _ in doubts}), sorted({name for _, name in doubts})
+    return [
+        f"service {spec.name} changes its {', '.join(keys)}, which had values from {', '.join(names)}. This "
+        "client does not report its variables: if one was not set, export it and deploy again, or use "
+        "`shoal deploy`"
+    ]
+
+
+def _set_variables(inputs: Sequence[Input]) -> Iterator[Input]:
+    return (had for had in inputs if had.kind is InputKind.VARIABLE and not (had.missing or had.unused))
+
+
+def _lost_settings(former: ServiceSpec, spec: ServiceSpec, inputs: Sequence[Input]) -> Iterator[_Loss]:
+    """Yield the single values, such as a memory limit, that become what the file gives without variables."""
+    for had in _set_variables(inputs):
+        for key, gaps in had.gaps.items():
+            if key.startswith(TEXT_KEYS) or value_at(former, key) in (None, value_at(spec, key)):
+                continue
+            if any(reads_as(spec, key, gap.default) for gap in gaps):
+                yield _Loss(had.name, key)
 
 
 def _lost_values(

@@ -2,12 +2,13 @@
 
 from msgspec.structs import replace
 
-from cluster.inputs.unreported import with_unset_kept
-from cluster.objects import Service, Stack
+from cluster.inputs.unreported import doubt_warnings, given_up, with_unset_kept
+from cluster.objects import Network, Service, Stack
 from cluster.objects.stacks.inputs import ServiceInputs
 from cluster.objects.stacks.stack import Defaults
 from cluster.spec import ServiceSpec
 from cluster.values.stack_label import DEFAULTS, STACK
+from manager.admission.kept_settings import with_options, with_project_settings
 from manager.admission.predecessors import predecessor
 from manager.stacks.records import read_stack
 from manager.store import View
@@ -27,7 +28,24 @@ def keep_unreported(view: View, spec: ServiceSpec, old: Service | None) -> tuple
         return spec, []
     former = old.spec if old else _former_spec(view, stack, spec)
     record = stack.inputs.get(former.name, ServiceInputs())
-    return with_unset_kept(spec, former, record.inputs, stack.variables, runs=old is not None)
+    kept, warnings = with_unset_kept(spec, former, record.inputs, stack.variables, runs=old is not None)
+    if not record.inputs:
+        return kept, warnings
+    # The stack's policy will put these settings back, so their absence is no change.
+    completed, _ = with_project_settings(view, kept, former)
+    completed, _ = with_options(completed, former)
+    new, before = _with_network_names(view, completed), _with_network_names(view, former)
+    return kept, warnings + doubt_warnings(new, before, record.inputs, given_up(spec))
+
+
+def _with_network_names(view: View, spec: ServiceSpec) -> ServiceSpec:
+    """A stored spec has its networks' ids, where a client sends their names."""
+    attachments = []
+    for each in spec.task_template.networks or ():
+        network = view.get(Network, each.target)
+        target = network.spec.name if network else each.target
+        attachments.append(replace(each, target=target, aliases=sorted(each.aliases or ())))
+    return replace(spec, task_template=replace(spec.task_template, networks=attachments))
 
 
 def _former_spec(view: View, stack: Stack, spec: ServiceSpec) -> ServiceSpec:

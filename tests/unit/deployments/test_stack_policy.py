@@ -152,3 +152,30 @@ async def test_a_rollback_to_a_version_leaves_no_data_behind_unasked(shoal: Shel
     assert live.service("db").spec.task_template.mounts
     await shoal.follow(refused)
     assert not live.service("db").spec.task_template.mounts
+
+
+async def test_no_field_loses_a_variable_in_silence(shoal: Shell, live: Live) -> None:
+    file, line = Path("compose.yml"), "stack deploy --wait --resolve-image never compose.yml shop"
+    file.write_text("""
+services:
+  db:
+    image: v1:1
+    command: serve --password=${PW}
+    stop_grace_period: ${GRACE:-1s}
+    dns_search: ["${ZONE:-test}"]
+    deploy: {resources: {limits: {memory: "${MEM:-64}M"}}}
+""")
+    values = {"PW": "hush", "GRACE": "2s", "ZONE": "inner", "MEM": "128"}
+    Path(".env").write_text("".join(f"{name}={value}\n" for name, value in values.items()))
+    await shoal.deploy()
+    Path(".env").unlink()
+    file.write_text(file.read_text().replace("${PW}", "plain:${PW}"))
+    ended = await shoal(line)
+    assert ended.code == 0, ended.err
+    assert "keeps its deploy.resources.limits.memory, stop_grace_period" in ended.err
+    assert live.service("db").spec.task_template.resources.limits.memory_bytes == 128 << 20
+    assert "changes its command, dns_search, which had values from PW, ZONE." in ended.err
+    assert "hush" not in ended.err
+    await shoal(line, **values)
+    assert live.service("db").spec.task_template.container_spec.args[-1] == "--password=plain:hush"
+    assert "changes its" not in (await shoal(line, **values)).err

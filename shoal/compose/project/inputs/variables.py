@@ -54,6 +54,8 @@ def variable_uses(item: Node, inputs: Inputs, incomplete: Mapping[str, str], fee
             if key.startswith(TEXT_KEYS) and not feeds:
                 written = f"${{{name}}}" if inherited else _field_text(item, key, node)
                 use = replace(use, gaps={key: tuple(_gaps(written, name))})
+            elif isinstance(node.value, Filled) and not feeds and (unset := _unfilled(node.value.written)):
+                use = replace(use, gaps={key: (Gap(default=unset),)})  # the whole value, such as `64M`
             uses.append(use)
             if is_set and name in incomplete:
                 add_unset(incomplete[name], feeds or key, node)
