@@ -81,7 +81,7 @@ def decode(data: bytes, name: str, limit: int = MAX_BYTES, *, keep_cr: bool = Fa
     """
     if len(data) > limit:
         raise InvalidArgument(f"{name}: the file is larger than {limit} bytes")
-    mark, encoding = _written(data)
+    mark, encoding = encoding_of(data)
     try:
         text = data[len(mark) :].decode(encoding)
     except UnicodeDecodeError as error:
@@ -113,8 +113,8 @@ def hint(text: str, line: int, *, tabs: bool = True) -> str:
     return "; indent with spaces, not with tabs" if not tabs and "\t" in "".join(lines[-1:]) else ""
 
 
-def _written(data: bytes) -> tuple[bytes, str]:
-    """A text's byte-order mark, and its encoding.
+def encoding_of(data: bytes) -> tuple[bytes, str]:
+    """Return a text's byte-order mark and its encoding.
 
     As no text has a NUL, one beside the first character says UTF-16 without a mark.
     """

@@ -56,6 +56,8 @@ class ProjectChoice:
     """This stack has been found to be the project's."""
     deploying: bool = False
     """The command is `shoal deploy`, which checks by itself whether it may take the stack over."""
+    former_name: str = ""
+    """A dry run uses this name for the project, which `--take-over` would write into its file."""
 
 
 @dataclass

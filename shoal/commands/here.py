@@ -1,7 +1,7 @@
 """Every command learns here which project, environment and stack it is about."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -28,6 +28,7 @@ __all__ = [
     "project_options",
     "stack_name",
     "stack_option",
+    "with_services",
 ]
 
 
@@ -63,7 +64,7 @@ def environment(session: Session) -> "Environment | None":
         return None
     from shoal.compose.project.environments import Environments
 
-    named = Environments(Path.cwd(), chosen.files, os.environ).get(chosen.environment)
+    named = Environments(Path.cwd(), chosen.files, _environ(session)).get(chosen.environment)
     if chosen.name and chosen.name != named.stack:
         raise InvalidArgument(
             f"environment {named.name} is stack {named.stack}, not {chosen.name}. To name the project, "
@@ -85,7 +86,7 @@ def stack_name(session: Session, *, patterns: bool = False) -> str:
     if not session.project.name and session.project.checked != stack:
         from cluster.api.stacks.checkout import Purpose
 
-        check_owner(session, stack, Purpose.USE, lambda checkout: _with_services(session, checkout))
+        check_owner(session, stack, Purpose.USE, lambda checkout: with_services(session, checkout))
         session.project.checked = stack
     return stack
 
@@ -102,7 +103,7 @@ def own_name(session: Session, *, patterns: bool = False) -> str:
     from shoal.compose.project import stack_name as names
 
     _check_declared(session)
-    return Namespace(names.stack_name(Path.cwd(), os.environ, chosen.files, chosen.env_files)).name
+    return Namespace(names.stack_name(Path.cwd(), _environ(session), chosen.files, chosen.env_files)).name
 
 
 def load(session: Session, *, safe: bool = False) -> "Project":
@@ -141,7 +142,7 @@ def load(session: Session, *, safe: bool = False) -> "Project":
         name=chosen.name,
         profiles=chosen.profiles,
         env_files=chosen.env_files,
-        environ=os.environ,
+        environ=_environ(session),
         safe=safe,
         environment=named,
         kept=kept,
@@ -158,7 +159,7 @@ def folder(session: Session) -> Path:
 
     try:
         return discover(
-            Path.cwd(), session.project.files, (), os.environ, Remarks(), readable_variables
+            Path.cwd(), session.project.files, (), _environ(session), Remarks(), readable_variables
         ).folder
     except InvalidArgument:
         return Path.cwd()
@@ -175,7 +176,7 @@ def name_source(session: Session) -> "NameSource":
     if chosen.name or (named and named.stack not in (named.project, f"{named.project}-{named.name}")):
         return NameSource.USER
     discovered = discover(
-        Path.cwd(), chosen.files, chosen.env_files, os.environ, Remarks(), readable_variables
+        Path.cwd(), chosen.files, chosen.env_files, _environ(session), Remarks(), readable_variables
     )
     if discovered.variables.get(PROJECT_NAME):
         return NameSource.USER
@@ -219,7 +220,8 @@ def cluster_of(session: Session) -> tuple[str | None, str | None]:
     return own
 
 
-def _with_services(session: Session, checkout: "Checkout") -> "Checkout":
+def with_services(session: Session, checkout: "Checkout") -> "Checkout":
+    """Return a checkout with the project's services, if its files can be loaded."""
     from msgspec.structs import replace
 
     from shoal.client.engine.errors import Denied
@@ -230,6 +232,13 @@ def _with_services(session: Session, checkout: "Checkout") -> "Checkout":
         return replace(checkout, services=images_of(project), named=project.has_name)
     except (InvalidArgument, Denied):  # broken files, or values that a viewer may not read, hinder nobody
         return checkout
+
+
+def _environ(session: Session) -> Mapping[str, str]:
+    from shoal.compose.project.discovery import PROJECT_NAME
+
+    name = session.project.former_name
+    return {**os.environ, PROJECT_NAME: name} if name else os.environ
 
 
 def _check_single(named: "Environment") -> None:
@@ -243,7 +252,7 @@ def _check_declared(session: Session) -> None:
 
     chosen = session.project
     try:
-        declared = Environments(Path.cwd(), chosen.files, os.environ).declared
+        declared = Environments(Path.cwd(), chosen.files, _environ(session)).declared
     except InvalidArgument:
         return  # what reads the files says more
     if not chosen.name and declared.keys() & PRODUCTION:

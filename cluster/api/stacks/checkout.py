@@ -66,6 +66,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
     `Settled`: no further facts about the checkout would change that. `NeedsEnvironment`: the stack is an
     environment, and the checkout names none. `Notes` and `Warnings` belong into a deployment's plan.
+    `FormerName`: the project is deployed under this name, which its folder no longer gives it.
     """
 
     objections: list[str] = []
@@ -74,3 +75,4 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     needs_environment: bool = False
     notes: list[str] = []
     warnings: list[str] = []
+    former_name: str = ""

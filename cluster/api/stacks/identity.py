@@ -87,17 +87,10 @@ def _environment_option(checkout: Checkout) -> str:
 
 def _judge_deployment(checkout: Checkout, stack: Holding, others: Holdings) -> Verdict:
     warnings = []
-    if twin := _twin(checkout, stack, others):
-        former_name = twin.name.removesuffix(f"-{twin.environment}")
-        doubt = (
-            f"this project is deployed as stack {twin.name}, and stack {stack.name} would start without its "
-            f"data and values. To go on with {twin.name}, write `name: {former_name}` at the top of the file"
-        )
+    if twins := _twins(checkout, stack, others):
         if checkout.name_source is NameSource.FOLDER:
-            variable = f"or set COMPOSE_PROJECT_NAME={former_name}"
-            second = f"For a second, empty stack, give the name {checkout.project} in the same way"
-            return Verdict(objections=[f"{doubt}, {variable}. {second}"])
-        warnings.append(doubt)
+            return _judge_renamed(stack, twins)
+        warnings.append(_twin_advice(stack, twins))
     if checkout.take_over:
         taken = [stack.name] if _is_foreign(checkout, stack) else []
         taken += sorted(relatives(checkout, stack, others))
@@ -112,6 +105,33 @@ def _judge_deployment(checkout: Checkout, stack: Holding, others: Holdings) -> V
         )
     settled = not objections and _is_proven(checkout, stack)
     return Verdict(objections=objections, flag=TAKE_OVER, settled=settled, warnings=warnings)
+
+
+def _judge_renamed(stack: Holding, twins: list[Holding]) -> Verdict:
+    """Refuse the name of a renamed folder. Among several former names, only the user can choose."""
+    advice = f"{_twin_advice(stack, twins)}. For a second, empty stack, write a new name there"
+    former_name, flag = "", ""
+    if len(twins) == 1:
+        former_name, flag = _project_name(twins[0]), TAKE_OVER
+        advice += f". {TAKE_OVER} writes the name {former_name} for you"
+    return Verdict(objections=[advice], flag=flag, former_name=former_name)
+
+
+def _twin_advice(stack: Holding, twins: list[Holding]) -> str:
+    named = twins[:_MAX_NAMED]
+    ways = (
+        f"To go on with {each.name}, write `name: {_project_name(each)}` at the top of the file"
+        for each in named
+    )
+    return (
+        f"this project is deployed as stack {' and '.join(each.name for each in named)}, and stack "
+        f"{stack.name} would start without its data and values. {'. '.join(ways)}"
+    )
+
+
+def _project_name(stack: Holding) -> str:
+    is_production = stack.environment in _PRODUCTION
+    return stack.name if is_production else stack.name.removesuffix(f"-{stack.environment}")
 
 
 def _evidence(checkout: Checkout) -> tuple[str, ...]:
@@ -195,12 +215,13 @@ def _deletion_doubts(checkout: Checkout, stack: Holding) -> list[str]:
     return [f"{doubt}, so nothing was deleted. If you mean its data, name it: `{command}`"]
 
 
-def _twin(checkout: Checkout, stack: Holding, others: Holdings) -> Holding | None:
-    """Return the stack as which a project runs already, if its folder or its files give it a new name."""
-    if stack.services or checkout.name_source is NameSource.USER:
-        return None
+def _twins(checkout: Checkout, stack: Holding, others: Holdings) -> list[Holding]:
+    """Return the stacks as which a project runs already, if its folder or its files give it a new name."""
+    runs_here = bool(stack.services) and not _is_foreign(checkout, stack)
+    if runs_here or checkout.name_source is NameSource.USER:
+        return []
     twins = [each for each in others.values() if _is_twin(checkout, each)]
-    return min(twins, key=lambda each: (not each.running, each.name), default=None)
+    return sorted(twins, key=lambda each: (not each.running, each.name))
 
 
 def _is_twin(checkout: Checkout, other: Holding) -> bool:

@@ -24,6 +24,7 @@ from shoal.cli.typed_command import with_command
 from shoal.client.stacks import deployments
 from shoal.client_side.run import Run
 from shoal.commands.here import check_owner, load, name_source, own_name, project_options
+from shoal.commands.stacks import renamed
 from shoal.compose.project.loading import Project
 from shoal.deploy.addresses import address_lines
 from shoal.deploy.following import print_failure
@@ -138,6 +139,8 @@ def deploy(
     try:
         with exit_on_signals():
             session.engine.get("/nodes")  # a wrong address, or an engine without a cluster, is not retried
+            if choices.take_over:
+                renamed.take_former_name(session, show, dry_run=choices.dry_run)
             project = _loaded(session, choices)
             choices = replace(choices, name_source=name_source(session))
             result.stack = project.name
@@ -177,9 +180,7 @@ def _loaded(session: Session, choices: Choices) -> Project:
     """Load the project. If values are missing because the stack is the wrong one, say that instead."""
 
     def completed(checkout: Checkout) -> Checkout:
-        return msgspec.structs.replace(
-            checkout, name_source=name_source(session), take_over=choices.take_over
-        )
+        return msgspec.structs.replace(renamed.completed(session, checkout), take_over=choices.take_over)
 
     try:
         return load(session)

@@ -9,6 +9,7 @@ from cluster.api.deployments import RunningCommit
 from cluster.objects import Config, Stack
 from manager.api.access import ACCESS
 from shoal.deploy.checkout.commits import MAX_LISTED, commit_of, compare
+from shoal.deploy.checkout.naming import with_name
 from shoal.deploy.identity import origin_of
 from tests.support.advice import write_advised_yaml
 from tests.unit.deployments.command_line import Shell, sh
@@ -82,14 +83,56 @@ async def test_a_former_owner_does_not_get_back_in_through_staging(shoal, monkey
 
 
 @pytest.mark.parametrize("prepare", ["true", "rm -rf .git"])
-async def test_a_renamed_folder_gets_no_second_stack(shoal, prepare):
+async def test_a_take_over_gives_a_renamed_folder_its_stacks(shoal, prepare):
+    file, text = Path("real.yml"), SERVICES.replace(":-none", ":?") + ENVIRONMENTS
+    file.write_text(text)
+    sh(f"{prepare}; chmod 640 real.yml; ln -sf real.yml compose.yml")
+    await ok(shoal, "env set -e staging DB=kept", "env set -e pr-* DB=shared", f"{DEPLOY} -e staging")
+    sh("mv ../shop ../store")
+    assert "shop-staging" in await ok(shoal, f"{DEPLOY} -e staging --take-over --dry-run")
+    assert file.read_text() == text
+    assert "shop-staging is up to date" in (await shoal.follow(await shoal(f"{DEPLOY} -e staging"))).out
+    assert (file.read_text(), file.stat().st_mode & 0o777) == (f'name: "shop"\n{text}', 0o640)
+    assert "shared" in await ok(shoal, "env ls --values -e pr-1")
+
+
+async def test_a_rename_harms_neither_a_shared_file_nor_a_stack_of_the_new_name(shoal, live):
+    Path("../shared.yml").write_text(SERVICES)
+    sh("ln -sf ../shared.yml compose.yml; mkdir ../other; cd ../other; git init -q")
+    sh("cd ../other; cp ../shared.yml compose.yml; commit other")
+    await ok(shoal, DEPLOY, f"{DEPLOY} -f ../other/compose.yml -p store")
+    sh("mv ../shop ../store")
+    assert "Stack shop is up to date" in await ok(shoal, f"{DEPLOY} --take-over")
+    assert Path("compose.yml").read_text() == SERVICES
+
+
+async def test_a_name_that_no_file_can_give(shoal):
     Path("compose.yml").write_text(SERVICES)
-    sh(prepare)
-    await ok(shoal, DEPLOY)
+    await ok(shoal, f"{DEPLOY} -p Shop")
+    sh("mv ../shop ../store")
+    assert "COMPOSE_PROJECT_NAME=Shop" in (await shoal(f"{DEPLOY} --take-over")).err
+    assert Path("compose.yml").read_text() == SERVICES
+    assert "up to date" in (await shoal(DEPLOY, COMPOSE_PROJECT_NAME="Shop")).out
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_name_is_all_that_a_file_gains(encoding):
+    for start, added, rest in (
+        ("# caf\xe9\r\n---\r\n  ", 'name: "1"\r\n  ', "services: {}"),
+        ("--- {", '"name": "1", ', '\n\t"services": {}}'),
+        ("%YAML 1.1\n--- &all\n", 'name: "1"\n', "a: !reset\n---\nb: 1\n"),
+        ("", 'name: "1"\n', "# empty"),
+    ):
+        assert with_name((start + rest).encode(encoding), "1") == (start + added + rest).encode(encoding)
+
+
+async def test_a_take_over_does_not_guess_among_former_names(shoal):
+    Path("compose.yml").write_text(SERVICES)
+    await ok(shoal, DEPLOY, f"{DEPLOY} -p demo")
     sh("mv ../shop ../store")
     refused = await shoal(f"{DEPLOY} --take-over")
     assert refused.code == 1
-    write_advised_yaml(refused.err, Path("compose.yml"))
+    write_advised_yaml(refused.err, Path("compose.yml"), "shop")
     assert "Stack shop is up to date" in await ok(shoal, DEPLOY)
 
 
