@@ -8,6 +8,8 @@ ERROR_CODE = "X-Shoal-Error"
 """This header of an error response has its `ErrorCode`. The body stays as dockerd's."""
 OVERRIDES = "X-Shoal-Overrides"
 """This header of an error response has the flags of `shoal` that override the refusal, between spaces."""
+EITHER = "|"
+"""This joins the flags of an override among which the user must choose."""
 
 
 class ErrorCode(StrEnum):
@@ -44,6 +46,13 @@ class ShoalError(Exception):
     def unless(self, flag: str) -> Self:
         """Name the flag that overrides this refusal, and return it. Its message has the safer ways out."""
         return self.listing([(str(self), flag)])
+
+    def choosing(self, option: str, values: Sequence[str]) -> Self:
+        """Ask the user to choose one of an option's values, and return the error."""
+        flags = [f"{option}={value}" for value in sorted(values)]
+        self.overrides = (EITHER.join(flags),)
+        self.args = (f"{self}: choose one with {' or '.join(flags)}",)
+        return self
 
     def listing(self, obstacles: Sequence[tuple[str, str]]) -> Self:
         """Make the message of these `obstacles`, and return the error. Flags come last, as the least safe."""

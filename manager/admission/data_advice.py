@@ -23,10 +23,13 @@ def how_to_name(spec: ServiceSpec, mount: Mount, name: str) -> str:
     return f" (write `name: {json.dumps(name)}` under {place})"
 
 
-def copy_command(source: str, target: str, mount: Mount, hostnames: list[str]) -> str:
-    """Return the command that fills the volume `target` of a new mount from `source` on these nodes."""
-    node = f" --node {hostnames[0]}"
-    export = f"shoal volume export {source}{node if len(hostnames) > 1 else ''}"
+def copy_command(source: str, target: str, mount: Mount, hostname: str, *, is_replicated: bool) -> str:
+    """Return the command that fills the volume `target` of a new mount from `source` on this node.
+
+    A local source always gets its node: others may have empty volumes of its name, which they don't report.
+    """
+    node = f" --node {hostname}"
+    export = f"shoal volume export {source}{'' if is_replicated else node}"
     stack = f" --stack {_owner(mount)}" if _owner(mount) else ""
     return f"`{export} | shoal volume import {target}{node}{stack}`"
 

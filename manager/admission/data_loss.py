@@ -260,7 +260,8 @@ class _Paths:
                 how = "" if is_folder else how_to_name(self._new, now, mount.source)
                 text = f"its data is in {data}. Keep that name{how}, or fill the new volume first"
                 if not is_folder and is_local(now):
-                    copy = copy_command(name, empty, now, nodes.where(name).split(", "))
+                    holder = nodes.where(name).split(", ")[0]
+                    copy = copy_command(name, empty, now, holder, is_replicated=bool(nodes.owner(name)))
                     text += f": {while_stopped(self._view, self._old, mount, copy)}"
                 start = f"service {self._name} would start on an empty volume {empty} at {now.target}"
                 yield Loss(level, f"{start}: {text}")
@@ -335,7 +336,7 @@ def _other_drivers(nodes: DataNodes, old: Service | None, new: Service) -> Itera
             yield (
                 f"only where the data of volume {name} is, which is a replicated volume on "
                 f"{nodes.where(name)}: give the mount the driver {replicated.DRIVER}, or take the data "
-                f"out with `shoal volume export {name}`"
+                f"out with `shoal volume export {name} {name}.tar`"
             )
 
 

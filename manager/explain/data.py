@@ -65,7 +65,7 @@ def advice_for(view: View, task: Task) -> str:
     node, name = located[0].node, located[0].hostname
     there = [each for each in located if each.node_id == located[0].node_id]
     if node is None or node.status.state is not NodeState.READY:
-        restores = _restores(there)
+        restores = _restores(view, there, _successor(view, task, there))
         first = f"Bring node {name} back" + (f", or run {restores}." if restores else ".")
     elif node.spec.availability is not Availability.ACTIVE:
         first = f"`shoal node update --availability active {name}` lets it start there."
@@ -96,16 +96,37 @@ def _gathering_advice(view: View, task: Task, located: Sequence[Location]) -> st
 def missing_data_advice(view: View, task: Task) -> str:
     """Say what a user can do for a task whose node lacks its data."""
     there = [each for each in locations(view, task) if each.data.source in task.status.missing_data]
-    restores = _restores(there)
+    restores = _restores(view, there)
     first = "Put the data back or mount its disk" + (f", or run {restores}." if restores else ".")
     first = " ".join([*_other_copies(view, there), first])
     return f"{first} {abandon_advice(there)}" if there else first
 
 
-def _restores(located: Sequence[Location]) -> str:
+def _restores(view: View, located: Sequence[Location], successor: str = "") -> str:
     """Return the commands that restore the volumes among this data; backups have no folders."""
-    volumes = (each.data.source for each in located if each.data.kind is not DataKind.FOLDER)
-    return " and ".join(f"`shoal restore volume {name}`" for name in volumes)
+    commands = []
+    for each in located:
+        if each.data.kind is not DataKind.FOLDER:
+            is_ambiguous = _claiming_nodes(view, each) - {each.node_id}
+            origin = f" --from-node {each.hostname}" if is_ambiguous else ""
+            target = f" --node {successor}" if successor else ""
+            commands.append(f"`shoal restore volume {each.data.source}{origin}{target}`")
+    return " and ".join(commands)
+
+
+def _claiming_nodes(view: View, location: Location) -> set[str]:
+    return {claim.node_id for claim in view.claims_on(location.data.source) if claim.node_id}
+
+
+def _successor(view: View, task: Task, lost: Sequence[Location]) -> str:
+    """Return the hostname of a node for lost data, where it replaces no other task's; or "".
+
+    A node on which the task may run comes first.
+    """
+    taken = {node_id for each in lost for node_id in _claiming_nodes(view, each)}
+    free = [node for node in view.all(Node) if available(node) and node.id not in taken]
+    fitting = [node for node in free if not unfit(task.spec, node)]
+    return min((node.description.hostname for node in fitting or free), default="")
 
 
 def _other_copies(view: View, missing: Sequence[Location]) -> Iterator[str]:

@@ -2,11 +2,11 @@
 
 import shlex
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import pairwise, product
 
 import click
 
-from cluster.errors import ShoalError
+from cluster.errors import EITHER, ShoalError
 from shoal.cli.advised import SECRET, connection_options
 from shoal.cli.session import ARGUMENTS
 
@@ -27,7 +27,9 @@ def with_command(error: ShoalError, arguments: Sequence[str] | None = None) -> s
     end = _end_of_options(arguments)
     if "compose" in arguments and all(flag.startswith("--profile=") for flag in flags):
         end = arguments.index("compose") + 1  # the project's options come before the verb
-    return f"{error}:\n`{shlex.join(['shoal', *arguments[:end], *flags, *arguments[end:]])}`"
+    choices = product(*(flag.split(EITHER) for flag in flags))
+    commands = (shlex.join(["shoal", *arguments[:end], *choice, *arguments[end:]]) for choice in choices)
+    return f"{error}:\n" + "\n".join(f"`{command}`" for command in commands)
 
 
 def _without_option(arguments: Sequence[str], option: str) -> list[str]:

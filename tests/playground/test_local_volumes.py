@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from shoal.client.engine.requests import Json
+from tests.support.advice import advised_command
 from tests.support.cluster import Cluster, eventually, playground
 from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 
@@ -336,7 +337,8 @@ def test_a_manager_lists_copies_and_removes_the_volumes_of_workers(cluster: Clus
         successor = cluster.replaced("shop_db", task)
         assert cluster.host_of(successor) == new
         eventually("it has the imported data", lambda: runs(cluster, successor) == 2)
-        assert "choose one with --node" in shoal(cluster, "volume", "export", "shop_data", archive, status=1)
+        choices = shoal(cluster, "volume", "export", "shop_data", f"{archive}.2", status=1)
+        shoal(cluster, *advised_command(choices, f"--node={new}").split()[1:])
         removed = shoal(cluster, "stack", "rm", "--volumes", "--yes", "shop")
         assert f"volume shop_data on {new}: removed" in removed
         assert ("shop_data", new) not in listed()

@@ -17,7 +17,7 @@ from cluster.api.request import check_api_version, refusal, refusal_code
 from cluster.api.rules import Rule
 from cluster.api.versions import MAX_API_VERSION, written
 from cluster.api.versions import MIN_API_VERSION as LOWEST
-from cluster.errors import ERROR_CODE, ErrorCode, ShoalError
+from cluster.errors import ERROR_CODE, OVERRIDES, ErrorCode, ShoalError
 from cluster.system.turns import Pace
 from worker.http.headers import common_headers
 
@@ -45,7 +45,10 @@ async def errors_middleware(request: web.Request, handler: Handler) -> web.Strea
         check_api_version(request)
         response = await handler(request)
     except ShoalError as error:
-        return failure(error.status, str(error), error.error_code)
+        refused = failure(error.status, str(error), error.error_code)
+        if error.overrides:
+            refused.headers[OVERRIDES] = " ".join(error.overrides)
+        return refused
     except web.RequestPayloadError as error:
         return failure(400, f"the request body can't be read: {error}")
     except web.HTTPException as error:

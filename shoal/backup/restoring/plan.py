@@ -139,9 +139,8 @@ def volume_plan(
     if not parts:
         raise NotFound(f"backup {backups[0].id} has no volume {name}{f' of node {host}' if host else ''}")
     if len(parts) > 1:
-        hosts = ", ".join(sorted(each.host for each in parts))
-        choices = " or ".join(sorted(f"--from-node={each.host}" for each in parts))
-        raise InvalidArgument(f"{hosts} each had a volume {name}: choose one with {choices}")
+        hosts = sorted(each.host for each in parts)
+        raise InvalidArgument(f"{', '.join(hosts)} each had a volume {name}").choosing("--from-node", hosts)
     step = replace(_step(parts[0], users, None if target else state), target=target)
     slots = _homes(backups, state, [step]) if state is not None and not target else {}
     return Restore(subject=f"volume {name}", backup=backups[0].id, steps=(step,), homes=slots)

@@ -115,8 +115,9 @@ class LocalVolumesAPI:
             return None
         volumes = tuple(each for each in volumes if each.status is not Standing.MISSING) or volumes
         if len(volumes) > 1:
-            hosts = ", ".join(each.node for each in volumes)
-            raise InvalidArgument(f"{hosts} each have a local volume {name}: choose one with --node")
+            hosts = [each.node for each in volumes]
+            refusal = InvalidArgument(f"{', '.join(hosts)} each have a local volume {name}")
+            raise refusal.choosing("--node", hosts)
         if volumes and (only := volumes[0]).unreached:
             raise Conflict(
                 f"volume {name} is on {only.node} ({only.unreached}): wait for it, or import the volume on "

@@ -131,19 +131,22 @@ async def test_a_stack_that_was_removed_before_the_last_backup(shoal: Shell, bac
     assert shoal.live.images() == RUNS
 
 
-async def test_a_node_that_is_down(shoal: Shell, backups: Backups) -> None:
+@pytest.mark.parametrize("explained", [True, False])
+async def test_a_node_that_is_down(shoal: Shell, backups: Backups, explained: bool) -> None:
     await set_state(shoal, "host1", NodeState.DOWN)
-    advised = advised_command((await shoal("service explain shop_db")).out, "restore")
-    await backups.follow(await backups.restore(advised.partition(" restore ")[2]))
+    if explained:
+        advised = advised_command((await shoal("service explain shop_db")).out, "restore")
+        await backups.restore(advised.partition(" restore ")[2], 0)  # only the address differs
+        await shoal.live.run(10)
+    else:
+        await backups.follow(await backups.restore("volume shop_data"))
     assert backups.written == [("shop_data", "host2")]
     assert [task.node_id for task in shoal.live.view.all(Task) if task.running] == ["host2"]
 
 
 async def test_two_volumes_of_one_name(backups: Backups) -> None:
     backups.take("b2", DATA, replace(DATA, node="host2"))
-    line = "volume shop_data --as trial"
-    choice = (await backups.restore(line)).err.split()[-1]
-    await backups.restore(f"{line} {choice}", 0)
+    await backups.follow(await backups.restore("volume shop_data --as trial"), "host2")
     assert backups.written == [("trial", "host2")]
 
 
