@@ -56,7 +56,8 @@ def _with_values(stack: Stack, values: dict[str, str], marks: Sequence[str]) -> 
         if is_proven(marks, project.marks):  # a shallow clone knows fewer marks than a complete one
             marks = joined(marks, project.marks)
         project = replace(project, marks=(tuple(marks) or project.marks) if values else ())
-    return replace(stack, variables=values, project=project)
+    secret = tuple(name for name in stack.secret_variables if name in values)
+    return replace(stack, variables=values, secret_variables=secret, project=project)
 
 
 def _check(name: str, value: str) -> None:

@@ -90,10 +90,12 @@ class Expiry(_Message, frozen=True):
 
 class WantedRemoval(_Message, frozen=True, forbid_unknown_fields=True):
     """`Volumes` also deletes the stack's own volumes, releases, built images and archived logs, and with
-    `Variables` its kept variables."""
+    `Variables` its kept variables. Without `Volumes`, `KeepInputs` leaves the secrets and configs of a stack
+    that has inputs from outside Git and the cluster."""
 
     volumes: bool = False
     variables: bool = False
+    keep_inputs: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class RemovedObject(_Message, frozen=True):

@@ -29,6 +29,8 @@ class Outcome(Enum):
     """The deployment goes on without it."""
     OLDER = auto()
     """The input is here, but older than the copy that was deployed."""
+    RETURNS = auto()
+    """The input is here, with content that a later release has replaced."""
     STOPS = auto()
     NEEDED = auto()
     """The input is required, and nothing that is deployed can stand in for it."""
@@ -69,9 +71,12 @@ def verdict_of(
     """Return the findings with which a deployment goes on. `unmatched` arguments name no input."""
     noted = _by_input(findings, Outcome.KEPT, Outcome.DEFAULTED, Outcome.UNDONE, Outcome.WITHHELD)
     ignored = [f"{DROP_INPUT}={each} has no effect: no service has such an input" for each in unmatched]
+    older = {each.input.name for each in findings if each.outcome is Outcome.OLDER}
+    warned = _by_input(findings, Outcome.DROPPED, Outcome.OLDER)
+    warned += [group for group in _by_input(findings, Outcome.RETURNS) if group[0].input.name not in older]
     return InputVerdict(
         notes=list(map(_sentence, noted)),
-        warnings=[*map(_sentence, _by_input(findings, Outcome.DROPPED, Outcome.OLDER)), *ignored],
+        warnings=[*map(_sentence, warned), *ignored],
         kept_objects=sorted(kept_objects),
     )
 
@@ -121,6 +126,11 @@ def _sentence(group: Sequence[Finding]) -> str:
         )
     elif outcome is Outcome.UNDONE:
         text = f"{absence}. Only an earlier release of {services} had {keys}, which this one does not add"
+    elif outcome is Outcome.RETURNS:
+        text = (
+            f"{given.name} sets {keys} of {services} back to what an earlier release had. "
+            "If your copy is out of date, deploy with the one from the checkout that has changed it"
+        )
     elif outcome is Outcome.OLDER and given.kind is InputKind.ENV_FILE:
         text = (
             f"this env file is older here than a copy that was deployed, so {keys} of {services} may "

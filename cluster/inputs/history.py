@@ -1,12 +1,12 @@
 """A stack remembers each input that its services have had, whatever runs now, until its data is removed."""
 
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from cluster.inputs.specs import container_of, files_of, object_of
-from cluster.objects.stacks.inputs import CLUSTER, Input, InputKind, ServiceInputs
+from cluster.objects.stacks.inputs import CLUSTER, GIT, Input, InputKind, ServiceInputs
 from cluster.spec import ServiceSpec
 
 Records = dict[str, ServiceInputs]
@@ -24,6 +24,11 @@ def text_hash(text: str) -> str:
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:12]
 
 
+def is_untracked(source: str) -> bool:
+    """Return whether only one checkout has a source."""
+    return source != CLUSTER and source.rpartition("@")[2] != GIT
+
+
 def _fingerprint(spec: ServiceSpec) -> str:
     container = container_of(spec)
     files = sorted(map(object_of, files_of(spec).values()))
@@ -32,10 +37,19 @@ def _fingerprint(spec: ServiceSpec) -> str:
 
 
 class History:
-    """A history finds what a stack remembers of an input. `running` has the stack's specs by name."""
+    """A history finds what a stack remembers of an input. `running` has the stack's specs by name, and
+    `removed` the last ones of removed services. The kept values in `secret_variables` have fed secrets."""
 
-    def __init__(self, records: Records, running: Mapping[str, ServiceSpec]) -> None:
+    def __init__(
+        self,
+        records: Records,
+        running: Mapping[str, ServiceSpec],
+        removed: Mapping[str, ServiceSpec] | None = None,
+        secret_variables: Collection[str] = (),
+    ) -> None:
         self.records, self.running = records, running
+        self.last_specs = {**(removed or {}), **running}
+        self._secret_variables = secret_variables
         self._by_name: dict[tuple[InputKind, str], list[Input]] = {}
         for service in sorted(records, key=lambda name: name not in running):
             for had in records[service].inputs:
@@ -56,9 +70,9 @@ class History:
         return {source for had in uses for sources in had.feeds.values() for source in sources}
 
     def has_fed_secret(self, variable: str) -> bool:
-        """Return whether a variable has ever had the content of a service's secret."""
+        """Return whether a variable has ever had the content of a secret."""
         uses = self._by_name.get((InputKind.CONTENT, variable), ())
-        return any(had.target.startswith("secret:") for had in uses)
+        return variable in self._secret_variables or any(had.target.startswith("secret:") for had in uses)
 
     def _is_given_up(self, given: Input) -> bool:
         """Return whether a variable loses its value, other than by `env rm`, which all checkouts see."""

@@ -1,7 +1,7 @@
 """Something was deleted only if the client can read the source that it came from. Otherwise it is missing.
 
-What a missing file has given a service is kept if the service still has it. Otherwise it stops the
-deployment, unless the service already runs without it, as after a rollback.
+What a missing file has given a service is kept if the service has it, or had it when it was removed.
+Otherwise it stops the deployment, unless the service already runs without it, as after a rollback.
 
 A missing variable or override file stops it if that would change the service: its value is mixed
 with the file's text, and can't be taken out again.
@@ -17,7 +17,8 @@ from cluster.api.stacks.inputs import InputReport, InputVerdict
 from cluster.inputs import dropping, specs
 from cluster.inputs.findings import Finding, Outcome, refusals_of, verdict_of
 from cluster.inputs.gaps import texts_of
-from cluster.inputs.history import History, stored_form
+from cluster.inputs.history import History, is_untracked, stored_form
+from cluster.inputs.stale import Returning
 from cluster.objects.stacks.inputs import (
     CLUSTER,
     ENVIRONMENT,
@@ -67,7 +68,7 @@ class Judgement:
 
     def __init__(self, report: InputReport, history: History, has_object: Callable[[str], bool]) -> None:
         self._report, self._history, self._has_object = report, history, has_object
-        self._running = history.running
+        self._running, self._last = history.running, history.last_specs
         self._findings: list[Finding] = []
         self._wanted: dict[str, ServiceSpec] = {}
         self._kept_objects: set[str] = set()
@@ -100,6 +101,13 @@ class Judgement:
                     self._check_files_read(service, given, by_object)
         verdict = verdict_of(self._findings, self._kept_objects, self._unmatched_drops())
         return verdict, refusals_of(self._findings, self._report.env_set)
+
+    def check_stale(self, returning: Returning) -> None:
+        """Warn of the untracked files that bring earlier content back. Call it before `conclude`."""
+        for service, spec in self._wanted.items():
+            for given in self._inputs(service):
+                if keys := returning.fed_by(given, spec):
+                    self._find(Outcome.RETURNS, given, service, keys)
 
     def _unmatched_drops(self) -> list[str]:
         """Return the arguments of `--drop-input` that name nothing which the stack has or has had."""
@@ -163,12 +171,13 @@ class Judgement:
     def _runs_without(self, service: str, given: Input, keys: Collection[str]) -> bool:
         """Return whether a service was last deployed with this input, but runs without these lost keys."""
         own = self._history.own(service, given)
-        if service not in self._running or own is None or own.unused:
+        if service not in self._last or own is None or own.unused:
             return False
-        return specs.files_of(self._running[service]).keys().isdisjoint(keys)
+        return specs.files_of(self._last[service]).keys().isdisjoint(keys)
 
     def _keep_variables(self, spec: ServiceSpec, given: Input) -> ServiceSpec:
-        had, running = self._recorded(spec.name, given), self._running.get(spec.name, ServiceSpec())
+        had, running = self._recorded(spec.name, given), self._last.get(spec.name, ServiceSpec())
+        earlier_inputs = list(takewhile(lambda each: each is not given, self._inputs(spec.name)))
         spec, given = self._without_placeholders(spec, given, had)
         present, wanted = specs.environment_of(running).keys(), specs.environment_of(spec).keys()
         absent = had.feeds.keys() - wanted
@@ -180,7 +189,7 @@ class Judgement:
         elif came_from_file and not self._history.explains(spec.name):
             absent |= present - wanted
         # A value that an earlier env file gives now may be one that this file has overruled.
-        for earlier in takewhile(lambda each: each is not given, self._inputs(spec.name)):
+        for earlier in earlier_inputs:
             if earlier.kind is InputKind.ENV_FILE:
                 absent |= (earlier.feeds.keys() & had.feeds.keys()).difference(had.deleted)
         if given.missing and self._history.own(spec.name, given) is None:
@@ -189,18 +198,26 @@ class Judgement:
         already_plain = present | (had.feeds.keys() - had.deleted)
         spec, given = self._without_former_secrets(spec, given, already_plain)
         given, had = self._check_env_file_age(spec, given, had)
+        entries = specs.environment_of(running) | specs.environment_of(spec)
+        empty = [name for name in had.feeds | given.feeds if entries.get(name) == f"{name}="]
+        given = replace(given, empty=tuple(sorted(empty)))
         return specs.with_variables(spec, running, self._kept(spec.name, given, had, absent, present))
 
     def _without_placeholders(self, spec: ServiceSpec, given: Input, had: Input) -> tuple[ServiceSpec, Input]:
         """Leave out the empty lines, as of a copied example, that would blank another checkout's values."""
-        old = specs.environment_of(self._running.get(spec.name, ServiceSpec()))
+        if last := self._last.get(spec.name):
+            had_value = {
+                name for name, entry in specs.environment_of(last).items() if entry.partition("=")[2]
+            }
+        else:
+            had_value = had.feeds.keys() - {*had.empty, *had.deleted}
         new = specs.environment_of(spec)
         placeholders = [
             name
             for name, sources in given.feeds.items()
             if new.get(name) == f"{name}="
-            and old.get(name, "").partition("=")[2]
-            and all(map(_is_untracked, sources))
+            and name in had_value
+            and all(map(is_untracked, sources))
             and had.feeds.get(name)
             and _is_lacking(given, name, had.feeds[name])
             and not dropping.removes(self._report.dropped, given, name)
@@ -214,7 +231,7 @@ class Judgement:
     def _without_former_secrets(
         self, spec: ServiceSpec, given: Input, already_plain: Collection[str]
     ) -> tuple[ServiceSpec, Input]:
-        """Leave out the kept values of secrets that the files no longer name, as viewers read variables."""
+        """Leave out the kept values that feed secrets or once did, as viewers read variables."""
         withheld = [
             name
             for name, sources in given.feeds.items()
@@ -228,13 +245,13 @@ class Judgement:
 
     def _check_env_file_age(self, spec: ServiceSpec, given: Input, had: Input) -> tuple[Input, Input]:
         """Warn if an older env file changes values. Return the input and its record, as they count now."""
-        old = specs.environment_of(self._running.get(spec.name, ServiceSpec()))
+        old = specs.environment_of(self._last.get(spec.name, ServiceSpec()))
         new = specs.environment_of(spec)
         changed = [
             name
             for name, sources in (had.feeds | given.feeds).items()
             if old.get(name) != new.get(name)
-            and any(each in given.readable and _is_untracked(each) for each in sources)
+            and any(each in given.readable and is_untracked(each) for each in sources)
         ]
         if changed and 0 < given.modified < had.modified:
             self._find(Outcome.OLDER, given, spec.name, changed)
@@ -247,7 +264,7 @@ class Judgement:
         return [each for each in self._findings if (each.service, each.outcome, each.input.kind) == wanted]
 
     def _keep_bound_files(self, spec: ServiceSpec, given: Input) -> ServiceSpec:
-        had, running = self._recorded(spec.name, given), self._running.get(spec.name, ServiceSpec())
+        had, running = self._recorded(spec.name, given), self._last.get(spec.name, ServiceSpec())
         known = {*had.feeds, *specs.bound_files(running, given.name, given.target)}
         inner = [each.target for each in spec.task_template.mounts if each.type != "tmpfs"]
         covered = tuple(f"{each}/" for each in inner if each.startswith(f"{given.target}/"))
@@ -266,12 +283,12 @@ class Judgement:
     def _keep_content(self, spec: ServiceSpec, given: Input) -> ServiceSpec:
         if not given.missing:
             return spec
-        own = [self._running[spec.name]] if spec.name in self._running else []
+        own = [self._last[spec.name]] if spec.name in self._last else []
         if not self._has_object(given.target):
             self._find(Outcome.NEEDED, given, spec.name)
             return spec
         self._find(Outcome.KEPT, given, spec.name)
-        return specs.with_file_modes(spec, [*own, *self._running.values()], given.target, given.feeds)
+        return specs.with_file_modes(spec, [*own, *self._last.values()], given.target, given.feeds)
 
     def _check_age(self, service: str, given: Input, steps: _Steps) -> None:
         """Warn if an older file replaces a secret or config. Unlike a hash, a time reveals no content."""
@@ -344,12 +361,12 @@ class Judgement:
         if key.startswith(("secret:", "config:")):
             action = steps[key].action if key in steps else "keep"
             return action == "update" or (also_new and action == "create")
+        if key.startswith(ENVIRONMENT) and service in self._last:
+            name = key.removeprefix(ENVIRONMENT)
+            old = specs.environment_of(self._last[service]).get(name)
+            return also_new if old is None else old != specs.environment_of(self._wanted[service]).get(name)
         if service not in self._running or key.startswith(STACK_SETTING):
             return also_new
-        if key.startswith(ENVIRONMENT):
-            name = key.removeprefix(ENVIRONMENT)
-            old = specs.environment_of(self._running[service]).get(name)
-            return also_new if old is None else old != specs.environment_of(self._wanted[service]).get(name)
         step = steps.get(f"service:{service}")
         field = _PLAN_FIELDS.get(key.partition(".")[0], key)
         for change in step.changes if step else ():
@@ -364,10 +381,6 @@ def without_bytecode(given: Input, keys: list[str]) -> list[str]:
     """Return the keys that matter to users. A bytecode cache is kept only so that no task restarts."""
     is_folder = given.kind is InputKind.BIND and given.optional
     return [key for key in keys if not (is_folder and "/__pycache__/" in key)]
-
-
-def _is_untracked(source: str) -> bool:
-    return source != CLUSTER and not source.endswith(f"@{GIT}")
 
 
 def _is_lacking(given: Input, key: str, sources: Sequence[str]) -> bool:

@@ -340,6 +340,8 @@ class StackRemoval(StoreObject, frozen=True):
     expired: bool = False
     volumes: bool = False
     variables: bool = False
+    keeps_inputs: bool = False
+    """It leaves the secrets and configs, as the stack has inputs that may exist nowhere else."""
     index: int = 0
     """It began at this version of the state, and leaves the objects that were created later."""
     began: int = 0

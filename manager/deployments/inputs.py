@@ -1,23 +1,27 @@
 """The rule for missing inputs completes a wanted stack before it is planned, and judges the plan. Pure."""
 
 import dataclasses
+from functools import partial
 
 from msgspec.structs import replace
 
 from cluster.api.deployments import WantedStack
-from cluster.api.stacks.inputs import InputVerdict
+from cluster.api.stacks.inputs import InputReport, InputVerdict
 from cluster.inputs.history import History
 from cluster.inputs.rule import Judgement
-from cluster.objects import Config, Secret
+from cluster.inputs.stale import Returning, returning_keys
+from cluster.objects.deployment import DeploymentStep, StepKind, StepState
+from cluster.rbac import caller_in
 from cluster.spec import ServiceSpec
-from cluster.values.stack_label import STACK
 from manager.admission.unset_variables import keep_unreported
 from manager.deployments.judging.survey import final_standing
+from manager.deployments.kinds.payloads import brings_content_back
 from manager.deployments.releases import services_of
 from manager.deployments.report import step_report
 from manager.deployments.submission import Planned
-from manager.stacks.inputs import records_after
+from manager.stacks.inputs import has_object, records_after, removed_specs
 from manager.stacks.records import read_stack
+from manager.stacks.secret_values import secret_names, unmarked
 from manager.store import View
 
 
@@ -28,24 +32,38 @@ class DeploymentInputs:
         self._view, self._stack = view, stack
         self._present = {each.spec.name: each for each in services_of(view, stack)}
         running = {name: each.spec for name, each in self._present.items()}
-        self._history = History(read_stack(view, stack).inputs, running)
+        stored, self._report = read_stack(view, stack), wanted.inputs or InputReport()
+        secret = secret_names(view, stack, self._report)
+        self._history = History(stored.inputs, running, removed_specs(view, stored), secret)
         self._judgement: Judgement | None = None
         self._warnings: dict[str, None] = {}
         self.wanted, self.verdict = wanted, InputVerdict()
         if not from_files:
             return
         if wanted.inputs is not None:
-            self._judgement = Judgement(wanted.inputs, self._history, self._has_object)
+            self._judgement = Judgement(wanted.inputs, self._history, partial(has_object, view, stack))
         services = [
             replace(each, written=each.written and self._keep(each.written), spec=self._keep(each.spec))
             for each in wanted.services
         ]
         self.wanted = replace(wanted, services=services, inputs=None)
 
-    def _has_object(self, target: str) -> bool:
-        kind, _, name = target.partition(":")
-        stored = self._view.by_name(Secret, name) if kind == "secret" else self._view.by_name(Config, name)
-        return stored is not None and (stored.spec.labels or {}).get(STACK) == self._stack
+    def _returning(self, planned: Planned) -> Returning:
+        """Return what a plan sets back to the content of one of the stack's releases."""
+        released: dict[tuple[StepKind, str], list[DeploymentStep]] = {}
+        for release in self._view.deployments_of(self._stack):
+            for step in self._view.steps_of(release.id):
+                if step.state is StepState.APPLIED:
+                    released.setdefault((step.object_kind, step.name), []).append(step)
+        objects, keys = set(), {}
+        for step in (each for each in planned.steps if each.changed):
+            earlier = released.get((step.object_kind, step.name), [])
+            if step.service and (last := self._history.last_specs.get(step.name)):
+                earlier_specs = [each.service for each in earlier if each.service]
+                keys[step.name] = returning_keys(step.service, last, earlier_specs)
+            elif brings_content_back(step, earlier):
+                objects.add(f"{step.object_kind}:{step.name}")
+        return Returning(objects, keys)
 
     def _keep(self, spec: ServiceSpec) -> ServiceSpec:
         if self._judgement is not None:
@@ -65,6 +83,11 @@ class DeploymentInputs:
             warnings = (*planned.deployment.warnings, *self._warnings)
             return dataclasses.replace(planned, deployment=replace(planned.deployment, warnings=warnings))
         steps = (step_report(step, final_standing(step)) for step in planned.steps)
+        self._judgement.check_stale(self._returning(planned))
         self.verdict, obstacles = self._judgement.conclude(steps)
         records = records_after(self._history, planned.after, self._stack, self._judgement.records)
-        return dataclasses.replace(planned, obstacles=[*planned.obstacles, *obstacles], inputs=records)
+        marks = self.wanted.checkout.marks if self.wanted.checkout else ()
+        secret = unmarked(self._view, self._stack, self._report, marks, caller_in(planned.deployment.caller))
+        return dataclasses.replace(
+            planned, obstacles=[*planned.obstacles, *obstacles], inputs=records, secret_values=secret
+        )

@@ -2,7 +2,7 @@
 
 import hashlib
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 import msgspec
@@ -49,6 +49,7 @@ from manager.stacks import ownership
 from manager.stacks.defaults import begin_defaults, deploys_safely, opt_out_warnings, settle_defaults
 from manager.stacks.inputs import store_inputs
 from manager.stacks.restoring import restore_remembered
+from manager.stacks.secret_values import mark_secret
 from manager.store import Store, Transaction, View
 from manager.store.format import check_allows
 
@@ -73,6 +74,8 @@ class Planned:
     at_stake: frozenset[DataPath] = frozenset()
     vacant: frozenset[DataPath] = frozenset()
     inputs: Records | None = None
+    secret_values: dict[str, set[str]] = field(default_factory=dict)
+    """These kept values are to be marked as secret, by stack."""
 
 
 async def plan(
@@ -337,6 +340,7 @@ async def submit(store: Store, planned: Planned, wanted: WantedStack, now: int) 
         *ownership.introductions(planned.before, deployment, wanted.checkout),
         *(partial(Transaction.create, obj=step) for step in planned.steps),
         partial(store_inputs, stack=deployment.stack, records=planned.inputs),
+        *_secret_marks(planned),
         partial(_start, deployment),
     ]
     try:
@@ -346,6 +350,10 @@ async def submit(store: Store, planned: Planned, wanted: WantedStack, now: int) 
             raise
         return started
     return store.view().get(Deployment, deployment.id) or deployment
+
+
+def _secret_marks(planned: Planned) -> list[Callable[[Transaction], None]]:
+    return [partial(mark_secret, stack=stack, names=names) for stack, names in planned.secret_values.items()]
 
 
 def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transaction) -> None:
@@ -378,7 +386,13 @@ async def renew(store: Store, planned: Planned, wanted: WantedStack, now: int) -
         check_stored(tx, caller_in(planned.deployment.caller))
         store_inputs(tx, planned.deployment.stack, planned.inputs)
 
-    await store.batch([write, *ownership.introductions(planned.before, planned.deployment, wanted.checkout)])
+    await store.batch(
+        [
+            write,
+            *_secret_marks(planned),
+            *ownership.introductions(planned.before, planned.deployment, wanted.checkout),
+        ]
+    )
 
 
 def record_reversion(tx: Transaction, id: str, stack: str, version: int, user: str, now: int) -> None:

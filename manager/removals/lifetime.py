@@ -115,7 +115,7 @@ def remembered(view: View, stack: Stack, presence: Presence) -> Stack:
         stack = with_removed_services(
             stack, [each.service for each in view.steps_of(last.id) if each.service]
         )
-    if presence is not Presence.GONE:
+    if presence is not Presence.GONE or (stack.keeps_inputs and view.deployments_of(stack.id)):
         # Guarded data stays guarded. A plain stack has no guard to pass on, so its successor chooses anew.
         defaults = Defaults.UNDECIDED if stack.defaults is Defaults.PLAIN else stack.defaults
         return replace(stack, defaults=defaults)
@@ -124,4 +124,10 @@ def remembered(view: View, stack: Stack, presence: Presence) -> Stack:
         left = replace(left, removed_images=stack.removed_images, pulled_images=stack.pulled_images)
     if not stack.variables:
         return left
-    return replace(left, variables=stack.variables, project=stack.project, environment=stack.environment)
+    return replace(
+        left,
+        variables=stack.variables,
+        secret_variables=stack.secret_variables,
+        project=stack.project,
+        environment=stack.environment,
+    )

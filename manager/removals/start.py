@@ -30,6 +30,7 @@ from manager.deployments.own_volumes import mounted
 from manager.deployments.releases import is_unfinished, newest
 from manager.images.needs import in_use
 from manager.removals.lifetime import with_removed_services
+from manager.stacks.inputs import untracked_inputs
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction, View
 from manager.store.tables import name_of, stack_of
@@ -47,12 +48,15 @@ def planned(view: View, stack: str, caller: Caller, wanted: WantedRemoval, now: 
         since=now,
         caller=caller.header(),
         expired=False,
+        keeps_inputs=False,
         index=view.index,
         remnants=tuple(each for each in last.remnants if each.fate is Fate.DOOMED),
     )
     if not wanted.volumes:
         goes_on = last.phase is not RemovalPhase.ENDED
         new = replace(new, volumes=goes_on and last.volumes, variables=goes_on and last.variables)
+        if wanted.keep_inputs and not new.volumes:
+            new = replace(new, keeps_inputs=bool(untracked_inputs(read_stack(view, stack))))
         return new if last.nodes else replace(new, external=tuple(sorted(external)))
     return replace(
         new,
@@ -67,7 +71,7 @@ def planned(view: View, stack: str, caller: Caller, wanted: WantedRemoval, now: 
 
 def begin(tx: Transaction, removal: StackRemoval, caller: Caller, rng: Random) -> None:
     """Store a removal that was planned on this state. It ends the stack's deployment, and its expiry, unless
-    that is also of volumes which stay."""
+    that is also of volumes or inputs which stay."""
     stack = removal.id
     tx.create(removal) if tx.get(StackRemoval, stack) is None else tx.update(removal)
     remember_images(tx, stack, tx.of_stack(Service, stack))
@@ -85,7 +89,8 @@ def begin(tx: Transaction, removal: StackRemoval, caller: Caller, rng: Random) -
 def _as_removed(view: View, stack: Stack, removal: StackRemoval) -> Stack:
     """Return what to remember of a stack while its data remains. Its services help to tell whether a later
     deployment is of the same project."""
-    if stack.expiry is not None and (removal.volumes or not stack.expiry.volumes):
+    stack = replace(stack, keeps_inputs=removal.keeps_inputs)
+    if stack.expiry is not None and (removal.volumes or not (stack.expiry.volumes or removal.keeps_inputs)):
         stack = replace(stack, expiry=None)
     if removal.volumes:
         stack = replace(stack, removed_images={}, removed_specs={}, pulled_images={})
@@ -117,7 +122,8 @@ def first_to_go(left: Sequence[Service]) -> Sequence[Service]:
 
 def other_objects(view: View, removal: StackRemoval) -> list[Removable]:
     """Return the secrets, configs and networks that it has yet to remove."""
-    every: list[Removable] = [*view.all(Secret), *view.all(Config), *view.of_stack(Network, removal.id)]
+    payloads: list[Removable] = [] if removal.keeps_inputs else [*view.all(Secret), *view.all(Config)]
+    every: list[Removable] = [*payloads, *view.of_stack(Network, removal.id)]
     return [each for each in every if stack_of(each) == removal.id and _to_remove(removal, each)]
 
 

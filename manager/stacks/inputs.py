@@ -5,9 +5,15 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from cluster.inputs.history import History, Records
-from cluster.objects import Service, Stack
-from cluster.objects.stacks.inputs import Input
+from cluster.inputs.dropping import path_in_checkout
+from cluster.inputs.history import History, Records, is_untracked
+from cluster.inputs.rule import without_bytecode
+from cluster.inputs.specs import container_of, environment_of, files_of, object_of, with_container
+from cluster.objects import Config, Secret, Service, Stack
+from cluster.objects.stacks.inputs import Input, InputKind
+from cluster.spec import ServiceSpec
+from cluster.values.stack_label import STACK
+from manager.admission.predecessors import predecessor
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction, View
 
@@ -18,6 +24,60 @@ _RECORD_BYTES = 256 << 10
 def shown_inputs(stack: Stack) -> dict[str, list[Input]]:
     """Return a stack's inputs by service, without any text of their files."""
     return {name: [replace(had, gaps={}) for had in each.inputs] for name, each in stack.inputs.items()}
+
+
+def untracked_inputs(stack: Stack) -> list[str]:
+    """Return the names of the inputs that neither Git nor the kept values have: they may exist only here."""
+    inputs = (had for record in stack.inputs.values() for had in record.inputs)
+    return sorted({name for had in inputs if had.kind is not InputKind.BUILD for name in _untracked_in(had)})
+
+
+def _untracked_in(had: Input) -> list[str]:
+    if had.kind is InputKind.CONTENT and not had.feeds:  # no source is recorded, so it may be any
+        return [had.name]
+    keys = [
+        key
+        for key, sources in had.feeds.items()
+        if key not in had.deleted
+        and (any(map(is_untracked, sources)) if sources else had.kind is not InputKind.VARIABLE)
+    ]
+    if had.kind is InputKind.BIND:
+        return [path_in_checkout(had, key) for key in without_bytecode(had, keys)]
+    return [had.name or key for key in keys]
+
+
+def has_object(view: View, stack: str, target: str) -> bool:
+    """Return whether a stack has `secret:NAME` or `config:NAME`."""
+    stored = _named(view, target)
+    return stored is not None and (stored.spec.labels or {}).get(STACK) == stack
+
+
+def _named(view: View, target: str) -> Secret | Config | None:
+    kind, _, name = target.partition(":")
+    return view.by_name(Secret, name) if kind == "secret" else view.by_name(Config, name)
+
+
+def removed_specs(view: View, stack: Stack) -> dict[str, ServiceSpec]:
+    """Return the last specs of a stack's removed services whose secrets and configs are all still there."""
+    removed = (name for name in stack.inputs if view.by_name(Service, name) is None)
+    services = (predecessor(view, ServiceSpec(name=name, labels={STACK: stack.id})) for name in removed)
+    return {
+        each.spec.name: each.spec
+        for each in services
+        if each and all(_named(view, object_of(file)) for file in files_of(each.spec).values())
+    }
+
+
+def outline(spec: ServiceSpec) -> ServiceSpec:
+    """Return what a client needs of a removed service to load its project: files, mounts and names."""
+    container = container_of(spec)
+    return with_container(
+        ServiceSpec(name=spec.name),
+        env=list(environment_of(spec)),
+        mounts=[replace(each, volume_options=None) for each in spec.task_template.mounts],
+        secrets=container.secrets,
+        configs=container.configs,
+    )
 
 
 def records_after(
@@ -40,4 +100,4 @@ def records_after(
 def store_inputs(tx: Transaction, stack: str, records: Records | None) -> None:
     """Store the records of a deployment; None if its client has reported no inputs."""
     if records is not None:
-        write_stack(tx, replace(read_stack(tx, stack), inputs=records))
+        write_stack(tx, replace(read_stack(tx, stack), inputs=records, keeps_inputs=False))

@@ -39,5 +39,6 @@ def _restored(present: Stack, saved: Stack) -> Stack:
         present,
         project=replace(owned.project, removed_services=None),
         environment=owned.environment,
+        secret_variables=tuple(sorted({*present.secret_variables, *saved.secret_variables})),
         inputs=present.inputs | saved.inputs,
     )

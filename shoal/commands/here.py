@@ -112,7 +112,7 @@ def load(session: Session, *, safe: bool = False) -> "Project":
     from shoal.client.stacks import deployments, variables
     from shoal.compose.project.loading import load_project
     from shoal.deploy.implied import implied_file
-    from shoal.deploy.inputs import running_specs
+    from shoal.deploy.inputs import last_specs
 
     chosen = session.project
     if named := environment(session):
@@ -147,7 +147,7 @@ def load(session: Session, *, safe: bool = False) -> "Project":
         environment=named,
         kept=kept,
         imply=lambda dockerfile, stack: implied_file(session.engine, dockerfile, stack),
-        deployed=lambda stack: running_specs(session.engine, stack),
+        deployed=lambda stack: last_specs(session.engine, stack),
     )
 
 

@@ -9,19 +9,18 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from cluster.api.stacks.inputs import InputReport
-from cluster.inputs.dropping import path_in_checkout
 from cluster.inputs.history import History, text_hash
-from cluster.inputs.rule import Judgement, without_bytecode
+from cluster.inputs.rule import Judgement
 from cluster.inputs.specs import bound_files
-from cluster.objects.stacks.inputs import CLUSTER, GIT, SHELL, Input, InputKind, ServiceInputs
+from cluster.objects.stacks.inputs import GIT, SHELL, Input, InputKind
 from cluster.spec import ServiceSpec
 from shoal.cli.typed_command import shoal_line
 from shoal.client.engine.requests import Engine
 from shoal.client.observing import list_services
+from shoal.client.stacks import stored
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.state import name_of
 from shoal.client.typed import changed, spec_of
-from shoal.compose.project.building import UNBUILT
 from shoal.compose.project.discovery import absolute
 from shoal.compose.project.inputs.noted import FILE
 from shoal.compose.project.loading import Project
@@ -135,9 +134,11 @@ def build_input(listing: Listing, context: str) -> Input:
     )
 
 
-def running_specs(engine: Engine, stack: str) -> dict[str, ServiceSpec]:
-    """Return the specs of a stack's services by their full names."""
-    return {name_of(each): spec_of(each) for each in list_services(engine, Namespace(stack).filter)}
+def last_specs(engine: Engine, stack: str) -> dict[str, ServiceSpec]:
+    """Return the specs of a stack's services by their full names, with the outlines of removed ones."""
+    running = {name_of(each): spec_of(each) for each in list_services(engine, Namespace(stack).filter)}
+    record = stored.inspect(engine, stack)
+    return (record.removed if record else {}) | running
 
 
 def input_report(
@@ -160,37 +161,9 @@ def input_report(
         dropped=[PurePosixPath(each).as_posix() for each in dropped],
         allow_unset=allow_unset,
         env_set=shoal_line("env", "set", *selection),
+        secret_variables=sorted(inputs.secret_variables),
+        inherits_from=project.environment.shared if project.environment else "",
     )
-
-
-def lacking_after_removal(
-    project: Project, running: Mapping[str, ServiceSpec], recorded: Mapping[str, Sequence[Input]]
-) -> set[str]:
-    """Return the inputs that would stop this checkout's deployment once nothing of the stack runs."""
-    records = {service: ServiceInputs(inputs=tuple(inputs)) for service, inputs in recorded.items()}
-    report = input_report(project, running, (), allow_unset=False)
-    judgement = Judgement(report, History(records, {}), lambda name: False)
-    for service in project.stack(dict.fromkeys(project.builds, UNBUILT)).services:
-        if service.spec.name in running:
-            judgement.keep(service.spec)
-    _, refusals = judgement.conclude(())
-    unjudged = {name: recorded[name] for name in recorded.keys() - judgement.records.keys()}
-    return {each.name for each in refusals} | from_other_checkouts(project.folder, running, unjudged)
-
-
-def from_other_checkouts(
-    folder: Path, running: Collection[str], recorded: Mapping[str, Sequence[Input]]
-) -> set[str]:
-    """Return the running services' inputs that only other checkouts have given. It needs no Compose file."""
-    available = {CLUSTER, GIT, _Checkout(folder).id}
-    return {
-        path_in_checkout(had, key) if had.kind is InputKind.BIND else had.name or key
-        for service in running
-        for had in recorded.get(service, ())
-        if not had.unused and had.kind is not InputKind.BUILD
-        for key in without_bytecode(had, [key for key in had.feeds if key not in had.deleted])
-        if had.feeds[key] and available.isdisjoint(each.rpartition("@")[2] for each in had.feeds[key])
-    }
 
 
 def judged_here(

@@ -13,6 +13,7 @@ class InputReport(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", fo
 
     `Checkout` identifies the client's folder. The user means to go without the inputs named in `Dropped`,
     and with `AllowUnset` without any variable. Advice names `EnvSet` as the command that sets a value.
+    The files make secrets of the `SecretVariables`. A preview `InheritsFrom` the kept values of that stack.
     """
 
     checkout: str = ""
@@ -21,6 +22,8 @@ class InputReport(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", fo
     dropped: list[str] = []
     allow_unset: bool = False
     env_set: str = "shoal env set"
+    secret_variables: list[str] = []
+    inherits_from: str = ""
 
     @property
     def size(self) -> int:

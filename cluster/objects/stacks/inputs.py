@@ -60,6 +60,7 @@ class Input(Record, frozen=True, rename="pascal"):
 
     A stack also remembers the keys that were `Deleted`, as a rollback may bring them back, and the inputs
     that are `Unused` since the service's last deployment, as that may have come from an old commit.
+    An env file gave no value to the variables in `Empty`.
     """
 
     kind: InputKind
@@ -75,6 +76,7 @@ class Input(Record, frozen=True, rename="pascal"):
     absence: str = ""
     modified: int = 0
     deleted: tuple[str, ...] = ()
+    empty: tuple[str, ...] = ()
     unused: bool = False
 
 

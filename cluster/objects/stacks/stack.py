@@ -37,5 +37,9 @@ class Stack(StoreObject, frozen=True):
     """The last specs of removed services that have left data, by full name, the oldest first."""
     variables: dict[str, str] = {}
     """The values of `shoal env`. They are as confidential as secrets, and outlive the services."""
+    secret_variables: tuple[str, ...] = ()
+    """These of the `variables` have fed secrets. A name stays here until its value is removed."""
+    keeps_inputs: bool = False
+    """The stack is down, and has left its inputs for the next deployment."""
     inputs: dict[str, ServiceInputs] = {}
     """Where the services' inputs came from, by full name; see `cluster.inputs.history`."""

@@ -1,6 +1,7 @@
 """The step of a secret or config gives its name the wanted content. Services get that in their own steps."""
 
 import hashlib
+from collections.abc import Iterable
 
 from msgspec.structs import replace
 
@@ -54,7 +55,7 @@ def draft_earlier(tx: Transaction, context: Context, earlier: DeploymentStep, st
     cls = class_of(earlier.object_kind)
     old: Secret | Config | None = tx.by_name(cls, earlier.name)
     wanted: Secret | Config | None = tx.get(cls, earlier.object_id)
-    if wanted is None and old and _with_hash(earlier, old.spec).content_hash == earlier.content_hash:
+    if wanted is None and old and _had_content(earlier, old.spec):
         wanted = old
     if wanted is None:
         raise NotFound(
@@ -62,6 +63,19 @@ def draft_earlier(tx: Transaction, context: Context, earlier: DeploymentStep, st
             "gone: deploy its files again"
         )
     return _with_hash(_step(context, earlier.object_kind, earlier.name, old, wanted.id, stage), wanted.spec)
+
+
+def brings_content_back(step: DeploymentStep, earlier: Iterable[DeploymentStep]) -> bool:
+    """Return whether a planned step replaces the content of a secret or config by an earlier one."""
+    if not step.content_hash or step.old_id in ("", step.object_id):
+        return False
+    spec = step.secret or step.config  # a step without content reinstates an old version
+    return spec is None or any(_had_content(each, spec) for each in earlier)
+
+
+def _had_content(step: DeploymentStep, spec: SecretSpec | ConfigSpec) -> bool:
+    """Return whether a release's step gave its secret or config this content."""
+    return _with_hash(step, spec).content_hash == step.content_hash
 
 
 def _with_hash(step: DeploymentStep, spec: SecretSpec | ConfigSpec) -> DeploymentStep:

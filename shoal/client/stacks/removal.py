@@ -18,10 +18,18 @@ _FIRST_POLL_SECONDS, _POLL_SECONDS = 0.02, 0.2
 _STOP_SECONDS = 600.0
 
 
-def remove_stack(engine: Engine, namespace: Namespace, tell: Callable[[str], None], *, wait: bool) -> None:
+def remove_stack(
+    engine: Engine,
+    namespace: Namespace,
+    tell: Callable[[str], None],
+    *,
+    wait: bool,
+    keep_inputs: bool = False,
+) -> None:
     """Remove a stack, but not its volumes. With `wait`, see its last task stop. Raises NotFound."""
+    wanted = WantedRemoval(keep_inputs=True) if keep_inputs else WantedRemoval()  # 0.3.0 refuses the field
     try:
-        plan = preview(engine, namespace.name, WantedRemoval())
+        plan = preview(engine, namespace.name, wanted)
     except ShoalError as error:
         unserved = error.status in (NotFound.status, InvalidArgument.status)
         if not unserved and error.error_code != ErrorCode.NOT_FINALIZED:
@@ -32,7 +40,7 @@ def remove_stack(engine: Engine, namespace: Namespace, tell: Callable[[str], Non
         return
     if not plan.objects:
         raise NotFound(f"nothing found in stack: {namespace.name}")
-    ended = follow(engine, begin(engine, namespace.name, WantedRemoval()), wait=wait)
+    ended = follow(engine, begin(engine, namespace.name, wanted), wait=wait)
     if left := tell_objects(plan, ended, tell):
         raise FailedPrecondition("\n".join(left))
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from cluster.api.stacks.checkout import Checkout, Purpose
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.extensions.autoscaling import scaling
+from cluster.inputs.findings import listed
 from shoal.cli.forms import Command, flag, options
 from shoal.cli.output import eprint, print_warnings
 from shoal.cli.progress import display, wait
@@ -25,7 +26,6 @@ from shoal.commands import here
 from shoal.commands.project.advice import compose_line
 from shoal.commands.project.deployed import Deployed
 from shoal.commands.project.unsupported import no_dry_run, no_stop_timeout, refused
-from shoal.commands.replacing import confirm_replacing
 from shoal.commands.stacks.volumes import remove_stacks, unused_volumes
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.selection import check_one_writer, replica_counts
@@ -138,7 +138,7 @@ def scale(session: Session, targets: tuple[str, ...], no_deps: bool, wait_timeou
 @_services
 @_usual
 @flag("-v --volumes", "Also delete the stack's own volumes, with their data")
-@flag("-y --yes", "Don't ask before deleting volumes, or inputs that this checkout lacks")
+@flag("-y --yes", "Don't ask before deleting volumes")
 @flag("--remove-orphans", "Remove services that the files no longer have, as always", expose_value=False)
 @refused("--rmi", "the nodes remove unused images by themselves")
 @no_stop_timeout
@@ -146,7 +146,7 @@ def scale(session: Session, targets: tuple[str, ...], no_deps: bool, wait_timeou
 def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> None:
     """Remove the project's stack, or these services and those that depend on them.
 
-    Volumes stay, and are named.
+    Volumes stay, and are named. So do the inputs that Git lacks, except a preview's.
     """
     if names and volumes:
         raise InvalidArgument(
@@ -172,40 +172,34 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
             session, stack, Purpose.DELETE_DATA, partial(_with_undeclared_volumes, session, stack)
         )
     services = list(deployed.services.values())
-    if services and not is_preview:
-        _confirm_lost_inputs(session, stack, yes=yes)
+    record = stored.inspect(session.engine, stack)
+    untracked = listed(record.untracked_inputs) if record else ""
+    # Closed previews would pile up their secrets, as no two have the same name.
+    keep_inputs = bool(untracked) and not (volumes or is_preview)
+    if untracked and not keep_inputs:
+        print_warnings(f"the cluster does not keep {untracked}, which Git lacks, for a later deployment")
     try:
         with project_config.kept(
             session.engine, stack, services, lambda: not is_preview and _has_data(session, stack)
         ):
             remove_stacks(
-                session, [stack], volumes=volumes, yes=yes, wait=True, variables=volumes and is_preview
+                session,
+                [stack],
+                volumes=volumes,
+                yes=yes,
+                wait=True,
+                variables=volumes and is_preview,
+                keep_inputs=keep_inputs,
             )
     except NotFound:
         if deployed.services:
             raise
         print_warnings(f"stack {stack} has nothing to remove")
-
-
-def _confirm_lost_inputs(session: Session, stack: str, *, yes: bool) -> None:
-    """Name the inputs that this checkout could not deploy again, and ask on a terminal. Raises Abort."""
-    from shoal.deploy import inputs
-
-    record = stored.inspect(session.engine, stack)
-    if record is None or not any(record.inputs.values()):
-        return
-    running = inputs.running_specs(session.engine, stack)
-    try:
-        missing = inputs.lacking_after_removal(here.load(session), running, record.inputs)
-    except ShoalError:  # a stack can be removed without files that load
-        missing = inputs.from_other_checkouts(here.folder(session), running, record.inputs)
-    if missing:
-        print_warnings(
-            f"this removes the cluster's copies of {', '.join(sorted(missing))}, which this checkout lacks. "
-            f"Only a checkout that has them can deploy stack {stack} again as it is now. "
-            f"Unlike this command, `{compose_line(session, 'stop')}` keeps them"
+    if keep_inputs:
+        eprint(
+            f"The cluster keeps what it has of {untracked} for the next `up`, with the stack's secrets and "
+            f"configs. `{compose_line(session, 'down', '--volumes')}` deletes that, and the volumes"
         )
-        confirm_replacing(session, f"/shoal/stacks/{stack}/removal", f"This removes stack {stack}.", yes=yes)
 
 
 def _has_data(session: Session, stack: str) -> bool:

@@ -98,20 +98,28 @@ def unused_volumes(session: Session, stack: str) -> list[StackVolume]:
 
 
 def remove_stacks(
-    session: Session, stacks: Sequence[str], *, volumes: bool, yes: bool, wait: bool, variables: bool = False
+    session: Session,
+    stacks: Sequence[str],
+    *,
+    volumes: bool,
+    yes: bool,
+    wait: bool,
+    variables: bool = False,
+    keep_inputs: bool = False,
 ) -> None:
     """Remove stacks, and name the volumes that stay. Raises NotFound if there is nothing of a stack.
 
     `volumes`: ask, unless `yes`, and delete their own volumes, too. `variables`: and their kept variables.
+    `keep_inputs` is as in `WantedRemoval`.
     """
     if volumes:
         _remove_with_volumes(session, stacks, WantedRemoval(volumes=True, variables=variables), yes=yes)
         return
     for stack in stacks:
-        _remove_leaving_volumes(session, stack, wait=wait)
+        _remove_leaving_volumes(session, stack, wait=wait, keep_inputs=keep_inputs)
 
 
-def _remove_leaving_volumes(session: Session, stack: str, *, wait: bool) -> None:
+def _remove_leaving_volumes(session: Session, stack: str, *, wait: bool, keep_inputs: bool) -> None:
     """Remove a stack, and name its volumes. It is removed even if they can't be listed."""
     volumes = []
     try:
@@ -119,13 +127,14 @@ def _remove_leaving_volumes(session: Session, stack: str, *, wait: bool) -> None
     except ShoalError as error:
         if error.status != 404:  # an older manager, or dockerd
             print_warnings(f"the stack's volumes stay, and can't be listed now: {error}")
-    removal.remove_stack(session.engine, Namespace(stack), print_line, wait=wait)
+    removal.remove_stack(session.engine, Namespace(stack), print_line, wait=wait, keep_inputs=keep_inputs)
     _name_staying(volumes)
     if any(not each.stays for each in volumes):
         eprint(f"`shoal stack rm --volumes {stack}` deletes the stack's own volumes")
     if expiry := expiries(session.engine).get(stack):
         at = when(expiry["At"], volumes=False)
-        print_warnings(f"the stack's own volumes expire at {at}; a deployment without an expiry keeps them")
+        what = "own volumes" if expiry["Volumes"] else "secrets and configs"
+        print_warnings(f"the stack's {what} expire at {at}; a deployment without an expiry keeps them")
 
 
 def _remove_with_volumes(

@@ -118,13 +118,19 @@ class Sequence:
         await self._lose_the_service_in_a_clone()
 
     async def _lose_the_service_in_a_clone(self) -> None:
-        """After a rename or `down`, no service has the files to keep, so a clone must stop."""
+        """`down` loses nothing. After a rename, no service has the files to keep, so a clone must stop."""
         os.chdir(self.repository.check_out(Checkout.SHALLOW))
         file = Path("compose.yml")
         if "env_file" in file.read_text():
             file.write_text(file.read_text().replace("  web:", "  app:"))
         else:
+            before = set(possessions(self.live))
             assert (await self._taking_over("compose down")).code == 0
+            await self.shoal_deploy()
+            if not self.live.images():  # refused for the password, as it is without `down`
+                await self._deploy_from_laptop()
+            assert before <= set(possessions(self.live))
+            return
         ended = await self._taking_over(f"{DEPLOY} --prune")
         assert ended.code == 1
         assert "/uploads/first" in ended.err

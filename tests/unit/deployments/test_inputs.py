@@ -8,6 +8,7 @@ import pytest
 
 from cluster.api.spec_json import spec_json
 from cluster.inputs.specs import container_of, environment_of, files_of
+from cluster.objects import Config, Secret, Service
 from cluster.values.stack_label import DEFAULTS
 from tests.unit.deployments.command_line import Shell
 from tests.unit.deployments.live import Live
@@ -64,6 +65,7 @@ def shoal(
     (tmp_path / "laptop").mkdir()
     monkeypatch.chdir(tmp_path / "laptop")
     monkeypatch.setattr("manager.controller.stack_leases.DURATION", 1 << 60)  # time flies here
+    monkeypatch.setattr("shoal.commands.stacks.volumes._look_up", lambda *_: [])  # no node lists volumes
     return Shell(live, monkeypatch, capsys)
 
 
@@ -257,10 +259,78 @@ async def test_the_value_of_a_retired_secret_stays_out(shoal: Shell, live: Live)
     assert "have fed secrets: TOKEN" in (await shoal.deploy())["Told"]
     assert (await shoal.deploy())["Status"] == "unchanged"
     assert "TOKEN=hidden" not in given(live)
+
+
+@pytest.mark.parametrize(("keeper", "first", "second"), [("-e pr-*", "-e pr-1", "-e pr-2"), ("", "", "")])
+async def test_a_kept_value_stays_secret_in_a_new_stack(
+    shoal: Shell, live: Live, keeper: str, first: str, second: str
+) -> None:
+    retired = "name: shop\nservices:\n  web:\n    image: v1:1\n    env_file: .env\n"
+    retired = "x-shoal: {environments: {pr-*: {}}}\n" + retired
+    check_out(retired + "secrets: {for_builds: {environment: TOKEN}}")
+    Path(".env").unlink()
+    await shoal(f"env set {keeper} TOKEN=hidden")
+    assert (await shoal(f"{DEPLOY} {first}")).code == 0
+    assert (await shoal(f"compose {first} down -v -y")).code == 0
+    await shoal(f"env set {keeper} TOKEN=rotated")
+    for addition in ("", "    environment: [TOKEN]"):
+        Path("compose.yml").write_text(retired + addition)
+        assert (await shoal(f"{DEPLOY} {second}")).code == 0
+        (service,) = live.view.all(Service)
+        assert ("TOKEN" in environment_of(service.spec)) == bool(addition)
+
+
+@pytest.mark.parametrize("services", ["", "web"])
+async def test_down_in_a_clone_loses_nothing(shoal: Shell, live: Live, services: str) -> None:
+    check_out(FILES)
+    await shoal.deploy()
+    whole, secrets = given(live), list(live.view.all(Secret))
     os.chdir("../clone")
-    warning = (await shoal("compose down")).err.partition("which this checkout lacks")[0]
-    for name in ("key.local", "own.local", "app.local", "conf/in/c.local"):
-        assert name in warning
+    Path("own.local").write_text("OWN=")
+    for _ in range(2):
+        assert (await shoal(f"compose down {services}")).code == 0
+    await shoal.deploy("proxy")
+    await shoal.deploy()
+    assert (given(live), list(live.view.all(Secret))) == (whole, secrets)
+    os.chdir("../laptop")
+    assert (await shoal.deploy())["Status"] == "unchanged"
+    await shoal("compose down")
+    assert "does not keep .env" in (await shoal("compose down -v -y")).err
+    assert not live.view.count(Secret) + live.view.count(Config)
+
+
+async def test_down_keeps_a_config_that_a_variable_has_filled(shoal: Shell, live: Live) -> None:
+    check_out("name: shop\nservices: {web: {image: 'v1:1', configs: [a]}}\nconfigs: {a: {content: x$A}}")
+    await shoal.deploy()
+    os.chdir("../clone")
+    assert "keeps what it has of A " in (await shoal("compose down")).err
+    assert "A is not set" in (await shoal(DEPLOY)).err
+    assert (await shoal("rollback --yes --release 1")).code == 0
+    assert live.images() == {"web": {"v1:1"}}
+
+
+async def test_an_empty_line_stops_a_service_that_has_no_value_to_keep(shoal: Shell) -> None:
+    compose = OPTIONAL.partition("    environment")[0]
+    check_out(compose)
+    Path("own.local").write_text("BLANK=\nOWN=1")
+    await shoal.deploy()
+    os.chdir("../clone")
+    Path("own.local").write_text("BLANK=\nOWN=")
+    Path("compose.yml").write_text(compose.replace("web:", "app:"))
+    refused = await shoal(DEPLOY)
+    assert "changes OWN of shop_app" in refused.err
+    await shoal.follow(refused)
+
+
+async def test_a_fresh_copy_of_a_stale_file_is_known_by_its_content(shoal: Shell) -> None:
+    check_out(FILES.replace("    secrets:", "    command: run $A\n    secrets:"))
+    for folder, value in (("laptop", "old"), ("laptop", "new"), ("clone", "old")):
+        os.chdir(f"../{folder}")
+        for name in (".env", "key.local", "app.local"):
+            Path(name).write_text(f"A={value}\nTOKEN={value}")
+        warnings = str((await shoal.deploy())["Warnings"])
+        for name in (".env", "key.local", "app.local", "A", "TOKEN"):
+            assert (f" {name} sets " in warnings) == (folder == "clone"), name
 
 
 async def test_a_copied_example_blanks_nothing(shoal: Shell, live: Live) -> None:
