@@ -30,14 +30,21 @@ def predecessor(view: View, spec: ServiceSpec) -> Service | None:
 
 
 def remember_specs(tx: Transaction, name: str, services: Iterable[Service]) -> None:
-    """Record a stack's services that are about to be removed, and drop the records whose data is gone."""
+    """Record a stack's services that are about to be removed, and drop the records whose data is gone.
+
+    A service with inputs is recorded too, as its values may have changed since the last release.
+    """
     if not name or not (is_safe(tx, name) or tx.deployments_of(name)):
         return
     stack = read_stack(tx, name)
-    specs = {service: spec for service, spec in stack.removed_specs.items() if _has_left_data(tx, spec)}
+    specs = {
+        service: spec
+        for service, spec in stack.removed_specs.items()
+        if service in stack.inputs or _has_left_data(tx, spec)
+    }
     for spec in (each.spec for each in services):
         specs.pop(spec.name, None)
-        if spec.task_template.mounts or tx.claims_of(spec.name):
+        if spec.task_template.mounts or tx.claims_of(spec.name) or spec.name in stack.inputs:
             specs[spec.name] = spec
     while len(msgspec.msgpack.encode(specs)) > _RECORD_BYTES:
         # A service that a release knows goes first, as it is not forgotten altogether.

@@ -34,7 +34,7 @@ class Stack(StoreObject, frozen=True):
     removed_images: dict[str, RemovedImage] = {}
     """The images and logins of removed services, by full name, the oldest first. They are confidential."""
     removed_specs: dict[str, ServiceSpec] = {}
-    """The last specs of removed services that have left data, by full name, the oldest first."""
+    """The last specs of removed services that have left data or inputs, by full name, the oldest first."""
     variables: dict[str, str] = {}
     """The values of `shoal env`. They are as confidential as secrets, and outlive the services."""
     secret_variables: tuple[str, ...] = ()

@@ -299,6 +299,19 @@ async def test_down_in_a_clone_loses_nothing(shoal: Shell, live: Live, services:
     assert not live.view.count(Secret) + live.view.count(Config)
 
 
+async def test_down_keeps_a_value_that_no_release_has(shoal: Shell, live: Live) -> None:
+    check_out(OPTIONAL.partition("    environment")[0])
+    await shoal.deploy()
+    service = live.service("web")
+    by_hand = spec_json(service.spec)
+    by_hand["TaskTemplate"]["ContainerSpec"]["Env"] = ["LEVEL=low", "OWN=rotated"]
+    await live.api.ok("POST", f"/services/{service.id}/update?version={service.version}", by_hand)
+    os.chdir("../clone")
+    await shoal("compose down")
+    await shoal.deploy()
+    assert "OWN=rotated" in given(live)
+
+
 async def test_down_keeps_a_config_that_a_variable_has_filled(shoal: Shell, live: Live) -> None:
     check_out("name: shop\nservices: {web: {image: 'v1:1', configs: [a]}}\nconfigs: {a: {content: x$A}}")
     await shoal.deploy()
