@@ -29,8 +29,9 @@ def serve(name: str, port: int) -> None:
             while data := connection.recv(4096):
                 connection.sendall(data)
 
+    udp = listening(socket.SOCK_DGRAM)  # not in the thread, which may first run after "ready"
+
     def datagrams() -> None:
-        udp = listening(socket.SOCK_DGRAM)
         while True:
             _, client = udp.recvfrom(4096)
             udp.sendto(greeting(client), client)
