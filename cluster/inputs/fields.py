@@ -7,11 +7,15 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
-from cluster.spec import ConfigReference, Mount, PortConfig, SecretReference, ServiceSpec
+from cluster.extensions.registry import OPTIONS
+from cluster.inputs.specs import files_of, object_of
+from cluster.spec import ConfigReference, Mount, PortConfig, SecretReference, ServiceMode, ServiceSpec
 from cluster.values.quantities import duration, nano_cpus, size
 
 _CONTAINER = "task_template.container_spec"
+_CONTAINER_OPTION = "labels.shoal.container"
 _SECTIONS = {
+    "deploy.resources.reservations.devices": f"{_CONTAINER_OPTION}.device",
     "deploy.resources": "task_template.resources",
     "deploy.restart_policy": "task_template.restart_policy",
     "deploy.placement": "task_template.placement",
@@ -20,7 +24,18 @@ _SECTIONS = {
     "logging": "task_template.log_driver",
     "networks": "task_template.networks",
     "ports": "endpoint_spec.ports",
+    "restart": "task_template.restart_policy.condition",
+    "credential_spec": f"{_CONTAINER}.privileges.credential_spec",
+    "depends_on": "labels.shoal.depends-on",
+    "devices": f"{_CONTAINER_OPTION}.device",
+    "shm_size": f"{_CONTAINER_OPTION}.shm-size",
+    "post_start": f"{_CONTAINER_OPTION}.post-start",
+    "pre_stop": f"{_CONTAINER_OPTION}.pre-stop",
+    **dict.fromkeys(("cgroup", "cgroupns_mode"), f"{_CONTAINER_OPTION}.cgroupns"),
+    **{key: f"{_CONTAINER_OPTION}.{key}" for key in ("gpus", "ipc", "pid", "privileged")},
+    **{f"x-shoal.{each.key}": f"labels.{each.label}" for each in OPTIONS.values() if each.key},
     "x-shoal": "labels.shoal",
+    "x-shoal-ready": "labels.shoal.ready",
 }
 """Every other key is the container's."""
 _ATTRIBUTES = {
@@ -47,6 +62,8 @@ _NUMBERS: dict[str, Callable[[str], float]] = {"cpus": nano_cpus, "memory": size
 
 
 def _path(key: str) -> list[str]:
+    if key.startswith("depends_on."):  # one label has all conditions
+        key = "depends_on"
     section = next((each for each in _SECTIONS if f"{key}.".startswith(f"{each}.")), "")
     path = f"{_SECTIONS.get(section, _CONTAINER)}.{key.removeprefix(section)}"
     return [part for part in path.split(".") if part]
@@ -98,6 +115,8 @@ def reads_as(spec: ServiceSpec, key: str, text: str) -> bool:
 
 def items_at(spec: ServiceSpec, key: str) -> list[str]:
     """Return a key's items in a form that is the same whichever client has read the file."""
+    if key.startswith(("secret:", "config:")):  # a variable may be part of the object's name
+        return [path for path, reference in files_of(spec).items() if object_of(reference) == key]
     value = value_at(spec, key)
     items = value if isinstance(value, list) else [] if value is None else [value]
     return [repr(_as_written(item)) for item in items]
@@ -115,6 +134,8 @@ def _as_written(item: object) -> object:
                 item.protocol or "tcp",
                 item.publish_mode or "ingress",
             )
+        case ServiceMode():
+            return [name for name in item.__struct_fields__ if getattr(item, name) is not None]
         case SecretReference():
             return item.secret_name, item.file
         case ConfigReference():

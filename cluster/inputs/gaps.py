@@ -1,8 +1,9 @@
 """An unset variable leaves a gap: the literal text around its use, with only its default between."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
+from itertools import islice
 
 from cluster.inputs.specs import container_of, environment_of
 from cluster.objects.stacks.inputs import ENVIRONMENT, Gap
@@ -17,6 +18,9 @@ TEXT_KEYS = (
 )
 """The keys of `texts_of` begin with these."""
 _PIECE = re.compile(r"\w+|\S")
+_WHOLE_VALUE = re.compile(r"/?\w(\S*\w)?")
+"""Text that was added beside an unset variable ends or begins with a separator, as in `plain:`."""
+_MAX_PLACES = 20
 
 
 def plain(text: str) -> str:
@@ -72,3 +76,27 @@ def differs_only_at(gaps: Iterable[Gap], old: str, new: str) -> bool:
     places = (f"(?<={re.escape(g.before)}){re.escape(g.default)}(?={re.escape(g.after)})" for g in gaps)
     literals = (re.sub(r"[*?[]", r"[\g<0>]", each) for each in re.split("|".join(places), new))
     return fnmatchcase(old, "*".join(literals))
+
+
+def shows_value(gaps: Sequence[Gap], old: str, new: str) -> bool:
+    """Return whether a changed text still has a variable's former value, or a new one in its place."""
+    former = _fillings(gaps, old)
+    if former and all(_spaced(value) in _spaced(new) for value in former):
+        return True
+    return any(map(_WHOLE_VALUE.fullmatch, _fillings(gaps, new) - former))
+
+
+def _spaced(text: str) -> str:
+    """Return a form in which one text contains another only as whole words."""
+    return f" {' '.join(_PIECE.findall(text))} "
+
+
+def _fillings(gaps: Iterable[Gap], text: str) -> set[str]:
+    """Return what a text has between the neighbours of these gaps, other than their defaults."""
+    found: set[str] = set()
+    for gap in gaps:
+        for before in islice(re.finditer(re.escape(gap.before), text), _MAX_PLACES):
+            value, after, _ = text[before.end() :].partition(gap.after or EDGE)
+            if after:
+                found |= {value.strip()} - {"", gap.default}
+    return found

@@ -1,5 +1,6 @@
 """`stack deploy` and the library report no inputs, but the record shows which values their specs lose."""
 
+import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -8,7 +9,7 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
 from cluster.inputs.fields import items_at, reads_as, value_at, with_value
-from cluster.inputs.gaps import TEXT_KEYS, differs_only_at, opened, shrinks_unexplained, texts_of
+from cluster.inputs.gaps import TEXT_KEYS, differs_only_at, opened, shows_value, shrinks_unexplained, texts_of
 from cluster.inputs.specs import environment_of, with_field
 from cluster.objects.stacks.inputs import CLUSTER, ENVIRONMENT, GIT, Gap, Input, InputKind
 from cluster.spec import ServiceSpec
@@ -46,11 +47,7 @@ def with_unset_kept(
     if not (losses := [each for each in found if each.variable not in allowed]):
         return spec, []
     keys, names = sorted({each.key for each in losses}), sorted({each.variable for each in losses})
-    advice = (
-        f"{_remedy(losses)} and deploy again, or use `shoal deploy`. If you mean the empty or default "
-        f"value, write `{ALLOW_UNSET_LABEL}: {','.join([*allowed, *names])}` under the service's "
-        "`deploy.labels`"
-    )
+    advice = _advice(losses, allowed, "the empty or default value")
     reason = f"as this client seems to lack {', '.join(names)}. {advice}"
     for key in keys:
         if runs and not key.startswith(TEXT_KEYS):
@@ -74,25 +71,76 @@ def doubt_warnings(
 ) -> list[str]:
     """Warn of every field that a variable has fed, and that no longer has all of its former content.
 
-    A new value looks the same as an unset variable beside edited text, so neither can be refused.
+    A new value can look the same as an unset variable beside edited text, so the write goes on.
+    """
+    if not (doubts := _doubts(spec, former, inputs, allowed)):
+        return []
+    return [
+        f"{_doubt_sentence(spec, doubts)}. This client does not report its variables: if one was not set, "
+        "export it and deploy again, or use `shoal deploy`"
+    ]
+
+
+def refuse_doubts(
+    spec: ServiceSpec, former: ServiceSpec, inputs: Sequence[Input], allowed: Collection[str]
+) -> None:
+    """Raise InvalidArgument if a variable's former value is gone, and no new one is evident.
+
+    This is for a client that would not show the `doubt_warnings`.
     """
     old, new = texts_of(former), texts_of(spec)
+
+    def has_value(doubt: _Loss) -> bool:
+        if doubt.key not in old:
+            return _has_new_setting(spec, former, doubt)
+        before, after = old[doubt.key], new.get(doubt.key, "")
+        return before != after and shows_value(doubt.gaps, before, after)
+
+    if losses := [each for each in _doubts(spec, former, inputs, allowed) if not has_value(each)]:
+        raise InvalidArgument(
+            f"{_doubt_sentence(spec, losses)} before its removal, and this client may lack them. "
+            f"{_advice(losses, allowed, 'the change')}"
+        )
+
+
+def _doubts(
+    spec: ServiceSpec, former: ServiceSpec, inputs: Sequence[Input], allowed: Collection[str]
+) -> list[_Loss]:
+    old, new = texts_of(former), texts_of(spec)
+    env_files = (had for had in inputs if had.kind is InputKind.ENV_FILE and not had.unused)
+    from_env_files = [ENVIRONMENT + name for had in env_files for name in had.feeds]
 
     def loses_content(key: str) -> bool:
         if key in old and key not in ("ports", "volumes"):  # their texts leave out the options
             return bool(Counter(old[key].split()) - Counter(new.get(key, "").split()))
         return not set(items_at(former, key)) <= set(items_at(spec, key))
 
-    variables = (had for had in _set_variables(inputs) if had.name not in allowed)
-    doubts = {(key, had.name) for had in variables for key in had.feeds if loses_content(key)}
-    if not doubts:
-        return []
-    keys, names = sorted({key for key, _ in doubts}), sorted({name for _, name in doubts})
-    return [
-        f"service {spec.name} changes its {', '.join(keys)}, which had values from {', '.join(names)}. This "
-        "client does not report its variables: if one was not set, export it and deploy again, or use "
-        "`shoal deploy`"
-    ]
+    doubts = []
+    for had in (each for each in _set_variables(inputs) if each.name not in allowed):
+        # A variable in the path of an env file decides about all that the file gives.
+        keys = [*had.feeds, *(from_env_files if "env_file" in had.feeds else ())]
+        doubts += [_Loss(had.name, key, had.gaps.get(key, ())) for key in keys if loses_content(key)]
+    return doubts
+
+
+def _doubt_sentence(spec: ServiceSpec, doubts: Sequence[_Loss]) -> str:
+    keys, names = sorted({each.key for each in doubts}), sorted({each.variable for each in doubts})
+    return f"service {spec.name} changes its {', '.join(keys)}, which had values from {', '.join(names)}"
+
+
+def _has_new_setting(spec: ServiceSpec, former: ServiceSpec, doubt: _Loss) -> bool:
+    """Return whether a key has a new value, or new items, that the file does not give without variables."""
+    value, before = value_at(spec, doubt.key), value_at(former, doubt.key)
+    if not (isinstance(value, list) and isinstance(before, list)):
+        return bool(value)  # `_lost_settings` finds a default
+    unset = [[], *(_words(gap.default) for gap in doubt.gaps)]
+    added = [item for item in value if item not in before]
+    return bool(added) and all(isinstance(item, str) and _words(item) not in unset for item in added)
+
+
+def _words(item: str) -> list[str]:
+    """A spec has the parts of a host in another order than a file, and capabilities with a prefix."""
+    return sorted(re.findall(r"\w+", item.upper().removeprefix("CAP_")))
 
 
 def _set_variables(inputs: Sequence[Input]) -> Iterator[Input]:
@@ -128,6 +176,14 @@ def _lost_lines(gone: set[str], inputs: Sequence[Input], kept_values: Collection
             is_shared = any(each == CLUSTER or each.endswith(f"@{GIT}") for each in had.feeds[name])
             if name in kept_values or not is_shared:
                 yield _Loss(name, ENVIRONMENT + name, env_file=had.name)
+
+
+def _advice(losses: Sequence[_Loss], allowed: Collection[str], meant: str) -> str:
+    names = [*allowed, *sorted({each.variable for each in losses})]
+    return (
+        f"{_remedy(losses)} and deploy again, or use `shoal deploy`. If you mean {meant}, "
+        f"write `{ALLOW_UNSET_LABEL}: {','.join(names)}` under the service's `deploy.labels`"
+    )
 
 
 def _remedy(losses: Sequence[_Loss]) -> str:

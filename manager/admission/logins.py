@@ -50,8 +50,8 @@ class Choice(NamedTuple):
     warning: str = ""
 
 
-def choose(candidates: Candidates, answers: Mapping[str, RegistryAnswer]) -> Choice:
-    """Rank the candidates. `answers` has the registry's answer for each login that was tested."""
+def choose(candidates: Candidates, answers: Mapping[str, RegistryAnswer], service: str) -> Choice:
+    """Rank a service's candidates. `answers` has the registry's answer for each login that was tested."""
     kept, new = candidates.kept, candidates.new
     accepted = {login for login, answer in answers.items() if answer.digest}
     refused = {login for login, answer in answers.items() if answer.denied}
@@ -67,7 +67,7 @@ def choose(candidates: Candidates, answers: Mapping[str, RegistryAnswer]) -> Cho
     if dropped := set(kept) - set(ranked) - useless:
         warnings.append(
             f"there is no room for more logins for {registry_of(ranked[0])}, so {len(dropped)} that may "
-            "still work had to go. `shoal service refresh-auth SERVICE` stores yours again"
+            f"still work had to go. `shoal service refresh-auth {service}` stores yours again"
         )
     return Choice(tuple(ranked), _change(candidates, ranked), "; ".join(filter(None, warnings)))
 

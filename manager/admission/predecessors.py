@@ -46,11 +46,19 @@ def remember_specs(tx: Transaction, name: str, services: Iterable[Service]) -> N
         specs.pop(spec.name, None)
         if spec.task_template.mounts or tx.claims_of(spec.name) or spec.name in stack.inputs:
             specs[spec.name] = spec
-    while len(msgspec.msgpack.encode(specs)) > _RECORD_BYTES:
-        # A service that a release knows goes first, as it is not forgotten altogether.
-        del specs[min(specs, key=lambda service: not tx.steps_about(service))]
+    specs = _within_bound(tx, specs)
     if specs != stack.removed_specs:
         write_stack(tx, replace(stack, removed_specs=specs))
+
+
+def _within_bound(view: View, specs: dict[str, ServiceSpec]) -> dict[str, ServiceSpec]:
+    """Return the newest specs that fit. Those that no release knows come first, as nothing else has them."""
+    room, fitting = _RECORD_BYTES, set()
+    for name in sorted(reversed(specs), key=lambda each: bool(view.steps_about(each))):
+        if (size := len(msgspec.msgpack.encode({name: specs[name]}))) <= room:
+            room -= size
+            fitting.add(name)
+    return {name: spec for name, spec in specs.items() if name in fitting}
 
 
 def _as_service(removed: ServiceSpec) -> Service:

@@ -137,7 +137,7 @@ def admit(
         stack = "" if with_stack else safe_stack_of(tx, spec, old)
         # A stranger's write is refused later, and must learn nothing of what the stack remembers.
         if stack and (old or sees(tx, Service(id=new_id, spec=spec))):
-            spec, kept = keep_unreported(unscoped(tx), spec, old)
+            spec, kept = keep_unreported(unscoped(tx), spec, old, from_shoal=from_shoal or planned)
             spec, warnings = with_policy(tx, stack, spec, old, from_shoal=from_shoal or planned)
         else:
             spec = named(tx, spec, old)

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from cluster.inputs.unreported import doubt_warnings, given_up, with_unset_kept
+from cluster.inputs.unreported import doubt_warnings, given_up, refuse_doubts, with_unset_kept
 from cluster.objects import Network, Service, Stack
 from cluster.objects.stacks.inputs import ServiceInputs
 from cluster.objects.stacks.stack import Defaults
@@ -14,11 +14,14 @@ from manager.stacks.records import read_stack
 from manager.store import View
 
 
-def keep_unreported(view: View, spec: ServiceSpec, old: Service | None) -> tuple[ServiceSpec, list[str]]:
+def keep_unreported(
+    view: View, spec: ServiceSpec, old: Service | None, *, from_shoal: bool
+) -> tuple[ServiceSpec, list[str]]:
     """Return a safe stack's spec with the variables that a client without a report lacks, and warnings.
 
     Only a spec made from a file is completed. An edit of the stored spec, as by `service update`, still has
     the label of the defaults, and means what it says. Raises InvalidArgument for what can't be kept.
+    A spec that is not `from_shoal` may be docker's, which prints no warnings for a service that it creates.
     """
     labels = (old.spec if old else spec).labels or {}
     if DEFAULTS in (spec.labels or {}) or STACK not in labels or (old and DEFAULTS not in labels):
@@ -27,15 +30,21 @@ def keep_unreported(view: View, spec: ServiceSpec, old: Service | None) -> tuple
     if stack.defaults is not Defaults.SAFE or not stack.inputs:
         return spec, []
     former = old.spec if old else _former_spec(view, stack, spec)
-    record = stack.inputs.get(former.name, ServiceInputs())
-    kept, warnings = with_unset_kept(spec, former, record.inputs, stack.variables, runs=old is not None)
-    if not record.inputs:
+    inputs = stack.inputs.get(former.name, ServiceInputs()).inputs
+    returns = view.by_name(Service, former.name) is None
+    if returns and all(had.unused for had in inputs):  # a deployment since the removal has marked them
+        inputs = tuple(replace(had, unused=False) for had in inputs)
+    kept, warnings = with_unset_kept(spec, former, inputs, stack.variables, runs=old is not None)
+    if not inputs:
         return kept, warnings
     # The stack's policy will put these settings back, so their absence is no change.
     completed, _ = with_project_settings(view, kept, former)
-    completed, _ = with_options(completed, former)
+    if not from_shoal:
+        completed, _ = with_options(completed, former)
     new, before = _with_network_names(view, completed), _with_network_names(view, former)
-    return kept, warnings + doubt_warnings(new, before, record.inputs, given_up(spec))
+    if returns and not from_shoal:
+        refuse_doubts(new, before, inputs, given_up(spec))
+    return kept, warnings + doubt_warnings(new, before, inputs, given_up(spec))
 
 
 def _with_network_names(view: View, spec: ServiceSpec) -> ServiceSpec:

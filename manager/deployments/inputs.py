@@ -19,7 +19,7 @@ from manager.deployments.kinds.payloads import brings_content_back
 from manager.deployments.releases import services_of
 from manager.deployments.report import step_report
 from manager.deployments.submission import Planned
-from manager.stacks.inputs import has_object, records_after, removed_specs
+from manager.stacks.inputs import has_object, keepable_specs, records_after
 from manager.stacks.records import read_stack
 from manager.stacks.secret_values import secret_names, unmarked
 from manager.store import View
@@ -34,7 +34,7 @@ class DeploymentInputs:
         running = {name: each.spec for name, each in self._present.items()}
         stored, self._report = read_stack(view, stack), wanted.inputs or InputReport()
         secret = secret_names(view, stack, self._report)
-        self._history = History(stored.inputs, running, removed_specs(view, stored), secret)
+        self._history = History(stored.inputs, running, keepable_specs(view, stored), secret)
         self._judgement: Judgement | None = None
         self._warnings: dict[str, None] = {}
         self.wanted, self.verdict = wanted, InputVerdict()
@@ -68,7 +68,7 @@ class DeploymentInputs:
     def _keep(self, spec: ServiceSpec) -> ServiceSpec:
         if self._judgement is not None:
             return self._judgement.keep(spec)
-        spec, warnings = keep_unreported(self._view, spec, self._present.get(spec.name))
+        spec, warnings = keep_unreported(self._view, spec, self._present.get(spec.name), from_shoal=True)
         self._warnings |= dict.fromkeys(warnings)
         return spec
 

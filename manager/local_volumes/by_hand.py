@@ -39,7 +39,10 @@ def permit(view: View, change: LocalChange, now: int) -> Permit:
             )
         return Permit()
     if is_replicated(view, name):
-        raise Conflict(f"{name} is a replicated volume: import it without --node")
+        raise Conflict(
+            f"{name} is a replicated volume: import it without --node, as in "
+            f"`shoal volume import {name} FILE`"
+        )
     if (old := _replaced_node(uses, change)) is None or reached(view.by_id(Node), old):
         _check_none_waits(view, name, sorted(uses.mounts[name]) if old else services)
     labels = max(map(mount_labels, uses.mounts[name].values()), key=len, default={})

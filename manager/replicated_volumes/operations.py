@@ -1,5 +1,6 @@
 """Users may mount, fill, replace and remove a replicated volume beside its service. Pure."""
 
+import shlex
 from collections.abc import Iterator
 
 from msgspec.structs import replace
@@ -317,6 +318,11 @@ def is_manager(view: View, node_id: str) -> bool:
     return node is not None and node.role is Role.MANAGER
 
 
+def _convert_command(asked: Locate, hostname: str) -> str:
+    given = [f"--opt={key}={value}" for key, value in dict(asked.options or {}).items()]
+    return f"`shoal volume convert {shlex.join([asked.volume, *given, '--node', hostname])}`"
+
+
 def _node_for(view: View, asked: Locate) -> str:
     nodes, name, volume = view.by_id(Node), asked.volume, view.get(ReplicatedVolume, asked.volume)
     volume = volume if exists(volume) else None
@@ -328,9 +334,13 @@ def _node_for(view: View, asked: Locate) -> str:
         if asked.node:
             return _named(view, asked.node)
         if volume is None and len(local) > 1:
-            raise InvalidArgument(f"{hosts} each have a local volume {name}: choose one with --node")
+            commands = " or ".join(sorted(_convert_command(asked, host(nodes, each.id)) for each in local))
+            raise InvalidArgument(f"{hosts} each have a local volume {name}: choose one with {commands}")
         if volume is None and not local:
-            raise NotFound(f"no node has a local volume {name} with content: name its node with --node")
+            raise NotFound(
+                f"no node has a local volume {name} with content. If `shoal volume ls` shows an empty one, "
+                f"name its node: {_convert_command(asked, 'NODE')}"
+            )
         return volume.node_id if volume is not None else local[0].id
     if volume is None and local:
         raise Conflict(f"{name} is a local volume of {hosts}: `shoal volume convert {name}` replicates it")

@@ -79,7 +79,10 @@ def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror, down: 
     if sync.unheard:
         hosts = ", ".join(host(nodes, each) for each in sync.unheard)
         claimants = ", ".join(host(nodes, each) for each in sync.claimants)
-        later = f". A later copy is reported by {claimants}: if you trust that, name its node with --node"
+        choices = (
+            f"`shoal volume failover --force --node {host(nodes, each)} {name}`" for each in sync.claimants
+        )
+        later = f". A later copy is reported by {claimants}: if you trust that, run {' or '.join(choices)}"
         return (
             f"volume {name} may have changed since the managers were restored, and {hosts} has not reported "
             f"on it: bring that back, or go on without it: {force}{later if claimants else ''}"

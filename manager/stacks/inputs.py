@@ -57,7 +57,7 @@ def _named(view: View, target: str) -> Secret | Config | None:
     return view.by_name(Secret, name) if kind == "secret" else view.by_name(Config, name)
 
 
-def removed_specs(view: View, stack: Stack) -> dict[str, ServiceSpec]:
+def keepable_specs(view: View, stack: Stack) -> dict[str, ServiceSpec]:
     """Return the last specs of a stack's removed services whose secrets and configs are all still there."""
     removed = (name for name in stack.inputs if view.by_name(Service, name) is None)
     services = (predecessor(view, ServiceSpec(name=name, labels={STACK: stack.id})) for name in removed)

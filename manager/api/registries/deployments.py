@@ -128,7 +128,13 @@ async def _with_logins(
     """Return the services with the logins that they are to have, the plan's lines and the warnings."""
     present = {each.spec.name: each for each in services_of(view, stack)}
     offers = [
-        Offer(stack, each.spec.task_template.image, present.get(each.spec.name), each.registry_auth)
+        Offer(
+            stack,
+            each.spec.task_template.image,
+            present.get(each.spec.name),
+            each.registry_auth,
+            each.spec.name,
+        )
         for each in wanted
     ]
     services, warnings = [], []

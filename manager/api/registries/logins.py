@@ -29,6 +29,7 @@ class Offer(NamedTuple):
     image: str
     old: Service | None
     login: str
+    service_name: str
 
 
 class Outcome(NamedTuple):
@@ -48,10 +49,14 @@ async def settle(request: web.Request, view: View, offers: Sequence[Offer]) -> l
     async for offer, candidates in pace(request).each(list(zip(offers, every, strict=True))):
         if not candidates.kept:  # nothing can be displaced
             first = chained(candidates.offered) if len(candidates.offered) > 1 else offer.login
-            change = choose(candidates, {}).change if candidates.offered else ""
+            change = choose(candidates, {}, offer.service_name).change if candidates.offered else ""
             outcomes.append(Outcome(_first_login(offer, bound(first, offer.image)), change))
             continue
-        choice = choose(candidates, {login: answers[offer.image, login] for login in candidates.to_test})
+        choice = choose(
+            candidates,
+            {login: answers[offer.image, login] for login in candidates.to_test},
+            offer.service_name,
+        )
         login = chained(choice.logins) if choice.change else stored_login(offer.old, offer.image)
         outcomes.append(Outcome(login, choice.change, choice.warning))
     return outcomes
@@ -64,7 +69,7 @@ def _first_login(offer: Offer, login: str) -> str:
 
 
 def _candidates(offer: Offer, pool: Callable[[str, str], tuple[str, ...]]) -> Candidates:
-    stack, image, old, login = offer
+    stack, image, old, login, _ = offer
     before = old.spec.task_template.image if old else ""
     is_newcomer = not before or (before != image and repository_of(before) != repository_of(image))
     return Candidates(

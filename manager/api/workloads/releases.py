@@ -80,6 +80,8 @@ async def _deploy(
     request: web.Request, view: View, stack: str, wanted: WantedStack, back: Rollback | None = None
 ) -> web.Response:
     access, dry_run = request.app[ACCESS], strict_flag(request, "dry-run")
+    if wanted.inputs and wanted.inputs.inherits_from:  # the plan tells which of its values are secret
+        caller(request).require_stack(wanted.inputs.inherits_from)
     stored = view
     view, wanted, image_lines, image_warnings = await settle_images(
         request, view, stack, wanted, dry_run=dry_run

@@ -139,11 +139,10 @@ def _write(
 ) -> WriteOutcome:
     # Only by the whole id: under a name, a write could reach a service that the batch has written before.
     old = tx.get(Service, write.id) if write.id else None
-    if write.id and old is None:
+    if old is None and (write.id or write.spec is None):
         raise NotFound(f"service {write.id} not found")
     if write.spec is None:
-        if old is None:
-            raise NotFound(f"service {write.id} not found")
+        assert old is not None
         remove(tx, old)
         return WriteOutcome(result="removed", id=write.id)
     version = api_version(request)

@@ -275,7 +275,8 @@ async def settled_logins(
         with suppress(NotFound, InvalidArgument):  # the write itself reports that
             old = find_service(visible, name) if name else None
         coming = (old.previous_spec if old and origin is Origin.ROLLBACK else None) or spec
-        offers.append(Offer((coming.labels or {}).get(STACK, ""), coming.task_template.image, old, login))
+        stack = (coming.labels or {}).get(STACK, "")
+        offers.append(Offer(stack, coming.task_template.image, old, login, coming.name or name))
     return [
         (outcome.login if offer.login or outcome.change else "", [outcome.warning] if outcome.warning else [])
         for offer, outcome in zip(offers, await settle(request, view, offers), strict=True)

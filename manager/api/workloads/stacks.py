@@ -17,7 +17,7 @@ from manager.api.pacing import computed
 from manager.api.reads import read
 from manager.api.workloads.deployments import stack_in
 from manager.stacks import ownership
-from manager.stacks.inputs import outline, removed_specs, shown_inputs, untracked_inputs
+from manager.stacks.inputs import keepable_specs, outline, shown_inputs, untracked_inputs
 from manager.stacks.records import all_stacks, read_stack
 
 
@@ -27,7 +27,7 @@ async def inspect_stack(request: web.Request) -> web.Response:
     name = stack_in(request, UserRole.VIEWER)
     view = (await read(request)).view
     stack = read_stack(view, name)
-    removed = {service: outline(spec) for service, spec in removed_specs(view, stack).items()}
+    removed = {service: outline(spec) for service, spec in keepable_specs(view, stack).items()}
     inputs, untracked = shown_inputs(stack), untracked_inputs(stack)
     return answer(replace(_shown(stack), inputs=inputs, untracked_inputs=untracked, removed=removed))
 

@@ -11,6 +11,7 @@ from cluster.api.stacks.checkout import Checkout, Purpose
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.extensions.autoscaling import scaling
 from cluster.inputs.findings import listed
+from cluster.objects.stacks.project_config import config_name
 from shoal.cli.forms import Command, flag, options
 from shoal.cli.output import eprint, print_warnings
 from shoal.cli.progress import display, wait
@@ -20,6 +21,7 @@ from shoal.client.api import scaled
 from shoal.client.convergence import Convergence, combined
 from shoal.client.observing import get_service, list_tasks, nodes_by_id, observe
 from shoal.client.stacks import stored, variables
+from shoal.client.stacks.state import Present, name_of
 from shoal.client.task_ends import ENDED, hostname, is_job, is_scheduled, replicas
 from shoal.client.typed import spec_of
 from shoal.commands import here
@@ -178,6 +180,7 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
     keep_inputs = bool(untracked) and not (volumes or is_preview)
     if untracked and not keep_inputs:
         print_warnings(f"the cluster does not keep {untracked}, which Git lacks, for a later deployment")
+    unrecorded = [] if record and record.inputs else _secrets_and_configs(session, deployed)
     try:
         with project_config.kept(
             session.engine, stack, services, lambda: not is_preview and _has_data(session, stack)
@@ -195,11 +198,22 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
         if deployed.services:
             raise
         print_warnings(f"stack {stack} has nothing to remove")
+    if unrecorded:
+        print_warnings(
+            f"stack {stack} had no record of its inputs, so these were deleted: {', '.join(unrecorded)}. "
+            "The next `up` needs the files or variables that they came from"
+        )
     if keep_inputs:
         eprint(
             f"The cluster keeps what it has of {untracked} for the next `up`, with the stack's secrets and "
             f"configs. `{compose_line(session, 'down', '--volumes')}` deletes that, and the volumes"
         )
+
+
+def _secrets_and_configs(session: Session, deployed: Deployed) -> list[str]:
+    present, own_record = Present.of(session.engine, deployed.namespace), config_name(deployed.namespace.name)
+    secrets = [f"secret {name}" for name in map(name_of, present.secrets)]
+    return secrets + [f"config {name}" for name in map(name_of, present.configs) if name != own_record]
 
 
 def _has_data(session: Session, stack: str) -> bool:

@@ -87,7 +87,8 @@ def remove_by_name(session: Session, name: str, *, force: bool) -> None:
     hosts = ", ".join(each["Node"] for each in volumes)
     if force and not on_node(volumes, session.node_id("self")):  # scripts clean up their own node so
         session.client.remove_volume(name, force=True)
-        print_warnings(f"the local volume {name} of {hosts} stays: --force removes it only with --node")
+        removals = " and ".join(f"`shoal volume rm --force --node {each['Node']} {name}`" for each in volumes)
+        print_warnings(f"the local volume {name} of {hosts} stays: remove it with {removals}")
     elif len(volumes) > 1:
         commands = " or ".join(f"`shoal volume rm --node {each['Node']} {name}`" for each in volumes)
         raise InvalidArgument(f"{hosts} each have a local volume {name}: choose one with {commands}")

@@ -121,7 +121,7 @@ class LocalVolumesAPI:
         if volumes and (only := volumes[0]).unreached:
             raise Conflict(
                 f"volume {name} is on {only.node} ({only.unreached}): wait for it, or import the volume on "
-                "another node with --node"
+                f"another node, such as this one: `shoal volume import {name} FILE --node self`"
             )
         return await self._named(name, volumes[0].node_id) if volumes else None
 

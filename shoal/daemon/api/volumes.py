@@ -99,9 +99,11 @@ class _Handlers:
         stack = request.query.get("stack")
         if self._local is None or there is None:
             if stack:
-                raise InvalidArgument(
-                    "only a local volume can be given to a stack: name its node with --node"
+                refusal = InvalidArgument(
+                    "only a local volume can be given to a stack: name its node with --node, such as this one"
                 )
+                refusal.overrides = ("--node=self",)
+                raise refusal
             return _answer(*await self._imported(request, Order("import", force=force)))
         change = LocalChange(name=request.match_info["name"], node_id=there.node_id, force=force)
         permit = await self._local.permit(change)

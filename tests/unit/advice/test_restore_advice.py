@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from cluster.api.restore import ClusterRequest
 from cluster.errors import Conflict, ShoalError
-from cluster.objects import Task
+from cluster.objects import DataClaim, Task
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import NodeState
 from cluster.volumes.backup import VolumeSource
@@ -23,7 +23,7 @@ from shoal.backup.restoring import restorer
 from shoal.backup.restoring.run import RECORD
 from shoal.daemon.api.restore import _Handlers
 from tests.support.advice import advised_command
-from tests.unit.advice.shop import DB, deployed, fill, refused, running, set_state
+from tests.unit.advice.shop import DB, add_node, deployed, fill, refused, running, set_state
 from tests.unit.api.proxy import Proxy
 from tests.unit.deployments.command_line import Ended, Shell
 from tests.unit.deployments.live import remove
@@ -142,6 +142,17 @@ async def test_a_node_that_is_down(shoal: Shell, backups: Backups, explained: bo
         await backups.follow(await backups.restore("volume shop_data"))
     assert backups.written == [("shop_data", "host2")]
     assert [task.node_id for task in shoal.live.view.all(Task) if task.running] == ["host2"]
+
+
+async def test_explain_says_whose_volume_to_restore(shoal: Shell, backups: Backups) -> None:
+    (claim,) = shoal.live.view.all(DataClaim)
+    await shoal.live.api.put(replace(claim, id="second", slot=2, node_id="host2", hostname="host2"))
+    await add_node(shoal, "host3")
+    backups.take("b2", DATA, replace(DATA, node="host2"))
+    await set_state(shoal, "host1", NodeState.DOWN)
+    advised = advised_command((await shoal("service explain shop_db")).out, "--from-node host1")
+    await backups.restore(advised.partition(" restore ")[2], 0)
+    assert backups.written == [("shop_data", "host3")]
 
 
 async def test_two_volumes_of_one_name(backups: Backups) -> None:

@@ -1,10 +1,12 @@
 """A service that was removed and comes back is judged against its predecessor, while that has left data."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
 from cluster.api.spec_json import spec_json
-from cluster.objects import Secret, Service
+from cluster.objects import Secret, Service, Stack
 from manager.removals.nodes import forget
 from shoal.backup.coverage import mounts_left_out
 from shoal.client import Client, Conflict
@@ -84,6 +86,7 @@ async def test_all_writers_stop_before_a_copy(shoal: Shell) -> None:
     refusal = await refused(shoal)
     stop, copy, *_ = advised_commands(refusal.err)
     assert stop.endswith("compose -p shop stop db tool")
+    assert "volume export shop_data --node host1 |" in copy
     assert copy.endswith("volume import shop_new --node host1 --stack shop")
     await shoal.follow(refusal, "stop")
     await fill(shoal, "host1", "shop_data", "shop_new")
@@ -169,3 +172,36 @@ async def test_a_replica_s_volume_has_one_writer_under_its_expanded_name(shoal: 
     assert "shop_db.d.2 beside service shop_db" in refusal.err
     await succeeds(shoal, f"{line}2 --label {refusal.err.split()[-1]} v1:1", f"{line}3 --name third v1:1")
     assert "shop_db.d.3 beside service third" in (await refused(shoal, "service scale -d shop_db=3")).err
+
+
+@pytest.mark.parametrize("word", ["--password=plain:hush", "--password=rotated", "--key=hush", ""])
+async def test_docker_brings_no_service_back_without_its_value(shoal: Shell, word: str) -> None:
+    await deployed(shoal, "db: {image: v1:1, command: 'serve --password=$PW'}", PW="hush")
+    await succeeds(shoal, "service rm shop_db")
+    spec = db()["Spec"]
+    words = spec["TaskTemplate"]["ContainerSpec"]["Args"] = ["serve", "--password=plain:"]
+    _, answer = await docker(shoal.live, spec)
+    assert "`export PW=VALUE`" in answer["message"]
+    assert "hush" not in answer["message"]
+    if word:
+        words[1] = word
+    else:
+        spec["Labels"] |= dict(re.findall(r"`(\S+): (\S+)`", answer["message"]))
+    assert (await docker(shoal.live, spec))[0] == 201
+
+
+async def test_the_bound_of_removed_specs(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    for name, expected in (("a", "a"), ("b", "ab"), ("c", "bc")):
+        spec = db(DATA | {"Source": f"shop_{name}"}, name=name, labels={"large": "x" * (120 << 10)})["Spec"]
+        assert (await docker(shoal.live, spec))[0] == 201
+        await fill(shoal, "host1", "shop_a", "shop_b", "shop_c")
+        await succeeds(shoal, f"service rm shop_{name}")
+        assert list(shoal.live.view.get(Stack, "shop").removed_specs) == [f"shop_{each}" for each in expected]
+
+
+async def test_down_without_a_record_names_what_it_deleted(shoal: Shell) -> None:
+    FILE.with_name("key").write_text("one")
+    write(*WITH_SECRET)
+    await succeeds(shoal, "stack deploy --resolve-image never compose.yml shop")
+    assert "were deleted: secret shop_key. " in (await shoal("compose -p shop down")).err

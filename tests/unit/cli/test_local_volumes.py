@@ -72,6 +72,8 @@ def test_force_alone_reaches_no_other_node(engine: FakeEngine, run: Run) -> None
     done = run("volume", "rm", "--force", "cache")
     assert (done.status, deleted(engine)) == (0, [("/volumes/cache", "")])
     assert "the local volume cache of host2 stays" in done.err
+    assert run(*done.err.split("`")[1].split()[1:]).status == 0
+    assert deleted(engine)[-1] == (f"{PATH}/cache", "host2")
 
 
 @pytest.mark.parametrize("command", ["export", "import", "rm"])

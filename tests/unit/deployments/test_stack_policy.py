@@ -2,16 +2,24 @@
 
 import re
 from pathlib import Path
+from typing import get_type_hints, is_typeddict
 
 import pytest
+from msgspec.inspect import StructType, UnionType, type_info
 
 from cluster.api.spec_json import spec_json
+from cluster.extensions.registry import OPTIONS
 from cluster.extensions.storage.data import GUARD, is_guarded
+from cluster.inputs import fields
+from cluster.inputs.gaps import TEXT_KEYS
 from cluster.objects import Service
+from cluster.spec import ServiceSpec
 from cluster.values.stack_label import ALLOW_EMPTY, DEFAULTS, STACK
 from cluster.volumes.empty_volumes import HEADER, REFUSE
 from cluster.volumes.image_volumes import MARK, anonymous_name
 from manager.stacks.records import is_safe
+from shoal.compose.sections.service_section import _REFUSED, IGNORED, SERVICE
+from shoal.compose.syntax.long_form import LongService
 from tests.unit.deployments.command_line import Shell
 from tests.unit.deployments.live import CI, PATH, Live
 from tests.unit.deployments.other_clients import DATA, advised_label, db, write
@@ -179,3 +187,58 @@ services:
     await shoal(line, **values)
     assert live.service("db").spec.task_template.container_spec.args[-1] == "--password=plain:hush"
     assert "changes its" not in (await shoal(line, **values)).err
+
+
+async def test_variables_that_choose_files_and_options_get_a_warning(shoal: Shell) -> None:
+    Path("compose.yml").write_text("""
+services:
+  db:
+    image: v1:1
+    env_file: ${STAGE:-dev}.env
+    restart: ${RESTART:-no}
+    privileged: ${ROOT:-false}
+    secrets: [key]
+secrets: {key: {file: dev.env, name: "key${KEY:-1}"}}
+""")
+    for stage in ("dev", "live"):
+        Path(f"{stage}.env").write_text(f"URL={stage}")
+    values = {"KEY": "2", "RESTART": "on-failure", "ROOT": "true", "STAGE": "live"}
+    await shoal.deploy(**values)
+    line = "stack deploy --wait --resolve-image never compose.yml shop"
+    assert "changes its" not in (await shoal(line, **values)).err
+    assert f"had values from {', '.join(values)}." in (await shoal(line)).err
+
+
+def dotted_keys(key: str, kind: object) -> list[str]:
+    if not is_typeddict(kind):
+        return [key]
+    parts = get_type_hints(kind).items()
+    return [each for name, inner in parts for each in dotted_keys(f"{key}.{name}", inner)]
+
+
+def is_mapped(key: str) -> bool:
+    path, kind = fields._path(key), type_info(ServiceSpec)
+    if path[:2] == ["labels", "shoal"]:
+        return any(f"{label}.".startswith(".".join([*path[1:], ""])) for label in OPTIONS)
+    while path and isinstance(kind, StructType):
+        name, *path = fields._step(path)
+        kind = next((each.type for each in kind.fields if each.name == name), None)
+        kind = kind.types[0] if isinstance(kind, UnionType) else kind
+    return kind is not None
+
+
+def test_each_key_of_a_stack_file_has_its_field() -> None:
+    kinds = get_type_hints(LongService)
+    accepted = {*SERVICE, "env_file", "volumes"} - IGNORED.keys() - _REFUSED.keys()
+    keys = [each for key in accepted for each in dotted_keys(key, kinds.get(key))]
+    keys += [f"x-shoal.{option.compose_key}" for option in OPTIONS.values()]
+    unmapped = {key for key in keys if not (f"{key}.".startswith(TEXT_KEYS) or is_mapped(key))}
+    # An env file is judged by the variables that it gives, and no spec has its profiles.
+    assert unmapped == {"env_file", "profiles"}
+
+
+async def test_a_deployment_learns_nothing_of_another_team_s_values(live: Live) -> None:
+    wanted = {"Services": [db()], "Inputs": {"InheritsFrom": "bank"}}
+    status, answer = await live.api("POST", PATH, wanted, **CI)
+    assert status == 403
+    assert "stack bank" in answer["message"]
