@@ -4,10 +4,12 @@ import sys
 
 from cluster import released
 from cluster.system import malloc
+from manager import gc_tuning
 
 if __name__ == "__main__":
     released.forget_names()
     malloc.return_freed_memory()
-    from manager.main import main
+    with gc_tuning.no_collections():
+        from manager.main import main
 
     sys.exit(main())

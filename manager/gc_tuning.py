@@ -40,7 +40,7 @@ class _Watch:
 
 @contextmanager
 def no_collections() -> Iterator[None]:
-    """Turn the garbage collector off while a large state is built, as collecting would triple the time.
+    """Turn the garbage collector off while a large state or a daemon's code is loaded: neither is garbage.
 
     Where collections are kept short, what was made is set aside at the end.
     """

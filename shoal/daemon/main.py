@@ -98,7 +98,8 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
             os.environ[name.upper()] = value
     malloc.return_freed_memory()
     open_files = _raise_open_files()
-    from shoal.daemon.daemon import Daemon  # after the flags, so that --help answers at once
+    with gc_tuning.no_collections():
+        from shoal.daemon.daemon import Daemon  # after the flags, so that --help answers at once
 
     gc_tuning.keep_collections_short()  # while one runs, nobody answers names
     try:
