@@ -8,7 +8,7 @@ import pytest
 from tests.support.cluster import Cluster, docker_cli, playground
 from tests.support.images import build_image
 from tests.support.registries import LOCKED, OPEN, push_web, start
-from tests.support.shapes import THREE_MANAGERS
+from tests.support.shapes import THREE_CALM_MANAGERS, THREE_MANAGERS
 from tests.support.shared_clusters import SharedClusters, shared_clusters
 from tests.support.story import earlier_steps
 
@@ -55,7 +55,7 @@ def session_cluster(shared_clusters: SharedClusters) -> Iterator[Cluster]:
     labels = ("--label", "tier=gold", "--web-page", "--image-port=7946")
     arguments = (*labels, *devices, METRICS)
     with shared_clusters.borrow(
-        **THREE_MANAGERS, daemon_args=arguments, insecure_registries=registries
+        **THREE_CALM_MANAGERS, daemon_args=arguments, insecure_registries=registries
     ) as cluster:
         yield cluster
 

@@ -24,7 +24,7 @@ SECRET = "correct-horse-battery-staple"
 @pytest.fixture(scope="module")
 def engines(archive: Path) -> Iterator[Cluster]:
     """Four plain engines. The tests with it are steps of a story."""
-    with playground(**shape(hosts=4, managers=0)) as cluster:
+    with playground(**shape(hosts=4, managers=0, calm=True)) as cluster:
         cluster.load(archive)
         yield cluster
 

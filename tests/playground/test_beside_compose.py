@@ -13,7 +13,7 @@ import subprocess
 import sys
 import tarfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
@@ -24,6 +24,8 @@ import pytest
 from shoal.commands.project.compose import OTHER_VERBS, VERBS, compose
 from tests.manual.blocks import ROOT
 from tests.support.cluster import Cluster
+from tests.support.shapes import ONE_HOST
+from tests.support.shared_clusters import SharedClusters
 from tests.support.shoal_command import shoal
 
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(600)]
@@ -244,10 +246,19 @@ class Side:
 
 
 @pytest.fixture
+def cluster(shared_clusters: SharedClusters) -> Iterator[Cluster]:
+    """One host, which is all that Compose knows."""
+    with shared_clusters.borrow(**ONE_HOST) as borrowed:
+        borrowed.mark()
+        yield borrowed
+        borrowed.clear()
+
+
+@pytest.fixture
 def sides(cluster: Cluster, tmp_path: Path) -> tuple[Side, Side]:
     if not COMPOSE.exists():
         pytest.skip("there is no docker-compose")
-    ours = (sys.executable, "-m", "shoal.cli.main", "compose")
+    ours = (sys.executable, "-m", "shoal", "compose")
     return Side(cluster, tmp_path / "theirs", str(COMPOSE)), Side(cluster, tmp_path / "ours", *ours)
 
 

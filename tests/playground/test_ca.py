@@ -27,7 +27,7 @@ URL = f"https://{REGISTRY_NAME}:{PORT}{PATH}"
 @pytest.fixture(scope="module")
 def nodes() -> Iterator[Cluster]:
     """Three managers and a worker. The tests with it are steps of a story."""
-    with playground(**shape(hosts=4, managers=3)) as cluster:
+    with playground(**shape(hosts=4, managers=3, calm=True)) as cluster:
         yield cluster
 
 

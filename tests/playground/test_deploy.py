@@ -35,7 +35,7 @@ def test_an_interrupted_deployment_goes_on_and_keeps_others_out(cluster: Cluster
     after = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}, "ports": ["8080:80"]}
     file = write(tmp_path / "one", migrate=migrate, web=after)
     host = cluster.playground.host("host2").docker_host
-    command = [sys.executable, "-m", "shoal.cli.main", "-H", host, "deploy", "-f", file, *OPTIONS]
+    command = [sys.executable, "-m", "shoal", "-H", host, "deploy", "-f", file, *OPTIONS]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as first:
         try:
             eventually("the migration exists", lambda: "app_migrate" in cluster.docker("service", "ls"))

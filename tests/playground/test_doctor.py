@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from tests.support.cluster import Cluster, eventually, playground
+from tests.support.shapes import shape
 
 pytestmark = pytest.mark.playground
 
@@ -18,7 +19,7 @@ DROP = "table ip fault {{ chain c {{ type filter hook input priority 10; {rule};
 @pytest.fixture(scope="module")
 def three(docker_command: None, archive: Path) -> Iterator[Cluster]:
     """Two managers and a worker, host3."""
-    with playground(managers=2) as cluster:
+    with playground(**shape(hosts=3, managers=2, calm=True)) as cluster:
         cluster.load(archive)
         yield cluster
 

@@ -212,7 +212,6 @@ def test_a_cut_off_or_frozen_holder_loses_it(cluster: Cluster) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.long
 def test_it_leaves_a_node_whose_proxy_hangs_or_whose_shoald_stops(cluster: Cluster) -> None:
     old = add(cluster)
     with frozen(cluster, old, "haproxy -"):
@@ -256,7 +255,6 @@ def test_an_ipv6_address_is_advertised_and_is_no_source(cluster: Cluster) -> Non
 
 
 @pytest.mark.long
-@pytest.mark.long
 def test_it_outlasts_the_only_manager_s_shoald(archive: Path) -> None:
     """Each wait lasts longer than the address's lifetime: the kernel counts the seconds."""
     with site(archive, 2, 1) as cluster:
@@ -275,7 +273,6 @@ def test_it_outlasts_the_only_manager_s_shoald(archive: Path) -> None:
             assert add(cluster) == holder
 
 
-@pytest.mark.long
 @pytest.mark.long
 def test_it_stays_through_changes_of_the_cluster_s_ingress(archive: Path, tmp_path: Path) -> None:
     changes = ("enable", "update --http-port 8000", "disable", "enable", "disable")

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.playground, pytest.mark.story("engines"), pytest.mark.
 @pytest.fixture(scope="module")
 def engines() -> Iterator[Cluster]:
     """Four plain engines, in no cluster. The tests with it are steps of a story."""
-    with playground(**shape(hosts=4, managers=0)) as cluster:
+    with playground(**shape(hosts=4, managers=0, calm=True)) as cluster:
         yield cluster
 
 

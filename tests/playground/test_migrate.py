@@ -46,7 +46,7 @@ def clusters(both: Cluster) -> Iterator[Cluster]:
 def migrate(clusters: Cluster, *words: str) -> "subprocess.CompletedProcess[str]":
     """`shoal migrate …` at the new cluster."""
     old, new = (clusters.playground.host(name).docker_host for name in ("host1", "host2"))
-    command = [sys.executable, "-m", "shoal.cli.main", "--host", new, "migrate", *words]
+    command = [sys.executable, "-m", "shoal", "--host", new, "migrate", *words]
     environment = {"SHOAL_MIGRATE_FROM": old, "HOME": "/nonexistent", "PATH": "/usr/bin:/bin"}
     return subprocess.run(command, capture_output=True, text=True, env=environment, timeout=300, check=False)
 

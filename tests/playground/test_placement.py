@@ -153,7 +153,7 @@ def test_why_a_task_waits_is_told_in_sentences(cluster: Cluster) -> None:
     unmet = "node.labels.disk==nvme is asked for, and its node.labels.disk is not set."
     assert task["Why"][1:] == [f"Node host{number}: {unmet}" for number in (1, 2, 3)]
     assert "shoal node update --label-add" in told["Advice"][0]
-    command = [sys.executable, "-m", "shoal.cli.main", "-H", cluster.playground.host("host1").docker_host]
+    command = [sys.executable, "-m", "shoal", "-H", cluster.playground.host("host1").docker_host]
     words = [*command, "service", "explain", "elsewhere"]
     said = subprocess.run(words, capture_output=True, text=True, check=True).stdout
     assert "Node host2: node.labels.disk==nvme is asked for" in " ".join(said.split())

@@ -29,7 +29,7 @@ def shoal(cluster: Cluster, host: str, *words: str) -> "subprocess.CompletedProc
     """Run the shoal command against a host."""
     docker_host = cluster.playground.host(host).docker_host
     environment = {**os.environ, "SHOAL_BACKUP_PASSPHRASE": PASSPHRASE}
-    command = [sys.executable, "-m", "shoal.cli.main", "--host", docker_host, *words]
+    command = [sys.executable, "-m", "shoal", "--host", docker_host, *words]
     return subprocess.run(command, capture_output=True, text=True, timeout=90, check=False, env=environment)
 
 

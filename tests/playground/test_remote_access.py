@@ -13,6 +13,7 @@ from tests.manual.blocks import block
 from tests.support import ssh
 from tests.support.cluster import eventually, playground
 from tests.support.laptop import Laptop
+from tests.support.shapes import shape
 
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(600), pytest.mark.story("laptop")]
 
@@ -22,7 +23,7 @@ def laptop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Laptop]:
     if ssh.server() is None:
         pytest.skip("there is no sshd to log in by: setup/tests unpacks one")
     folder = tmp_path_factory.mktemp("remote")
-    with playground(hosts=3, managers=0) as cluster:
+    with playground(**shape(hosts=3, managers=0, calm=True)) as cluster:
         shell = ssh.SecureShell(cluster.playground, folder)
         try:
             yield Laptop(cluster, folder, shell)

@@ -20,7 +20,7 @@ from tests.support.cluster import Cluster, Json, eventually, playground
 from tests.support.images import build_image
 from tests.support.registries import LOCKED, OPEN, PASSWORD, USER, push, start
 from tests.support.remains import build_cgroups
-from tests.support.shapes import THREE_MANAGERS
+from tests.support.shapes import THREE_CALM_MANAGERS
 from worker.images.oci.config import ImageConfig
 
 pytestmark = pytest.mark.playground
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.playground
 @pytest.fixture(scope="module")
 def cluster(docker_command: None, archive: Path) -> Iterator[Cluster]:
     """Cluster images can't be removed, so these tests keep off the cluster that other modules share."""
-    with playground(**THREE_MANAGERS, insecure_registries=(OPEN, LOCKED)) as own:
+    with playground(**THREE_CALM_MANAGERS, insecure_registries=(OPEN, LOCKED)) as own:
         own.load(archive)
         start(own.playground)
         yield own

@@ -9,6 +9,7 @@ import gc
 import importlib
 import runpy
 import sys
+from functools import partial
 from pathlib import Path
 
 from cluster import children
@@ -28,13 +29,20 @@ RESTART_SECONDS = 25
 a restart can take more than the product's 10 s, and tasks would be replaced for that reason alone."""
 QUICK_DAEMON = (sys.executable, "-P", __file__, str(Path(sys.executable).with_name("shoald")))
 """`shoal doctor` and some tests recognise the daemon by the last word."""
+_CALM = "-Xshoal_calm_raft"
+CALM_DAEMON = (sys.executable, _CALM, *QUICK_DAEMON[1:])
+"""Its managers use Raft's three times slower timing: heartbeats are most of what an idle cluster costs."""
 
 _usual_command = children.python
 
 
 def _command(module: str, *arguments: str) -> tuple[str, ...]:
-    usual = _usual_command(module, *arguments)
-    return tuple(__file__ if module == "manager" and word == children.__file__ else word for word in usual)
+    command = list(_usual_command(module, *arguments))
+    if module == "manager":
+        command[command.index(children.__file__)] = __file__
+        if _CALM in sys.orig_argv:
+            command.insert(1, _CALM)
+    return tuple(command)
 
 
 def _run_manager() -> None:
@@ -44,6 +52,10 @@ def _run_manager() -> None:
         setattr(module, timer, getattr(module, timer) // FACTOR)
     liveness = importlib.import_module("manager.dispatcher.liveness")
     liveness.RESTART = RESTART_SECONDS * liveness.SECOND
+    if _CALM in sys.orig_argv:
+        timing = importlib.import_module("manager.raft.timing").RaftTiming.wan()
+        manager = importlib.import_module("manager.manager")
+        manager.Environment = partial(manager.Environment, timing=timing)
     runpy.run_path(children.__file__, run_name="__main__")
 
 

@@ -4,12 +4,15 @@ A manager is the costliest part of a host. Take three only where Raft, a lost le
 follower is the subject. `shared_clusters.borrow()` takes the same shapes, for modules that leave no trace.
 """
 
-from tests.support.quick_timers import QUICK_DAEMON
+from tests.support.quick_timers import CALM_DAEMON, QUICK_DAEMON
 
 
-def shape(*, hosts: int, managers: int) -> dict[str, object]:
-    """Return a playground's settings. The first hosts are the managers; without any, there is no cluster."""
-    return {"hosts": hosts, "managers": managers, "daemon": QUICK_DAEMON}
+def shape(*, hosts: int, managers: int, calm: bool = False) -> dict[str, object]:
+    """Return a playground's settings. The first hosts are the managers; without any, there is no cluster.
+
+    `calm` managers send fewer heartbeats, so they suit no test whose subject is a failover.
+    """
+    return {"hosts": hosts, "managers": managers, "daemon": CALM_DAEMON if calm else QUICK_DAEMON}
 
 
 ENGINE = shape(hosts=1, managers=0)
@@ -17,3 +20,4 @@ ONE_HOST = shape(hosts=1, managers=1)
 TWO_HOSTS = shape(hosts=2, managers=1)
 THREE_HOSTS = shape(hosts=3, managers=1)
 THREE_MANAGERS = shape(hosts=3, managers=3)
+THREE_CALM_MANAGERS = shape(hosts=3, managers=3, calm=True)

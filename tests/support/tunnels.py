@@ -19,7 +19,7 @@ def begun(
     cluster: Cluster, *words: str, host: str = "host2", token: str = "", **streams: Any
 ) -> Iterator["subprocess.Popen[bytes]"]:
     """Begin the shoal command, with pipes unless `streams` say otherwise; kill it at the end."""
-    command = [sys.executable, "-m", "shoal.cli.main", "-H", cluster.playground.host(host).docker_host]
+    command = [sys.executable, "-m", "shoal", "-H", cluster.playground.host(host).docker_host]
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE) | streams
     environment = {**os.environ, "DOCKER_CONFIG": "/nonexistent", "SHOAL_TOKEN": token}
     with subprocess.Popen([*command, *words], env=environment, **streams) as process:

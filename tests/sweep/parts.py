@@ -107,6 +107,7 @@ PARTS = (
         _tier_3(
             "tests",
             "host/backup/test_full_store.py",
+            "playground/test_image_backups.py",
             "playground/test_scheduled_backups.py",
             "playground/test_disk_space.py",
             "playground/test_failures.py",

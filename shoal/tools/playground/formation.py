@@ -155,7 +155,7 @@ def wait_answering(
                 raise ShoalError(
                     f"the daemon of {host.name} does not answer after {seconds:.0f} s; see {host.log}"
                 )
-            time.sleep(0.02)
+            time.sleep(_POLL_SECONDS)
 
 
 def last_line(host: Host) -> str:

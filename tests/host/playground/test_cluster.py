@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.host, pytest.mark.playground]
 
 def shoal(place: Playground, *words: str) -> str:
     """Run `shoal` against host1 and return its output."""
-    command = [sys.executable, "-m", "shoal.cli.main", "--host", place.host("host1").docker_host, *words]
+    command = [sys.executable, "-m", "shoal", "--host", place.host("host1").docker_host, *words]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout
