@@ -81,7 +81,10 @@ def differs_only_at(gaps: Iterable[Gap], old: str, new: str) -> bool:
 def shows_value(gaps: Sequence[Gap], old: str, new: str) -> bool:
     """Return whether a changed text still has a variable's former value, or a new one in its place."""
     former = _fillings(gaps, old)
-    if former and all(_spaced(value) in _spaced(new) for value in former):
+    # A neighbour may occur several times, so a filling around another one has the file's own text too.
+    spaced = set(map(_spaced, former))
+    values = [value for value in spaced if not any(other in value for other in spaced - {value})]
+    if values and all(value in _spaced(new) for value in values):
         return True
     return any(map(_WHOLE_VALUE.fullmatch, _fillings(gaps, new) - former))
 

@@ -32,6 +32,7 @@ def with_unset_kept(
     kept_values: Collection[str],
     *,
     runs: bool,
+    suspected: Sequence[_Loss] = (),
 ) -> tuple[ServiceSpec, list[str]]:
     """Return a spec from a file with the `former` fields that would lose a variable's value, and warnings.
 
@@ -41,13 +42,16 @@ def with_unset_kept(
         labels = {name: value for name, value in (spec.labels or {}).items() if name != ALLOW_UNSET_LABEL}
         spec = replace(spec, labels=labels)
     old, new = texts_of(former), texts_of(spec)
-    found = list(_lost_values(old, new, inputs, runs=runs))
+    found = [*suspected, *_lost_values(old, new, inputs, runs=runs)]
     found += _lost_settings(former, spec, inputs)
     found += _lost_lines(environment_of(former).keys() - environment_of(spec).keys(), inputs, kept_values)
     if not (losses := [each for each in found if each.variable not in allowed]):
         return spec, []
     keys, names = sorted({each.key for each in losses}), sorted({each.variable for each in losses})
-    advice = _advice(losses, allowed, "the empty or default value")
+    advice = (
+        f"{_remedy(losses)} and deploy again, or use `shoal deploy`. If you mean the value that was sent, "
+        f"write `{ALLOW_UNSET_LABEL}: {','.join([*allowed, *names])}` under the service's `deploy.labels`"
+    )
     reason = f"as this client seems to lack {', '.join(names)}. {advice}"
     for key in keys:
         if runs and not key.startswith(TEXT_KEYS):
@@ -75,18 +79,18 @@ def doubt_warnings(
     """
     if not (doubts := _doubts(spec, former, inputs, allowed)):
         return []
+    keys, names = sorted({each.key for each in doubts}), sorted({each.variable for each in doubts})
     return [
-        f"{_doubt_sentence(spec, doubts)}. This client does not report its variables: if one was not set, "
-        "export it and deploy again, or use `shoal deploy`"
+        f"service {spec.name} changes its {', '.join(keys)}, which had values from {', '.join(names)}. This "
+        "client does not report its variables: if one was not set, export it and deploy again, or use "
+        "`shoal deploy`"
     ]
 
 
-def refuse_doubts(
-    spec: ServiceSpec, former: ServiceSpec, inputs: Sequence[Input], allowed: Collection[str]
-) -> None:
-    """Raise InvalidArgument if a variable's former value is gone, and no new one is evident.
+def suspected_losses(spec: ServiceSpec, former: ServiceSpec, inputs: Sequence[Input]) -> list[_Loss]:
+    """Return the fields in which a variable's former value is gone, and no new one is evident.
 
-    This is for a client that would not show the `doubt_warnings`.
+    They count as losses for a client that would not show the `doubt_warnings`.
     """
     old, new = texts_of(former), texts_of(spec)
 
@@ -96,11 +100,7 @@ def refuse_doubts(
         before, after = old[doubt.key], new.get(doubt.key, "")
         return before != after and shows_value(doubt.gaps, before, after)
 
-    if losses := [each for each in _doubts(spec, former, inputs, allowed) if not has_value(each)]:
-        raise InvalidArgument(
-            f"{_doubt_sentence(spec, losses)} before its removal, and this client may lack them. "
-            f"{_advice(losses, allowed, 'the change')}"
-        )
+    return [each for each in _doubts(spec, former, inputs, ()) if not has_value(each)]
 
 
 def _doubts(
@@ -121,11 +121,6 @@ def _doubts(
         keys = [*had.feeds, *(from_env_files if "env_file" in had.feeds else ())]
         doubts += [_Loss(had.name, key, had.gaps.get(key, ())) for key in keys if loses_content(key)]
     return doubts
-
-
-def _doubt_sentence(spec: ServiceSpec, doubts: Sequence[_Loss]) -> str:
-    keys, names = sorted({each.key for each in doubts}), sorted({each.variable for each in doubts})
-    return f"service {spec.name} changes its {', '.join(keys)}, which had values from {', '.join(names)}"
 
 
 def _has_new_setting(spec: ServiceSpec, former: ServiceSpec, doubt: _Loss) -> bool:
@@ -176,14 +171,6 @@ def _lost_lines(gone: set[str], inputs: Sequence[Input], kept_values: Collection
             is_shared = any(each == CLUSTER or each.endswith(f"@{GIT}") for each in had.feeds[name])
             if name in kept_values or not is_shared:
                 yield _Loss(name, ENVIRONMENT + name, env_file=had.name)
-
-
-def _advice(losses: Sequence[_Loss], allowed: Collection[str], meant: str) -> str:
-    names = [*allowed, *sorted({each.variable for each in losses})]
-    return (
-        f"{_remedy(losses)} and deploy again, or use `shoal deploy`. If you mean {meant}, "
-        f"write `{ALLOW_UNSET_LABEL}: {','.join(names)}` under the service's `deploy.labels`"
-    )
 
 
 def _remedy(losses: Sequence[_Loss]) -> str:

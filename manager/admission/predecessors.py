@@ -5,11 +5,14 @@ from collections.abc import Iterable
 import msgspec
 from msgspec.structs import replace
 
-from cluster.objects import Service
+from cluster.inputs.specs import files_of, object_of
+from cluster.objects import Service, Stack
 from cluster.objects.deployment import StepState
 from cluster.spec import ContainerSpec, ServiceSpec
+from cluster.values.stack_label import STACK
 from manager.admission.data_nodes import DataNodes
 from manager.data.writers import stack_in
+from manager.stacks.inputs import payload_named
 from manager.stacks.records import is_safe, read_stack, write_stack
 from manager.store import Transaction, View
 from manager.store.tables import stack_of
@@ -27,6 +30,17 @@ def predecessor(view: View, spec: ServiceSpec) -> Service | None:
     if removed := read_stack(view, stack).removed_specs.get(spec.name):
         return _as_service(removed)
     return _last_released(view, stack, spec.name)
+
+
+def keepable_specs(view: View, stack: Stack) -> dict[str, ServiceSpec]:
+    """Return the last specs of a stack's removed services whose secrets and configs are all still there."""
+    removed = (name for name in stack.inputs if view.by_name(Service, name) is None)
+    services = (predecessor(view, ServiceSpec(name=name, labels={STACK: stack.id})) for name in removed)
+    return {
+        each.spec.name: each.spec
+        for each in services
+        if each and all(payload_named(view, object_of(file)) for file in files_of(each.spec).values())
+    }
 
 
 def remember_specs(tx: Transaction, name: str, services: Iterable[Service]) -> None:

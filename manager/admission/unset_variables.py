@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from cluster.inputs.unreported import doubt_warnings, given_up, refuse_doubts, with_unset_kept
+from cluster.inputs.unreported import doubt_warnings, given_up, suspected_losses, with_unset_kept
 from cluster.objects import Network, Service, Stack
 from cluster.objects.stacks.inputs import ServiceInputs
 from cluster.objects.stacks.stack import Defaults
@@ -34,17 +34,22 @@ def keep_unreported(
     returns = view.by_name(Service, former.name) is None
     if returns and all(had.unused for had in inputs):  # a deployment since the removal has marked them
         inputs = tuple(replace(had, unused=False) for had in inputs)
-    kept, warnings = with_unset_kept(spec, former, inputs, stack.variables, runs=old is not None)
-    if not inputs:
-        return kept, warnings
-    # The stack's policy will put these settings back, so their absence is no change.
-    completed, _ = with_project_settings(view, kept, former)
-    if not from_shoal:
-        completed, _ = with_options(completed, former)
-    new, before = _with_network_names(view, completed), _with_network_names(view, former)
-    if returns and not from_shoal:
-        refuse_doubts(new, before, inputs, given_up(spec))
-    return kept, warnings + doubt_warnings(new, before, inputs, given_up(spec))
+    before = _with_network_names(view, former)
+
+    def comparable(sent: ServiceSpec) -> ServiceSpec:
+        """The stack's policy will put some settings back, so their absence is no change."""
+        completed, _ = with_project_settings(view, sent, former)
+        if not from_shoal:
+            completed, _ = with_options(completed, former)
+        return _with_network_names(view, completed)
+
+    suspected = suspected_losses(comparable(spec), before, inputs) if returns and not from_shoal else []
+    kept, warnings = with_unset_kept(
+        spec, former, inputs, stack.variables, runs=old is not None, suspected=suspected
+    )
+    if inputs:
+        warnings += doubt_warnings(comparable(kept), before, inputs, given_up(spec))
+    return kept, warnings
 
 
 def _with_network_names(view: View, spec: ServiceSpec) -> ServiceSpec:

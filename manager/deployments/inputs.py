@@ -13,13 +13,14 @@ from cluster.inputs.stale import Returning, returning_keys
 from cluster.objects.deployment import DeploymentStep, StepKind, StepState
 from cluster.rbac import caller_in
 from cluster.spec import ServiceSpec
+from manager.admission.predecessors import keepable_specs
 from manager.admission.unset_variables import keep_unreported
 from manager.deployments.judging.survey import final_standing
 from manager.deployments.kinds.payloads import brings_content_back
 from manager.deployments.releases import services_of
 from manager.deployments.report import step_report
 from manager.deployments.submission import Planned
-from manager.stacks.inputs import has_object, keepable_specs, records_after
+from manager.stacks.inputs import has_object, records_after
 from manager.stacks.records import read_stack
 from manager.stacks.secret_values import secret_names, unmarked
 from manager.store import View

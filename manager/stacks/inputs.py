@@ -8,12 +8,11 @@ from msgspec.structs import replace
 from cluster.inputs.dropping import path_in_checkout
 from cluster.inputs.history import History, Records, is_untracked
 from cluster.inputs.rule import without_bytecode
-from cluster.inputs.specs import container_of, environment_of, files_of, object_of, with_container
+from cluster.inputs.specs import container_of, environment_of, with_container
 from cluster.objects import Config, Secret, Service, Stack
 from cluster.objects.stacks.inputs import Input, InputKind
 from cluster.spec import ServiceSpec
 from cluster.values.stack_label import STACK
-from manager.admission.predecessors import predecessor
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction, View
 
@@ -48,24 +47,14 @@ def _untracked_in(had: Input) -> list[str]:
 
 def has_object(view: View, stack: str, target: str) -> bool:
     """Return whether a stack has `secret:NAME` or `config:NAME`."""
-    stored = _named(view, target)
+    stored = payload_named(view, target)
     return stored is not None and (stored.spec.labels or {}).get(STACK) == stack
 
 
-def _named(view: View, target: str) -> Secret | Config | None:
+def payload_named(view: View, target: str) -> Secret | Config | None:
+    """Return the object that `secret:NAME` or `config:NAME` means."""
     kind, _, name = target.partition(":")
     return view.by_name(Secret, name) if kind == "secret" else view.by_name(Config, name)
-
-
-def keepable_specs(view: View, stack: Stack) -> dict[str, ServiceSpec]:
-    """Return the last specs of a stack's removed services whose secrets and configs are all still there."""
-    removed = (name for name in stack.inputs if view.by_name(Service, name) is None)
-    services = (predecessor(view, ServiceSpec(name=name, labels={STACK: stack.id})) for name in removed)
-    return {
-        each.spec.name: each.spec
-        for each in services
-        if each and all(_named(view, object_of(file)) for file in files_of(each.spec).values())
-    }
 
 
 def outline(spec: ServiceSpec) -> ServiceSpec:

@@ -11,13 +11,14 @@ from cluster.api.stacks.checkout import Question, Verdict
 from cluster.api.stacks.stored import StoredStack
 from cluster.objects import Stack
 from cluster.rbac import UserRole
+from manager.admission.predecessors import keepable_specs
 from manager.api.answer import answer
 from manager.api.caller import caller
 from manager.api.pacing import computed
 from manager.api.reads import read
 from manager.api.workloads.deployments import stack_in
 from manager.stacks import ownership
-from manager.stacks.inputs import keepable_specs, outline, shown_inputs, untracked_inputs
+from manager.stacks.inputs import outline, shown_inputs, untracked_inputs
 from manager.stacks.records import all_stacks, read_stack
 
 
