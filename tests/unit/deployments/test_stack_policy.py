@@ -242,3 +242,18 @@ async def test_a_deployment_learns_nothing_of_another_team_s_values(live: Live) 
     status, answer = await live.api("POST", PATH, wanted, **CI)
     assert status == 403
     assert "stack bank" in answer["message"]
+
+
+@pytest.mark.parametrize("kind", ["secrets", "configs"])
+async def test_other_content_from_an_unset_variable_in_a_path_is_named(shoal: Shell, kind: str) -> None:
+    Path("compose.yml").write_text(f"""
+services:
+  db: {{image: "v1:1", {kind}: [key]}}
+{kind}: {{key: {{file: "${{STAGE:-dev}}.key"}}}}
+""")
+    for stage in ("dev", "live"):
+        Path(f"{stage}.key").write_text(stage)
+    await shoal.deploy(STAGE="live")
+    line = "stack deploy --wait --resolve-image never compose.yml shop"
+    assert "version 2" not in (await shoal(line, STAGE="live")).out
+    assert "shop_key: version 2, for shop_db" in (await shoal(line)).out
