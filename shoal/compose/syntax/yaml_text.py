@@ -7,6 +7,9 @@ from collections.abc import Iterator, Mapping
 
 import yaml
 
+from cluster.errors import InvalidArgument
+
+_LOADER = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 _PLAIN = re.compile(r"[a-z_/](?:[\w/.@+=~()-]|:(?=[\w/])| (?=[\w/]))*", re.ASCII | re.IGNORECASE)
 _NO_TEXTS = frozenset(["y", "n", "yes", "no", "on", "off", "true", "false", "null"])
 
@@ -14,6 +17,34 @@ _NO_TEXTS = frozenset(["y", "n", "yes", "no", "on", "off", "true", "false", "nul
 def yaml_text(value: Mapping[str, object]) -> str:
     """Return a YAML document with the mapping, its keys in order."""
     return "".join(_lines(value, ""))
+
+
+def with_first_key(text: str, key: str, value: str) -> str:
+    """Return a document with a new first key, and all else as it was written. Raises InvalidArgument."""
+    line_end = found[0] if (found := re.search(r"\r\n?|\n", text)) else "\n"
+    quoted = json.dumps(value)  # it may be 2024 or true
+    root = next((event for event in _events(text) if isinstance(event, yaml.MappingStartEvent)), None)
+    if root is None or root.end_mark is None:
+        position, addition = 0, f"{key}: {quoted}{line_end}"
+    elif root.flow_style:
+        position, addition = root.end_mark.index, f'"{key}": {quoted}, '
+    else:
+        position, addition = root.end_mark.index, f"{key}: {quoted}{line_end}{' ' * root.end_mark.column}"
+    changed = text[:position] + addition + text[position:]
+    if _words(changed) != [key, value, *_words(text)]:
+        raise InvalidArgument("that would change what else the file says")
+    return changed
+
+
+def _events(text: str) -> Iterator[yaml.Event]:
+    try:
+        yield from yaml.parse(text, _LOADER)
+    except yaml.YAMLError as error:
+        raise InvalidArgument(str(error)) from error
+
+
+def _words(text: str) -> list[str]:
+    return [event.value for event in _events(text) if isinstance(event, yaml.ScalarEvent) and event.value]
 
 
 def _lines(value: Mapping[str, object] | list[object], indent: str) -> Iterator[str]:

@@ -1,17 +1,12 @@
 """A project's name is added to its Compose file. Every other byte of the file stays as it is."""
 
-import json
-import re
 from collections.abc import Callable
 from pathlib import Path
-
-import yaml
 
 from cluster.errors import Conflict, InvalidArgument
 from cluster.values import text_file
 from shoal.compose.project.discovery import OVERRIDES, PROJECT_NAME, Discovered, is_dockerfile, project_name
-
-_LOADER = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
+from shoal.compose.syntax.yaml_text import with_first_key
 
 
 def file_for_name(discovered: Discovered) -> Path:
@@ -42,7 +37,7 @@ def write_name(discovered: Discovered, name: str, read_back: Callable[[], str]) 
             else:
                 _overwrite(path, before)
             raise
-    except (OSError, InvalidArgument, yaml.YAMLError) as error:
+    except (OSError, InvalidArgument) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise Conflict(
             f"the name {name} can't be written into {path}: {reason}. Nothing was changed. Set "
@@ -51,29 +46,11 @@ def write_name(discovered: Discovered, name: str, read_back: Callable[[], str]) 
 
 
 def with_name(content: bytes, name: str) -> bytes:
-    """Return a Compose file with `name` as its first key. Raises InvalidArgument, YAMLError."""
+    """Return a Compose file with `name` as its first key. Raises InvalidArgument."""
     text_file.decode(content, "the file")  # this refuses what is no text
     mark, encoding = text_file.encoding_of(content)
     text = content[len(mark) :].decode(encoding)
-    line_end = found[0] if (found := re.search(r"\r\n?|\n", text)) else "\n"
-    quoted = json.dumps(name)  # a folder may be called 2024 or true
-    events = yaml.parse(text, _LOADER)
-    root = next((event for event in events if isinstance(event, yaml.MappingStartEvent)), None)
-    if root is None or root.end_mark is None:
-        position, addition = 0, f"name: {quoted}{line_end}"
-    elif root.flow_style:
-        position, addition = root.end_mark.index, f'"name": {quoted}, '
-    else:
-        position, addition = root.end_mark.index, f"name: {quoted}{line_end}{' ' * root.end_mark.column}"
-    named = text[:position] + addition + text[position:]
-    if _words(named) != ["name", name, *_words(text)]:
-        raise InvalidArgument("that would change what else the file says")
-    return mark + named.encode(encoding)
-
-
-def _words(text: str) -> list[str]:
-    events = yaml.parse(text, _LOADER)
-    return [event.value for event in events if isinstance(event, yaml.ScalarEvent) and event.value]
+    return mark + with_first_key(text, "name", name).encode(encoding)
 
 
 def _is_within(path: Path, folder: Path) -> bool:
