@@ -30,8 +30,6 @@ from tests.suite.processor import idle_seconds
 from tests.suite.tiers import Group, Kind, Tiers
 from tests.support.leftovers import Leftovers
 
-BESIDE = 5
-"""The niceness of a command beside a stage: it yields, but does not stand still as its timeouts run."""
 FAILED = 1  # pytest's exit statuses
 NO_TESTS = 5
 SLOWEST = 10
@@ -45,7 +43,7 @@ class Stage(NamedTuple):
     groups: tuple[Group, ...]
     options: tuple[str, ...] = ()
     niceness: int = 0
-    """With BESIDE or IDLE it starts with the stage before it. Only tests in virtual time can bear IDLE."""
+    """With IDLE it starts with the stage before it. Only work without real timeouts can bear that."""
     command: tuple[str, ...] = ()
     """To run in place of pytest."""
 
@@ -113,13 +111,17 @@ CHOICES = ("SHOAL_MACHINES_DEBIAN", "SHOAL_TEST_FAST_PATH", "SEED", "FAULTS", "M
 
 
 def plan(wanted: Sequence[int], possible: set[Group], beside: str = "") -> list[Stage]:
-    """Return the stages of some tiers that may have tests; `beside` is a command to run beside the first."""
+    """Return the stages of some tiers that may have tests; `beside` is a command to run in idle time."""
     stages = []
     for stage in STAGES:
         if chosen := tuple(group for group in stage.groups if group.tier in wanted and group in possible):
             stages.append(stage._replace(groups=chosen))
     if beside:
-        stages.insert(1, Stage(beside, (), niceness=BESIDE, command=tuple(shlex.split(beside))))
+        # The last stage of parallel modules has the most idle time.
+        after = [number for number, stage in enumerate(stages, 1) if stage.real and "-n" in stage.options]
+        stages.insert(
+            max(after, default=1), Stage(beside, (), niceness=IDLE, command=tuple(shlex.split(beside)))
+        )
     return stages
 
 
@@ -229,7 +231,7 @@ def main() -> int:
     parser.add_argument(
         "--tier", type=int, choices=(1, 2, 3), action="append", help="default: 1 and 2, as in CI"
     )
-    parser.add_argument("--beside", default="", metavar="COMMAND", help="to run beside the pure tests")
+    parser.add_argument("--beside", default="", metavar="COMMAND", help="to run in the idle processor time")
     parser.add_argument("--record-durations", action="store_true", help="renew tests/durations.txt")
     options, more = parser.parse_known_args()
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # several processes import each test: it is compiled once

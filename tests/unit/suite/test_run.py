@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.run import BESIDE, Result, Stage, run
+from tests.run import Result, Stage, run
 from tests.suite import durations, lists
 from tests.suite.background import IDLE, in_background
 from tests.suite.durations import Duration
@@ -94,7 +94,7 @@ def test_an_idle_command_yields_to_others_and_keeps_its_status_and_output(capfd)
 def test_a_stage_runs_beside_the_one_before_it_and_keeps_its_status() -> None:
     os.mkfifo("both")
     first = Stage("reads", (), command=("grep", "-q", "here", "both"))
-    second = Stage("writes", (), niceness=BESIDE, command=("sh", "-c", "echo here >both; exit 3"))
+    second = Stage("writes", (), niceness=1, command=("sh", "-c", "echo here >both; exit 3"))
     assert run([first, second], (), [], []) == [Result(0), Result(3, ("sh -c 'echo here >both; exit 3'",))]
 
 
