@@ -1,9 +1,29 @@
 """A data claim says which node has a local volume or bound folder of a service's slot."""
 
+from collections.abc import Iterable
 from typing import ClassVar
 
-from cluster.objects.base import StoreObject
+from cluster.objects.base import Record, StoreObject
 from cluster.objects.service import Served
+
+
+class DataMark(Record, frozen=True):
+    """Each copy of guarded data carries a mark, which says what data it is and how recent."""
+
+    identity: str = ""
+    """All copies of the same data share this id."""
+    generation: int = 0
+    """The time (ns) at which this copy became the live one. It is above that of every earlier copy."""
+    used_at: int = 0
+    """The time (ns) at which the managers created the last task that could write to this copy."""
+
+
+def next_generation(known: Iterable[DataMark], now: int) -> int:
+    """Return the generation for a copy that takes the place of the `known` ones.
+
+    The clock counts too, as managers that were restored from a backup have forgotten the later generations.
+    """
+    return max([now, *(max(mark.generation, mark.used_at) + 1 for mark in known)])
 
 
 class DataClaim(StoreObject, frozen=True):
@@ -33,6 +53,8 @@ class DataClaim(StoreObject, frozen=True):
     served: Served | None = None
     served_by: str = ""
     """The last task listened there, with this image. A service that is created on the data succeeds it."""
+    mark: DataMark | None = None
+    """The newest known copy has this mark. Claims of 0.3.0 and earlier have none."""
 
     @property
     def is_folder(self) -> bool:

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
+from cluster.objects.data_claim import DataMark
 from cluster.objects.ingress import NodeIngress
 from cluster.released.structs import Adaptable
 from cluster.spec import NodeSpec, Platform, Resources
@@ -138,6 +139,8 @@ class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     """The node's machine stops: the node stops its containers, and starts none."""
     volumes_closed: bool = False
     """The node is stopping, and nothing writes to its replicated volumes any more."""
+    data_marks: dict[str, DataMark] | None = None
+    """The marks on the node's data, by volume name or bound path; None: its version of Shoal keeps none."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """Return the node's CSI driver of that name, or None."""

@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from cluster import earlier_messages
 from cluster.objects.base import Record, StoreObject
+from cluster.objects.data_claim import DataMark
 from cluster.objects.node import Node
 from cluster.objects.service import Endpoint, Served
 from cluster.released.structs import Adaptable
@@ -191,6 +192,8 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
     relieves: str = ""  # that task stops once this one is prepared (manager.orchestrator.successors.relief)
     host_name: str = ""  # its container has this name if it has data (manager.data.host_names)
     expectation: Expectation | None = None
+    data_marks: dict[str, DataMark] = {}
+    """By source: the mark that its `claimed_data` must have, and that its other local data gets."""
 
     @property
     def lacks_data(self) -> bool:
