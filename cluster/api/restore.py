@@ -1,5 +1,7 @@
 """Bodies of the routes that restore. Those under /shoal/backup/restore refuse blank values."""
 
+from enum import StrEnum
+
 import msgspec
 
 from cluster.api.backup import StoreRequest
@@ -72,3 +74,26 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True, rename=engine_na
     """This is the backup's passphrase, or the unlock key."""
     force: bool = False
     """With this, the node leaves the cluster that it is in."""
+
+
+class MigrationState(StrEnum):
+    """A job whose work a restore undoes is in one of these states."""
+
+    DUE = "due"
+    """It runs when its data is back."""
+    LEFT = "left"
+    """It is left to the next deployment."""
+    WAITING = "waiting"
+    RUNNING = "running"
+    DONE = "done"
+    FAILED = "failed"
+    SKIPPED = "skipped"
+    """It has failed, and the services that wait for it can do without."""
+
+
+class MigrationReport(msgspec.Struct, frozen=True):
+    """`reason` says why the job is left, what it waits for, or why it has failed."""
+
+    name: str
+    state: MigrationState
+    reason: str = ""

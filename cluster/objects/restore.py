@@ -46,6 +46,8 @@ class RestoreStep(Record, frozen=True):
     """The node with this hostname gets a volume that has left `host` since the backup."""
     host_names: dict[str, str] = {}
     """The services' replicas had these host names when the backup was made (manager.data.host_names)."""
+    as_of: int = 0
+    """A volume or dump has the work of the jobs that had completed by this time (ns)."""
 
 
 class Restore(Record, frozen=True):

@@ -64,6 +64,8 @@ class JobStatus(Record, frozen=True):
     # The job had these problems when it was last written; manager.orchestrator.jobs.job_outcome has today's.
     failure: JobProblem | None = None
     missed: JobProblem | None = None
+    undone_by: str = ""  # data from this backup has replaced the data on which this run worked
+    after_restore: bool = False  # a restore has begun this run, as it had undone the one before
 
 
 class GoodVersion(Record, frozen=True):

@@ -27,7 +27,7 @@ from manager.deployments.context import Context
 from manager.deployments.local_volumes import with_volume_marks
 from manager.deployments.members import Member, runs_once
 from manager.deployments.releases import needs_of
-from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.jobs.job import is_job, is_undone
 from manager.orchestrator.jobs.job_outcome import silent_hosts
 from manager.orchestrator.readiness import CRASH, readiness
 from manager.orchestrator.snapshot import update_paused
@@ -232,6 +232,7 @@ def _restarted(
     again = (
         again
         or member.wanted.recreate
+        or (is_undone(old) and runs_once(spec))
         or bool(unseen)
         or restarts.follows_run(view, old, member.dependencies)
     )

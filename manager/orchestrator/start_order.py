@@ -21,7 +21,7 @@ from cluster.spec import ServiceSpec
 from cluster.states import TaskState
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
-from manager.orchestrator.jobs.job import of_iteration
+from manager.orchestrator.jobs.job import is_repeated, of_iteration
 from manager.orchestrator.readiness import readiness
 from manager.orchestrator.replicated import is_replicated, replicas
 from manager.orchestrator.snapshot import held, iteration
@@ -160,10 +160,15 @@ def decide(view: View, service: Service) -> Plan:
 
 
 def _returning(view: View, service: Service) -> Iterator[str]:
-    """Yield the dependencies that have stopped together with the service, and are not back yet."""
+    """Yield the dependencies that have stopped together with the service, and are not back yet, and the
+    migrations that a restore runs again."""
     for dependency in depends_on(service.spec.labels):
         other = view.by_name(Service, whole_name(service.spec, dependency.name))
-        if other is None or other.stopped or dependency.condition == COMPLETED:
+        if other is None or other.stopped:
+            continue
+        if dependency.condition == COMPLETED:
+            if is_repeated(other) and not any(standing(view, other, COMPLETED)):  # neither met nor failed
+                yield f"{other.spec.name} {_VERBS[COMPLETED]}"
             continue
         both_started = service.started_version and other.started_version
         together = both_started or (service.updates_at_once and other.updates_at_once)

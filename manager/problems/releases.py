@@ -14,12 +14,14 @@ from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed,
 from manager.deployments.judging.routes import suspects
 from manager.deployments.judging.way_out import rollback_risk, way_out
 from manager.deployments.kinds.services import interference
+from manager.deployments.members import runs_once
 from manager.deployments.releases import history, in_force, last_good, newest
 from manager.deployments.report import serving
 from manager.explain.formatting import many
-from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.jobs.job import is_job, is_undone
 from manager.orchestrator.snapshot import group
 from manager.orchestrator.updates.request_errors import mostly_fail
+from manager.problems.backups import restore_goes_on
 from manager.problems.services import SETBACK_SHOWN, of_service, service_kind, tasks_key
 from manager.problems.snapshot import Detector, Snapshot
 from manager.problems.standing import Standing
@@ -60,6 +62,15 @@ ANSWERS_ERRORS = service_kind(
     hold=30 * SECOND,
     explained=False,
 )
+JOB_UNDONE = service_kind(
+    "job-undone",
+    level=Level.WARNING,
+    meaning="A restore has brought back data from before a job's last run, and has not run the job again.",
+    cure="Deploy the stack, which runs the job.",
+    ended="Job {subject} no longer waits to run on restored data.",
+    hold=0,
+    explained=False,
+)
 _LATEST_REQUESTS, _MIN_ERRORS = 20, 5
 
 
@@ -76,6 +87,19 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
     for standing in snapshot.standings:
         if standing.service.id in snapshot.observed.answers and (problem := _of_answers(snapshot, standing)):
             yield problem
+        service = standing.service
+        if is_undone(service) and runs_once(service.spec) and not restore_goes_on(view, snapshot.now):
+            yield _of_undone_job(service)
+
+
+def _of_undone_job(job: Service) -> Problem:
+    name = job.spec.name
+    text = f"Job {name} has not run on the data that was restored."
+    advice = (
+        f"The next `shoal deploy` of stack {stack_of(job)} runs it. If the files no longer have it, remove "
+        f"it with `shoal service rm {name}`."
+    )
+    return of_service(job, JOB_UNDONE, "undone", text, advice)
 
 
 def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
@@ -205,7 +229,7 @@ def _is_left_down(view: View, step: DeploymentStep, service: Service, now: int) 
 
 
 def _outcome(snapshot: Snapshot, told: Told) -> str:
-    if told.kind == ANSWERS_ERRORS.name:
+    if told.kind in (ANSWERS_ERRORS.name, JOB_UNDONE.name):
         return ""
     if all(stack_of(each.service) != told.stack for each in snapshot.standings):
         return f"Stack {told.stack} was removed."
@@ -215,4 +239,4 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
     return ""
 
 
-DETECTOR = Detector((CRASHES, LEFT_DOWN, UNDONE, ANSWERS_ERRORS), _detect, _outcome)
+DETECTOR = Detector((CRASHES, LEFT_DOWN, UNDONE, ANSWERS_ERRORS, JOB_UNDONE), _detect, _outcome)

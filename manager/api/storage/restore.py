@@ -12,13 +12,14 @@ from cluster.api.request import body
 from cluster.errors import Conflict
 from cluster.objects import Task
 from cluster.objects.formats import BACKUPS, DATA_GUARD
-from cluster.objects.restore import Restore
+from cluster.objects.restore import Restore, RestoreStep
 from cluster.rbac import UserRole
 from manager.api.access import ACCESS, cluster_of
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.backup import holds
 from manager.backup.schedule import before_restore
+from manager.deployments.restored import migrations
 from manager.store import Transaction, View
 from manager.store.format import allows, check_allows
 
@@ -30,6 +31,19 @@ class Change(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     expected: str
     restore: Restore | None = None
+
+
+class Steps(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """These steps of a restore are planned, or done."""
+
+    steps: tuple[RestoreStep, ...] = ()
+
+
+async def list_migrations(request: web.Request) -> web.Response:
+    """Answer with the jobs whose work these steps undo."""
+    caller(request).require(UserRole.ADMIN)
+    asked, view = await body(request, Steps), await request.app[ACCESS].confirmed()
+    return answer(list(migrations.reports(view, asked.steps)))
 
 
 async def show(request: web.Request) -> web.Response:
@@ -49,6 +63,8 @@ async def change(request: web.Request) -> web.Response:
     if before is not None:
         for name in sorted(before.held - held):
             await _write_tasks(request, partial(holds.directed, name=name, restore=after or before))
+        if after is not None:
+            await _repeat_migrations(request, before, after)
 
     def write(tx: Transaction) -> None:
         check_allows(tx, BACKUPS)
@@ -69,6 +85,18 @@ async def change(request: web.Request) -> web.Response:
     for name in sorted(held):
         await _write_tasks(request, partial(holds.stopped, name=name, restore=after))
     return answer(holds.still_running(access.store.view(), after))
+
+
+async def _repeat_migrations(request: web.Request, before: Restore, after: Restore) -> None:
+    """This comes before the record lets the services go, so that none starts ahead of its migrations."""
+    access = request.app[ACCESS]
+    if not (taken := migrations.newly_done(before, after)):
+        return
+    for stack in migrations.stacks_of(access.store.view(), after.steps):
+        follow = partial(migrations.follow, stack=stack, taken=taken, restore=after, now=access.clock.now())
+        await writes(request).update_retrying(follow)
+    for name in sorted(before.held - after.held):
+        await _write_tasks(request, partial(migrations.held_back, name=name))
 
 
 def _present(view: View, run: str) -> Restore | None:

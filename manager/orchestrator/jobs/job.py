@@ -46,6 +46,16 @@ def next_execution(service: Service, now: int) -> JobStatus:
     return JobStatus(job_iteration=before.job_iteration + 1, last_execution=at)
 
 
+def is_undone(service: Service) -> bool:
+    """Return whether a restore has replaced a job's data with data from before its last run."""
+    return service.job_status is not None and bool(service.job_status.undone_by)
+
+
+def is_repeated(service: Service) -> bool:
+    """Return whether a restore has begun a job's present run."""
+    return service.job_status is not None and service.job_status.after_restore
+
+
 def never_ran(service: Service) -> bool:
     """Return whether a cron job waits for its first run. It does so even if its schedule can't be read any
     more, as on a leader that lacks the time zone."""

@@ -35,7 +35,9 @@ def dump_steps(backups: Sequence[Manifest], state: View, stack: str | None) -> I
             yield RestoreStep(kind=StepKind.EMPTY, name=part.service, backup=backup, services=(part.service,))
             waiting = {each.spec.name for each in services if part.stack and stack_of(each) == part.stack}
         others = tuple(sorted(waiting - loaders))
-        yield RestoreStep(kind=StepKind.DUMP, name=part.service, backup=backup, services=others)
+        yield RestoreStep(
+            kind=StepKind.DUMP, name=part.service, backup=backup, services=others, as_of=part.time
+        )
 
 
 def _dumps(backups: Sequence[Manifest]) -> Iterator[tuple[str, DumpPart]]:

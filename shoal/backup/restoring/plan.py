@@ -256,6 +256,7 @@ def _step(volume: _Volume, users: Sequence[str], state: View | None) -> RestoreS
         name=part.name,
         host=part.node,
         backup=volume.backup,
+        as_of=part.time,
         services=(*users,),
         claims=tuple(claim for claim, at in located if at.hostname == volume.host),
         host_names=names_of(state, {*users, *part.services}) if state is not None else {},

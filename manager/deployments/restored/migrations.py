@@ -1,0 +1,198 @@
+"""A restore undoes the work of the jobs that ran after its backup, and runs the migrations again. Pure.
+
+A job is marked when its data is replaced, and any new run ends the mark. So a job that the restore must not
+run stays marked: a problem names it, and the next deployment runs it.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from cluster.api.restore import MigrationReport, MigrationState
+from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
+from cluster.objects import Deployment, JobStatus, Service, Task
+from cluster.objects.deployment import DeploymentStatus
+from cluster.objects.restore import Restore, RestoreStep, StepKind
+from cluster.states import TaskState
+from cluster.volumes.task_data import data_of_spec
+from manager.deployments.members import runs_once
+from manager.deployments.releases import history, in_force
+from manager.orchestrator.jobs.job import is_job, is_repeated, is_undone, next_execution, of_iteration
+from manager.orchestrator.readiness import failure_text, readiness
+from manager.orchestrator.replicated import is_replicated, replicas
+from manager.orchestrator.snapshot import held
+from manager.store import Transaction, View
+from manager.store.service_keys import awaited_key
+from manager.store.tables import stack_of
+
+_GIVEN_UP = (
+    DeploymentStatus.FAILED,
+    DeploymentStatus.CANCELLED,
+    DeploymentStatus.ROLLING_BACK,
+    DeploymentStatus.ROLLED_BACK,
+)
+
+
+def stacks_of(view: View, steps: Sequence[RestoreStep]) -> list[str]:
+    """Return the stacks whose data these steps replace."""
+    services = (view.by_name(Service, name) for step in steps for name in _users(step))
+    return sorted({stack_of(each) for each in services if each is not None} - {""})
+
+
+def newly_done(before: Restore, after: Restore) -> list[RestoreStep]:
+    """Return the steps that were taken between two records of a restore."""
+    open_before = {(step.kind, step.name, step.host) for step in before.steps if not step.done}
+    return [step for step in after.steps if step.done and (step.kind, step.name, step.host) in open_before]
+
+
+def follow(tx: Transaction, stack: str, taken: Sequence[RestoreStep], restore: Restore, now: int) -> None:
+    """Mark the jobs that the steps just `taken` have undone, and run those whose data is all back.
+
+    The runs begin in one write, so the start order lets each wait for the new runs of its dependencies.
+    """
+    for job in _jobs(tx, stack):
+        if any(_undoes(tx, step, job) for step in taken):
+            status = replace(job.job_status or JobStatus(), undone_by=restore.backup)
+            tx.update(replace(job, job_status=status))
+    undone = filter(is_undone, _jobs(tx, stack))
+    due = [job for job in undone if _has_its_data(tx, job, restore) and not why_left(tx, job)]
+    for job in due:
+        tx.update(replace(job, job_status=replace(next_execution(job, now), after_restore=True)))
+        for server in _awaiting(tx, job):
+            if not is_job(server):
+                tx.update(replace(server, may_start=None))
+
+
+def held_back(view: View, name: str) -> Iterator[Task]:
+    """Yield the tasks of a service that have waited for its data, and now are to wait for a migration."""
+    service = view.by_name(Service, name)
+    if service is None or not held(service):
+        return
+    for task in view.tasks_of_service(service.id):
+        if task.status.state < TaskState.ASSIGNED and not (task.held or task.desired_state.stops):
+            yield replace(task, held=True)
+
+
+def reports(view: View, steps: Sequence[RestoreStep]) -> Iterator[MigrationReport]:
+    """Yield the jobs that these steps would undo, or have undone, each after those that it waits for."""
+    for stack in stacks_of(view, steps):
+        for job in _jobs(view, stack):
+            own = [step for step in steps if _works_on(view, job, step)]
+            coming = [step for step in own if not step.done]
+            if own and (is_undone(job) or any(_undoes(view, step, job) for step in coming)):
+                reason = why_left(view, job)
+                state = MigrationState.LEFT if reason else MigrationState.DUE
+                yield MigrationReport(job.spec.name, state, reason)
+            elif own and not coming and is_repeated(job):
+                yield _report_of_run(view, job)
+
+
+def _report_of_run(view: View, job: Service) -> MigrationReport:
+    name, run = job.spec.name, readiness(view, job, COMPLETED)
+    if run.met:
+        return MigrationReport(name, MigrationState.DONE)
+    if run.failed:
+        is_required = any(_awaiting(view, job, only_required=True))
+        state = MigrationState.FAILED if is_required else MigrationState.SKIPPED
+        return MigrationReport(name, state, failure_text(view, job, run))
+    is_at_work = any(task.running for task in view.tasks_of_service(job.id))
+    return MigrationReport(name, MigrationState.RUNNING if is_at_work else MigrationState.WAITING, run.text)
+
+
+def why_left(view: View, job: Service) -> str:
+    """Return why a restore does not run a job again, or "" if it does."""
+    if not any(_awaiting(view, job)):
+        return "no service waits for it"
+    for needed in _with_dependencies(view, job, only_required=True):
+        subject = "it" if needed is job else f"its dependency {needed.spec.name}"
+        if needed.stopped or (is_replicated(needed) and not replicas(needed)):
+            return f"{subject} is stopped"
+        if runs_once(needed.spec) and _is_taken_back(view, needed):
+            return f"{subject} is of a release that has failed or was taken back"
+    return ""
+
+
+def _is_taken_back(view: View, job: Service) -> bool:
+    """Return whether a job is newer than the services: a rollback leaves jobs as they are.
+
+    Its run may be the very damage that the restore is to repair.
+    """
+    releases = history(view, stack_of(job))
+    running = in_force(releases)
+    by_number = {each.number: each for each in releases}
+    while running is not None and running.restores in by_number:
+        running = by_number.pop(running.restores)
+    if running is None:
+        return False
+    if running.backup and all(step.object_id != job.id for step in view.steps_of(running.id)):
+        return True
+    writer = next((each for each in releases if _has_written(view, each, job)), None)
+    if writer is running:
+        return running.status in _GIVEN_UP
+    return writer is not None and writer.number > running.number
+
+
+def _has_written(view: View, release: Deployment, job: Service) -> bool:
+    return any(step.object_id == job.id and step.changed and step.since for step in view.steps_of(release.id))
+
+
+def _jobs(view: View, stack: str) -> list[Service]:
+    """Return a stack's jobs in start order: a job needs more services than any job that it waits for."""
+    jobs = (each for each in view.of_stack(Service, stack) if runs_once(each.spec))
+    return sorted(jobs, key=lambda job: (len(_with_dependencies(view, job)), job.spec.name))
+
+
+def _users(step: RestoreStep) -> tuple[str, ...]:
+    """Return the names of the services whose data a step replaces."""
+    if step.kind is StepKind.DUMP:
+        return (step.target or step.name,)
+    return step.services if step.kind is StepKind.VOLUME else ()
+
+
+def _works_on(view: View, job: Service, step: RestoreStep) -> bool:
+    """Return whether a job may write a step's data, itself or through a server.
+
+    A job that names neither a server nor data of its own may call any server of its stack.
+    """
+    reached = _with_dependencies(view, job)
+    if all(map(is_job, reached)) and not data_of_spec(job.id, job.spec):
+        return stack_of(job) in stacks_of(view, [step])
+    return any(each.spec.name in _users(step) for each in reached)
+
+
+def _undoes(view: View, step: RestoreStep, job: Service) -> bool:
+    """Return whether a step's data lacks the work of a job that counts as completed."""
+    if not _works_on(view, job, step) or not readiness(view, replace(job, stopped=False), COMPLETED).met:
+        return False
+    began = (job.job_status or JobStatus()).last_execution
+    ends = [task.status.timestamp for task in view.tasks_of_service(job.id) if of_iteration(job, task)]
+    return bool(step.target) or max([began, *ends]) >= step.as_of
+
+
+def _has_its_data(view: View, job: Service, restore: Restore) -> bool:
+    own = [step for step in restore.steps if _works_on(view, job, step)]
+    return bool(own) and all(step.done for step in own) and job.spec.name not in restore.held
+
+
+def _with_dependencies(view: View, job: Service, *, only_required: bool = False) -> list[Service]:
+    """Return a job, and then the services that it waits for, directly or through others."""
+    found, seen = [job], {job.id}
+    for dependent in found:  # the list grows
+        for dependency in depends_on(dependent.spec.labels):
+            other = view.by_name(Service, whole_name(dependent.spec, dependency.name))
+            if other is not None and other.id not in seen and (dependency.required or not only_required):
+                seen.add(other.id)
+                found.append(other)
+    return found
+
+
+def _awaiting(view: View, job: Service, *, only_required: bool = False) -> list[Service]:
+    """Return the services that wait for a job to complete."""
+    return [
+        other
+        for other in view.services_with(awaited_key(job.spec.name))
+        for dependency in depends_on(other.spec.labels)
+        if whole_name(other.spec, dependency.name) == job.spec.name
+        and dependency.condition == COMPLETED
+        and (dependency.required or not only_required)
+    ]
