@@ -91,11 +91,16 @@ class Expiry(_Message, frozen=True):
 class WantedRemoval(_Message, frozen=True, forbid_unknown_fields=True):
     """`Volumes` also deletes the stack's own volumes, releases, built images and archived logs, and with
     `Variables` its kept variables. Without `Volumes`, `KeepInputs` leaves the secrets and configs of a stack
-    that has inputs from outside Git and the cluster."""
+    that has inputs from outside Git and the cluster.
+
+    `OnlyVolumes` limits the deletion to these names, by node id. Replicated and cluster volumes are under
+    the empty id.
+    """
 
     volumes: bool = False
     variables: bool = False
     keep_inputs: bool | msgspec.UnsetType = msgspec.UNSET
+    only_volumes: dict[str, list[str]] | msgspec.UnsetType = msgspec.UNSET
 
 
 class RemovedObject(_Message, frozen=True):
@@ -112,7 +117,8 @@ class Removal(_Message, frozen=True):
     """A stack's removal has `Ended` once the stack can be deployed again. So many of its `Tasks` still stop.
 
     `Objects` are its volumes and what had to stay; in a dry run, the cluster's objects that would go.
-    `Nodes` have yet to delete their part, each for the reason given.
+    `Nodes` have yet to delete their part, each for the reason given. A dry run has `TakesOnlyVolumes`, except
+    from managers of 0.3.0, which refuse `OnlyVolumes`.
     """
 
     stack: str
@@ -120,6 +126,7 @@ class Removal(_Message, frozen=True):
     tasks: int = 0
     objects: list[RemovedObject] = []
     nodes: dict[str, str] = {}
+    takes_only_volumes: bool = False
 
 
 class WantedStack(Request, frozen=True, forbid_unknown_fields=True):

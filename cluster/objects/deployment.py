@@ -328,6 +328,16 @@ class Remnant(Record, frozen=True):
     why: str = ""
 
 
+class NamedVolume(Record, frozen=True):
+    """A user has agreed at `agreed_at` to delete this volume. Only a local one has a `node_id`."""
+
+    name: str
+    node_id: str = ""
+    agreed_at: int = 0
+    created_at: int = 0
+    """Its node had reported this creation time, which a move keeps; 0 if it had not."""
+
+
 class StackRemoval(StoreObject, frozen=True):
     """The stack whose name is the id is being removed, or was a short while ago, or nodes still have to."""
 
@@ -354,3 +364,5 @@ class StackRemoval(StoreObject, frozen=True):
     nodes: tuple[str, ...] = ()
     """These nodes have yet to delete the stack's volumes and logs, and get no task of it until then."""
     remnants: tuple[Remnant, ...] = ()
+    named: tuple[NamedVolume, ...] | None = None
+    """It deletes no volumes but these. None: nobody was shown a list, as at an expiry."""

@@ -22,6 +22,19 @@ def is_only_copy(name: str) -> bool:
     return (match := SET_ASIDE.fullmatch(name)) is not None and name[match.end(1) :].startswith("-before-")
 
 
+def moved_from(name: str) -> str:
+    """Return the name of the volume whose move has left this one behind, or ""."""
+    match = SET_ASIDE.fullmatch(name)
+    return match[1] if match and not is_only_copy(name) else ""
+
+
+def creation_time(node: Node | None, name: str) -> int:
+    """Return when a node's volume was created, or 0 if it is not reported. A move keeps that time."""
+    if node is None:
+        return 0
+    return node.description.local_volumes.get(name) or node.description.empty_volumes.get(name, 0)
+
+
 def is_on_file_server(mount: Mount) -> bool:
     """Tell whether a volume's options mount a file server."""
     return _file_system(mount).startswith(("nfs", "cifs", "smb", "ceph"))

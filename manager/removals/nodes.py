@@ -16,15 +16,15 @@ from cluster.states import NodeState
 from cluster.volumes.catalog import Doomed, Leftovers, NodeVolume
 from cluster.volumes.local_data import is_only_copy
 from manager.audit.records import record_removal
-from manager.deployments.own_volumes import is_used_by_others, known_on
+from manager.deployments.own_volumes import is_used_by_others, known_on, mounted
 from manager.local_volumes import by_hand
+from manager.removals.named import MAX_REMNANTS, MAX_TEXT, NOT_NAMED, agreement
 from manager.replicated_volumes.nodes import reached
 from manager.store import Transaction, View
 
 IN_USE = "it is in use outside the stack"
 _AT_ONCE = 10
 """A node deletes so many volumes between two reports, each of which is one write."""
-_MAX_REMNANTS, _MAX_TEXT = 500, 300
 
 
 def with_remnants(removal: StackRemoval, news: Iterable[Remnant]) -> StackRemoval:
@@ -33,7 +33,7 @@ def with_remnants(removal: StackRemoval, news: Iterable[Remnant]) -> StackRemova
     settled = [
         key for key, each in merged.items() if each.fate is not Fate.DOOMED and each.kind == Volume.kind
     ]
-    for key in settled[:-_MAX_REMNANTS]:
+    for key in settled[:-MAX_REMNANTS]:
         del merged[key]
     return replace(removal, remnants=tuple(merged.values()))
 
@@ -51,6 +51,7 @@ def _takes_orders(node: Node) -> bool:
 def doomed_on(view: View, removal: StackRemoval, node: Node) -> set[str]:
     """Return the volumes that a node would delete, as far as the managers know them."""
     names = known_on(view, removal.id, node, removal.own).difference(removal.external)
+    names = {name for name in names if agreement(removal, name, node.id)}
     return {
         name for name in names if not is_only_copy(name) and not is_used_by_others(view, removal.id, name)
     }
@@ -85,14 +86,21 @@ def orders(view: View, node_id: str) -> tuple[str, ...]:
     return tuple(each.id for each in view.all(StackRemoval) if _is_due(view, each, node_id))
 
 
-def _why_it_stays(view: View, removal: StackRemoval, volume: NodeVolume, used_at: int) -> str:
-    if volume.name in removal.external:
+def _why_it_stays(view: View, removal: StackRemoval, node_id: str, volume: NodeVolume, used_at: int) -> str:
+    _, external_now = mounted(view, removal.id)  # the stack may have been deployed anew
+    if volume.name in removal.external or volume.name in external_now:
         return "external"
     if volume.containers or is_used_by_others(view, removal.id, volume.name):
         return IN_USE
     if is_only_copy(volume.name):
         return "it has data that was set aside"
-    return "it was used after the stack's removal" if used_at > removal.began else ""
+    if (named := agreement(removal, volume.name, node_id, volume.created_at)) is None:
+        return NOT_NAMED
+    # The creation time is by the node's clock, so it counts only for an order that comes late.
+    is_late = removal.phase is RemovalPhase.ENDED
+    if is_late and volume.created_at > max(named.agreed_at, named.created_at):
+        return "it was created after the stack's removal"
+    return "it was used after the stack's removal" if used_at > named.agreed_at else ""
 
 
 def record(tx: Transaction, node_id: str, report: Leftovers, rng: Random) -> Doomed:
@@ -108,10 +116,10 @@ def record(tx: Transaction, node_id: str, report: Leftovers, rng: Random) -> Doo
         record_removal(tx, caller_in(removal.caller), rng, removal.id, Volume.kind, each.name, detail)
     forget(tx, node_id, [each.name for each in news])
     doomed: list[str] = []
-    for volume in report.volumes[:_MAX_REMNANTS]:
-        why = _why_it_stays(tx, removal, volume, report.used_at.get(volume.name, 0))
-        name, fate = volume.name[:_MAX_TEXT], Fate.KEPT if why else Fate.DOOMED
-        why = why or report.errors.get(name, "")[:_MAX_TEXT]
+    for volume in report.volumes[:MAX_REMNANTS]:
+        why = _why_it_stays(tx, removal, node_id, volume, report.used_at.get(volume.name, 0))
+        name, fate = volume.name[:MAX_TEXT], Fate.KEPT if why else Fate.DOOMED
+        why = why or report.errors.get(name, "")[:MAX_TEXT]
         news.append(Remnant(kind=Volume.kind, name=name, fate=fate, node_id=node_id, node=host, why=why))
         doomed += [name] if fate is Fate.DOOMED else []
         if len(doomed) == _AT_ONCE:

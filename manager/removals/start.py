@@ -30,6 +30,7 @@ from manager.deployments.own_volumes import mounted
 from manager.deployments.releases import is_unfinished, newest
 from manager.images.needs import in_use
 from manager.removals.lifetime import with_removed_services
+from manager.removals.named import named_volumes
 from manager.stacks.inputs import untracked_inputs
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction, View
@@ -63,6 +64,7 @@ def planned(view: View, stack: str, caller: Caller, wanted: WantedRemoval, now: 
         volumes=True,
         variables=wanted.variables,
         began=now,
+        named=named_volumes(view, wanted, last, now),
         own=tuple(sorted({*own, *last.own} - external)),
         external=tuple(sorted(external)),
         nodes=tuple(node.id for node in view.all(Node)),

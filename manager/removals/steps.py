@@ -31,7 +31,7 @@ from manager.deployments.own_volumes import is_used_by_others
 from manager.deployments.writes import Trim
 from manager.orchestrator.plan import Delete
 from manager.rbac import check_changes, record_changes
-from manager.removals import nodes, start
+from manager.removals import named, nodes, start
 from manager.replicated_volumes.operations import removed_if_unused
 from manager.store import Transaction, View
 from manager.versions.payloads import check_unused
@@ -116,6 +116,9 @@ class _Remove(_OfRemoval):
         stack, caller = self.removal.id, caller_in(self.removal.caller)
         if is_used_by_others(tx, stack, kept.name) or any(map(using, tx.tasks_using(volume.id))):
             return replace(kept, why=nodes.IN_USE)
+        if named.agreement(self.removal, kept.name) is None:
+            owner = volume.hostname if isinstance(volume, ReplicatedVolume) else ""
+            return replace(kept, node=owner, why=named.NOT_NAMED)
         if isinstance(volume, ReplicatedVolume):
             tx.update(removed_if_unused(tx, volume))
             kept = replace(kept, node=volume.hostname)

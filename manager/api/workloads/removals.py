@@ -20,7 +20,7 @@ from manager.api.reads import confirm, read, state
 from manager.api.workloads.deployments import stack_in
 from manager.deployments import expiry
 from manager.rbac.quotas import check_stored
-from manager.removals import nodes, start
+from manager.removals import named, nodes, start
 from manager.removals.steps import stopping
 from manager.stacks.records import all_expiries, read_stack
 from manager.store import Transaction, View
@@ -62,11 +62,12 @@ def _preview(view: View, removal: StackRemoval) -> Removal:
     if removal.variables and read_stack(view, removal.id).variables:
         names.append((Variables.kind, removal.id))
     if removal.volumes:
-        names += [(each.kind, start.name(each)) for each in start.volumes(view, removal)]
+        volumes = [(each.kind, start.name(each)) for each in start.volumes(view, removal)]
+        names += [(kind, name) for kind, name in volumes if named.agreement(removal, name)]
         names += [("release", str(each.number)) for each in start.releases(view, removal)]
         names += [("image", each.id) for each in start.images(view, removal)]
     doomed = [RemovedObject(kind=kind, name=name, fate=Fate.DOOMED) for kind, name in names]
-    return Removal(stack=removal.id, objects=doomed)
+    return Removal(stack=removal.id, objects=doomed, takes_only_volumes=True)
 
 
 @documented(returns=Removal)

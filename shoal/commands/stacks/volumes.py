@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from cluster.api.deployments import WantedRemoval
+from cluster.api.deployments import Removal, WantedRemoval
 from cluster.errors import NotFound, ShoalError
 from cluster.objects import ReplicatedVolume, Volume
 from cluster.values.stack_label import STACK
@@ -41,6 +41,7 @@ class StackVolume(msgspec.Struct, frozen=True, rename="pascal"):
     stays: str = ""
     mounted_by: tuple[str, ...] = ()
     unreached: str = ""
+    node_id: str = msgspec.field(default="", name="NodeID")
 
     def __str__(self) -> str:
         return f"{_KINDS.get(self.kind, self.kind)} {self.name} on {self.node or 'no node'}"
@@ -158,11 +159,15 @@ def _remove_with_volumes(
     ]
     for line in losses:
         eprint(line)
+    if not all(plan.takes_only_volumes for plan in plans):
+        print_warnings("managers of 0.3.0 also delete the stack's unlisted volumes on a node that is down")
     confirm(yes or not losses)
     _name_staying([each for each in volumes if each.stays])
     named = {(each.name, each.node) for each in volumes if each.stays}
     # All begin first: a volume that only these stacks share goes, too.
-    begun = [(plan, removal.begin(session.engine, plan.stack, wanted)) for plan in plans]
+    begun = [
+        (plan, removal.begin(session.engine, plan.stack, _limited(wanted, plan, volumes))) for plan in plans
+    ]
     left = []
     for plan, first in begun:
         ended = removal.follow(session.engine, first, wait=True)
@@ -184,6 +189,17 @@ def _remove_with_volumes(
         )
     if left:
         raise ShoalError("\n".join(left))
+
+
+def _limited(wanted: WantedRemoval, plan: Removal, volumes: Sequence[StackVolume]) -> WantedRemoval:
+    """Return the request that deletes only the volumes whose loss was announced."""
+    if not plan.takes_only_volumes:
+        return wanted
+    by_node = {"": [each.name for each in plan.objects if each.kind == Volume.kind]}
+    for volume in volumes:
+        if not volume.stays:
+            by_node.setdefault(volume.node_id if volume.kind == "local" else "", []).append(volume.name)
+    return replace(wanted, only_volumes=by_node)
 
 
 def _name_staying(volumes: Sequence[StackVolume]) -> None:

@@ -144,7 +144,8 @@ def test_volumes_asks_first_and_says_what_the_managers_have_done(shop: FakeEngin
     ]
     ended = {"Stack": "shop", "Ended": True, "Objects": volumes, "Nodes": {"host3": "it is down"}}
     path = "/shoal/stacks/shop/removal"
-    shop.on("POST", path, lambda call: {"Stack": "shop", "Objects": plan} if call.query else ended)
+    preview = {"Stack": "shop", "Objects": plan, "TakesOnlyVolumes": True}
+    shop.on("POST", path, lambda call: preview if call.query else ended)
     asked = run("stack", "rm", "--volumes", "shop").err
     assert "say --yes" in asked
     assert [line for line in asked.splitlines() if "will be deleted" in line] == [
@@ -157,6 +158,9 @@ def test_volumes_asks_first_and_says_what_the_managers_have_done(shop: FakeEngin
     assert all(call.query for call in shop.asked("POST", path))
     done = run("stack", "rm", "--volumes", "--yes", "shop")
     assert (done.status, done.out) == (1, "service shop_db: removed\nvolume shop_data on host2: removed\n")
+    sent = shop.asked("POST", path)[-1].body["OnlyVolumes"]
+    assert sent.pop("") == ["shop_csi", "db"]
+    assert [name for names in sent.values() for name in names] == ["shop_data", "shop_far", "shop_idle"]
     assert done.err.count("volume shop_shared on host2 stays") == 1
     assert "node host3 deletes its volumes and logs of stack shop later, as it is down" in done.err
     assert "volume shop_stuck on host2 is left for now, and its node tries again: its disk fails" in done.err

@@ -208,3 +208,31 @@ async def test_it_takes_a_deployer_of_that_stack(live: Live) -> None:
         assert (await live.api("POST", REMOVAL, {"Volumes": True}, **{CALLER: who.header()}))[0] == 403
     assert (await live.api("POST", REMOVAL, {"Variables": True}))[0] == 400
     assert not live.view.count(StackRemoval)
+
+
+async def test_a_node_that_returns_deletes_only_what_was_named(live: Live) -> None:
+    await live.deploy(db())
+    await live.api.put(ReplicatedVolume(id="shop_copied", labels=((STACK, "shop"),)))
+    await change(live, "host2", NodeState.DOWN, local_volumes={"shop_data": 1, "shop_remade": 1})
+    only = {"host1": ["shop_unknown"], "host2": ["shop_data", "shop_remade", "shop_adopted"]}
+    await remove(live, Volumes=True, OnlyVolumes=only)
+    remade = replace(DATA, name="shop_remade", created_at=live.clock.now() + 1)
+    await live.run(1)
+    await remove(live, Volumes=True, OnlyVolumes={})  # this one neither widens nor forgets the first
+    await live.deploy(db(mount("shop_adopted", "")))
+    others = ("shop_unknown", "shop_adopted", "shop_data-moved-20260102-120000-0000")
+    staying = [remade, *(replace(DATA, name=name, created_at=1) for name in others)]
+    live.volumes["host2"] = [DATA, *staying]
+    await change(live, "host2")
+    await live.run(2)
+    assert live.volumes["host2"] == staying
+    assert [each.removed for each in live.view.all(ReplicatedVolume)] == [False]
+
+
+async def test_a_named_volume_goes_although_it_has_just_moved(live: Live) -> None:
+    await live.deploy(db())
+    await change(live, "host1", local_volumes={"shop_data": 7})
+    moved = replace(DATA, created_at=7)
+    live.volumes = {"host1": [replace(moved, name="shop_data-moved-20260102-120000-0000")], "host2": [moved]}
+    await remove(live, Volumes=True, OnlyVolumes={"host1": ["shop_data"]})
+    assert live.volumes == {"host1": [], "host2": []}
