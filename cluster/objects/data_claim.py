@@ -17,6 +17,10 @@ class DataMark(Record, frozen=True):
     used_at: int = 0
     """The time (ns) at which the managers created the last task that could write to this copy."""
 
+    def is_of_same_copy(self, other: "DataMark | None") -> bool:
+        """Return whether two marks differ at most in the time of the last use."""
+        return other is not None and (self.identity, self.generation) == (other.identity, other.generation)
+
 
 def next_generation(known: Iterable[DataMark], now: int) -> int:
     """Return the generation for a copy that takes the place of the `known` ones.
@@ -55,6 +59,10 @@ class DataClaim(StoreObject, frozen=True):
     """The last task listened there, with this image. A service that is created on the data succeeds it."""
     mark: DataMark | None = None
     """The newest known copy has this mark. Claims of 0.3.0 and earlier have none."""
+    chosen_in: int = 0
+    """The node was chosen in this `Cluster.generation`. In a later one, the claim may be out of date."""
+    read_only: bool = False
+    """The slot only reads the volume, so other readers may have copies of their own."""
 
     @property
     def is_folder(self) -> bool:

@@ -155,6 +155,10 @@ class NodeStatus(Record, frozen=True):
     address: str = ""
     down_at: int = 0
     """The node was last marked down at this time (ns, the leader's clock), which identifies the outage."""
+    reported: bool = True
+    """False: the node has not connected since the managers were recovered, so its description may be old."""
+    presumed_lost: bool = False
+    """The node was a manager, and that recovery has left it behind."""
 
 
 class ManagerStatus(Record, frozen=True):

@@ -58,6 +58,12 @@ class Data(NamedTuple):
         return self.kind is not DataKind.REPLICATED
 
     @property
+    def driver_options(self) -> dict[str, str]:
+        """Return the options with which the mount creates its volume."""
+        driver = self.mount.volume_options.driver_config if self.mount and self.mount.volume_options else None
+        return (driver.options if driver is not None else None) or {}
+
+    @property
     def is_unowned(self) -> bool:
         """Return whether a volume is mounted without a stack's label, as one that is declared `external`."""
         if self.mount is None or self.kind is DataKind.FOLDER:

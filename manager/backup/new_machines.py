@@ -2,10 +2,13 @@
 
 from msgspec.structs import replace
 
-from cluster.objects import Node, ReplicatedVolume, Task, Volume
+from cluster.extensions.backup import DUMP, excludes
+from cluster.objects import DataClaim, Node, ReplicatedVolume, Service, Task, Volume
 from cluster.objects.restore import Restore
 from cluster.states import TaskState
+from cluster.volumes.task_data import data_of_spec
 from manager.backup.file import Contents
+from manager.store import View
 from manager.store.transaction import Transaction
 
 
@@ -27,5 +30,19 @@ def on_new_machines(contents: Contents, restore: Restore, now: int) -> Contents:
     for task in view.all(Task):
         if task.job_iteration is None or task.status.state not in (TaskState.COMPLETE, TaskState.FAILED):
             tx.delete(Task, task.id)
+    for claim in view.all(DataClaim):
+        if all(_is_excluded(view, each) for each in view.claims_on(claim.source)):
+            tx.delete(DataClaim, claim.id)  # no restore will bring its volume
     tx.update(replace(cluster, removed_nodes=(*cluster.removed_nodes, *former), restore=restore))
     return contents._replace(view=tx.commit(max(view.index, 1) + 1, now)[0])
+
+
+def _is_excluded(view: View, claim: DataClaim) -> bool:
+    """Return whether a claim's service leaves the volume out of backups, and has no dump in its place."""
+    service = view.by_name(Service, claim.service_name)
+    if service is None or claim.is_folder or DUMP.get(service.spec.labels):
+        return False
+    mounted = data_of_spec(service.id, service.spec, claim.slot)
+    return any(
+        each.source == claim.source and each.mount and excludes(service.spec, each.mount) for each in mounted
+    )

@@ -128,14 +128,22 @@ def _strays(view: View, members: Collection[str]) -> list[str]:
 def leave_behind(tx: Transaction, members: Collection[str], generation: int) -> None:
     """Demote the managers that a forced new cluster has dropped from Raft, wherever they are.
 
-    Those that come back learn it when they open a session, and may be promoted again.
+    Those that come back learn it when they open a session, and may be promoted again. The state may be an old
+    one, so every node that keeps marks on its data has to report them again.
     """
     cluster = tx.cluster()
     if cluster is None or cluster.generation >= generation:
         return
     for node in list(tx.all(Node)):
-        if node.role is Role.MANAGER and node.manager_status is not None and node.id not in members:
+        changed = node
+        is_left = node.role is Role.MANAGER and node.manager_status is not None and node.id not in members
+        if is_left:
             spec = replace(node.spec, role=Role.WORKER)
-            tx.update(replace(node, spec=spec, role=Role.WORKER, manager_status=None))
+            changed = replace(node, spec=spec, role=Role.WORKER, manager_status=None)
             log.warning("a manager was left behind by a forced new cluster", extra={"node": node.id})
+        if node.description.data_marks is not None:
+            status = replace(node.status, reported=False, presumed_lost=is_left or node.status.presumed_lost)
+            changed = replace(changed, status=status)
+        if changed != node:
+            tx.update(changed)
     tx.update(replace(cluster, generation=generation))

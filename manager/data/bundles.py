@@ -84,11 +84,14 @@ def _uses(view: View, node_id: str, claims: list[DataClaim]) -> Iterator[tuple[S
 
 
 def _readers(view: View, claim: DataClaim) -> Iterator[Service]:
-    """Yield the services that only read a volume, and so have no claim. They may run no task now."""
+    """Yield the services that only read a volume. They may have run no task yet, and so have no claim."""
     for service in view.services_using(mount_key(Mount(source=claim.source))):
         mounted = data_of_spec(service.id, service.spec)
         reads = any(each.source == claim.source and not each.written for each in mounted)
         mode = service.spec.mode
+        own = {each.node_id for each in view.claims_of(service.spec.name) if each.source == claim.source}
+        if claim.read_only and own - {""} and claim.node_id not in own:
+            continue  # it has a copy of its own
         if reads and _is_held(service) and mode.global_ is None and mode.global_job is None:
             yield service
 
@@ -150,10 +153,7 @@ def immovable(node: Node, bundle: Bundle) -> str:
     for claim in bundle.claims:
         service = bundle.services.get(claim.service_name)
         for data in data_of_spec(service.id, service.spec, claim.slot) if service is not None else ():
-            driver = (
-                data.mount.volume_options.driver_config if data.mount and data.mount.volume_options else None
-            )
-            if driver is not None and driver.options:
+            if data.driver_options:
                 with_options.add(data.source)
     if mounted := with_options.intersection(sources):
         return f"volume {min(mounted)} has driver options"

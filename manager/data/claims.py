@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from cluster.errors import FailedPrecondition
 from cluster.objects import DataClaim, Node, ReplicatedVolume, Service, Task
-from cluster.objects.data_claim import claim_id
-from cluster.objects.formats import DATA_GUARD
+from cluster.objects.data_claim import DataMark, claim_id
+from cluster.objects.formats import DATA_GUARD, Format
 from cluster.seams import SECOND
 from cluster.spec import Mount
 from cluster.states import NodeState, TaskState
@@ -17,26 +17,47 @@ from cluster.volumes.task_data import Data, data_of, data_of_spec, mount_key
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.data import host_names
+from manager.data.choices import (
+    MAX_KEPT,
+    at_node,
+    chosen,
+    follow_reports,
+    following_reports,
+    given_up,
+    mark_for,
+    put,
+)
 from manager.data.location import holds, is_bound, is_replicated, local_data, location_of, locations
+from manager.data.marks import mark_on
 from manager.data.placement import data_rule
 from manager.data.writers import stack_in, writes
 from manager.store import Event, Transaction, View
-from manager.store.format import allows
+from manager.store.format import allows, cluster_format
 
 REPORTED_WITHIN = 30 * SECOND
 """By then a node that is up has reported a new volume."""
-_MAX_KEPT = 8
-"""A claim names so many tasks and abandoned nodes: the latest."""
 
 
 def assign(tx: Transaction, task: Task) -> bool:
     """Write a task that has just got its node, with its claims. Return False if its data forbids the node."""
     if data_rule(tx, task).refusal(task.node_id):
         return False
-    tx.update(replace(task, claimed_data=_required(tx, task), host_name=host_names.host_name_for(tx, task)))
-    for data in _claimed(tx, task):
-        _put(tx, _claim(tx, task, data))
+    claimed = _claimed(tx, task)
+    marks = {}
+    for data in claimed:
+        _follow_reports_on(tx, data.source)
+        marks[data.source] = mark_for(tx, task, data)
+    host_name = host_names.host_name_for(tx, task)
+    tx.update(replace(task, claimed_data=_required(tx, task), data_marks=marks, host_name=host_name))
+    for data in claimed:
+        put(tx, replace(_claim(tx, task, data), mark=marks[data.source]))
     return True
+
+
+def _follow_reports_on(tx: Transaction, source: str) -> None:
+    for claim in tx.claims_on(source):
+        if following_reports(tx, claim) != claim:
+            follow_reports(tx, claim.node_id)
 
 
 def _required(view: View, task: Task) -> tuple[str, ...]:
@@ -44,33 +65,39 @@ def _required(view: View, task: Task) -> tuple[str, ...]:
     return tuple(
         data.source
         for data in (local_data(view, task) if is_bound(view, task) else ())
-        if not _is_device(data.mount)
-        and any(
-            claim.used and location_of(view, claim).node_id == task.node_id
+        if any(
+            claim.used
+            and location_of(view, claim).node_id == task.node_id
+            and _can_check(view.get(Node, task.node_id), claim, data)
             for claim in view.claims_on(data.source)
         )
     )
 
 
-def _is_device(mount: Mount | None) -> bool:
-    """Return whether a mount names the device of its volume, which is the same data when it is made anew."""
-    driver = mount.volume_options.driver_config if mount and mount.volume_options else None
-    return driver is not None and "device" in (driver.options or ())
+def _can_check(node: Node | None, claim: DataClaim, data: Data) -> bool:
+    """Without a mark, a node recognises only folders and plain volumes that a task has written."""
+    if claim.mark is not None and node is not None and node.description.data_marks is not None:
+        return True
+    return not claim.read_only and "device" not in data.driver_options
 
 
 def _claimed(view: View, task: Task) -> list[Data]:
     if not is_bound(view, task) or not allows(view, DATA_GUARD):
         return []
-    return [each for each in local_data(view, task) if each.written]
+    # The managers of 0.3.0 would take a reader's claim for a writer's.
+    return [each for each in local_data(view, task) if each.written or cluster_format(view) >= Format.FIFTH]
 
 
 def _claim(view: View, task: Task, data: Data) -> DataClaim:
     """Return a slot's claim as it is once this task is on its node."""
     claim = view.get(DataClaim, claim_id(task.service_name, task.slot, data.source)) or _new_claim(task, data)
+    claim = replace(claim, read_only=not data.written)
     if holds(view, claim) and location_of(view, claim).node_id == task.node_id:
         tasks = claim.unconfirmed and (*claim.unconfirmed, task.id)
-        return _at(view, replace(claim, unconfirmed=tasks if len(tasks) <= _MAX_KEPT else ()), task.node_id)
-    return replace(_at(view, _given_up(view, claim), task.node_id), unconfirmed=(task.id,))
+        return at_node(
+            view, replace(claim, unconfirmed=tasks if len(tasks) <= MAX_KEPT else ()), task.node_id
+        )
+    return replace(at_node(view, given_up(view, claim), task.node_id), unconfirmed=(task.id,))
 
 
 def _new_claim(task: Task, data: Data) -> DataClaim:
@@ -81,45 +108,41 @@ def _new_claim(task: Task, data: Data) -> DataClaim:
         source=data.source,
         stack=stack_in(task.service_labels),
         of_image=data.mount is None,
+        read_only=not data.written,
     )
 
 
-def _at(view: View, claim: DataClaim, node_id: str) -> DataClaim:
-    node = view.get(Node, node_id)
-    return replace(
-        claim,
-        node_id=node_id,
-        hostname=node.display_name if node else claim.hostname,
-        address=node.status.address if node else claim.address,
-        abandoned=tuple(each for each in claim.abandoned if each != node_id),
-    )
+def relocate(
+    tx: Transaction,
+    source: str,
+    old_id: str,
+    new_id: str,
+    mark: DataMark | None = None,
+    *,
+    marked: bool = True,
+) -> None:
+    """Record that the data which was on one node is now on another, with this `mark`.
 
-
-def _given_up(view: View, claim: DataClaim) -> DataClaim:
-    left = (claim.node_id,) if holds(view, claim) else ()
-    abandoned = (*claim.abandoned, *left)[-_MAX_KEPT:]
-    return replace(claim, node_id="", unconfirmed=(), used=False, abandoned=abandoned)
-
-
-def _put(tx: Transaction, claim: DataClaim) -> None:
-    stored = tx.get(DataClaim, claim.id)
-    if stored is None:
-        tx.create(claim)
-    elif stored != claim:
-        tx.update(claim)
-
-
-def relocate(tx: Transaction, source: str, old_id: str, new_id: str) -> None:
-    """Record that the data which was on one node is now on another."""
+    If the copy is not `marked` yet, its next task gives it the mark.
+    """
     for claim in tx.claims_on(source):
         if claim.node_id == old_id:
-            _put(tx, replace(_at(tx, _given_up(tx, claim), new_id), used=claim.used))
+            moved = at_node(tx, given_up(tx, claim), new_id)
+            put(tx, replace(chosen(tx, moved, mark), used=claim.used and marked))
 
 
-def abandon(tx: Transaction, source: str, node_id: str, to: str = "") -> None:
+def installed(tx: Transaction, source: str, node_id: str, mark: DataMark | None) -> None:
+    """Record that an import or a restore has put a copy with this mark on the node that the claims name."""
+    for claim in tx.claims_on(source):
+        if claim.node_id == node_id:
+            put(tx, chosen(tx, claim, mark))
+
+
+def abandon(tx: Transaction, source: str, node_id: str, to: str = "", mark: DataMark | None = None) -> None:
     """Give up what a node has under this name or path: no task waits for it any more. Nothing is deleted.
 
-    With `to`, the tasks take what that node has. Raises FailedPrecondition while it is in use.
+    With `to`, the tasks take what that node has. Their next copy gets the `mark`, and so outranks the one
+    that is given up. Raises FailedPrecondition while that one is in use.
     """
     node = tx.get(Node, node_id)
     users = [
@@ -139,12 +162,27 @@ def abandon(tx: Transaction, source: str, node_id: str, to: str = "") -> None:
         if not task.node_id and not task.desired_state.stops and is_bound(tx, task):
             there = (each for each in locations(tx, task) if each.node_id == node_id)
             for data in [each.data for each in there if each.data.source == source]:
-                _put(tx, replace(_claim(tx, replace(task, node_id=node_id), data), unconfirmed=()))
+                put(tx, replace(_claim(tx, replace(task, node_id=node_id), data), unconfirmed=()))
     for claim in tx.claims_on(source):
-        if node_id in (claim.node_id, location_of(tx, claim).node_id):
-            abandoned = (*claim.abandoned, node_id)[-_MAX_KEPT:]
-            claim = replace(claim, node_id="", unconfirmed=(), used=False, abandoned=abandoned)
-            _put(tx, _at(tx, claim, to) if to else claim)
+        is_there = node_id in (claim.node_id, location_of(tx, claim).node_id)
+        gets_mark = mark is not None and bool(to) and claim.node_id == to  # a copy has only one mark
+        if is_there or gets_mark:
+            abandoned = tuple(dict.fromkeys((*claim.abandoned, node_id)))[-MAX_KEPT:]
+            claim = replace(
+                chosen(tx, claim, mark), node_id="", unconfirmed=(), used=False, abandoned=abandoned
+            )
+            put(tx, at_node(tx, claim, to) if to else claim)
+
+
+@dataclass(frozen=True)
+class _Follow(Change):
+    """This change has a node's claims follow the reports."""
+
+    node_id: str
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the claims."""
+        follow_reports(tx, self.node_id)
 
 
 @dataclass(frozen=True)
@@ -159,7 +197,7 @@ class _Write(Change):
         claim = self.old or self.new
         if claim is None or tx.get(DataClaim, claim.id) != self.old:
             return
-        tx.delete(DataClaim, claim.id) if self.new is None else _put(tx, self.new)
+        tx.delete(DataClaim, claim.id) if self.new is None else put(tx, self.new)
 
 
 @dataclass(frozen=True)
@@ -179,14 +217,26 @@ class _Reassign(Change):
 def _is_released(view: View, task: Task) -> bool:
     node = view.get(Node, task.node_id) if task.lacks_data and not task.desired_state.stops else None
     ready = node is not None and node.status.state is NodeState.READY
-    return ready and not set(task.claimed_data) <= set(_required(view, task))
+    if not ready:
+        return False
+    claims = view.claims_of(task.service_name, task.slot)
+    has_old_mark = any(each.source in task.data_marks and not _brings_mark(task, each) for each in claims)
+    return has_old_mark or not set(task.claimed_data) <= set(_required(view, task))
+
+
+def _brings_mark(task: Task, claim: DataClaim) -> bool:
+    """Return whether a task was sent to the very copy that a claim means, and not before that was chosen."""
+    return claim.mark is None or claim.mark.is_of_same_copy(task.data_marks.get(claim.source))
 
 
 def _has_run(view: View, claim: DataClaim, running: Task | None) -> bool:
     """Return whether a task that was sent to a claim's data, or the slot's present one, has run with it."""
     tasks = (running, *(view.get(Task, id) for id in claim.unconfirmed))
+    reported = mark_on(view.get(Node, claim.node_id), claim.source)
+    is_marked = claim.mark is not None and claim.mark.is_of_same_copy(reported)
     return any(
         task.node_id == claim.node_id
+        and (is_marked or _brings_mark(task, claim))
         and (task.running_at or task.status.state is TaskState.COMPLETE)
         and any(each.source == claim.source for each in data_of(task))
         for task in filter(None, tasks)
@@ -209,6 +259,8 @@ def settle(view: View, service_name: str, now: int) -> Plan:
         observed = _with_served(claim, latest.get(claim.slot))
         if _is_no_data(view, claim, latest.get(claim.slot)):
             plan.do(_Write(claim, None))
+        elif following_reports(view, claim) != claim:
+            plan.do(_Follow(claim.node_id))
         elif not claim.used and _has_run(view, claim, latest.get(claim.slot)):
             plan.do(_Write(claim, replace(observed, unconfirmed=(), used=True)))
         elif claim.unconfirmed and any(
@@ -216,7 +268,7 @@ def settle(view: View, service_name: str, now: int) -> Plan:
         ):
             plan.do(_Write(claim, replace(claim, unconfirmed=())))
         elif claim.node_id and not holds(view, claim):
-            plan.do(_Write(claim, _given_up(view, claim) if claim.abandoned else None))
+            plan.do(_Write(claim, given_up(view, claim) if claim.abandoned else None))
         elif not is_used(view, claim) and _is_removed(view, claim):
             due = claim.updated_at + REPORTED_WITHIN
             plan.do(_Write(claim, None)) if due <= now else plan.wake(due, REPORTED_WITHIN)
@@ -241,11 +293,12 @@ def _missing(view: View, task: Task) -> Iterator[DataClaim]:
     """
     for each in locations(view, task) if _waits(view, task) and allows(view, DATA_GUARD) else ():
         claim = _new_claim(task, each.data)
-        if each.data.written and each.node and not claim.is_folder and view.get(DataClaim, claim.id) is None:
-            yield _at(view, claim, each.node_id)
+        is_new = view.get(DataClaim, claim.id) is None
+        if is_new and each.node and not claim.is_folder and each.data in _claimed(view, task):
+            yield at_node(view, claim, each.node_id)
     for data in _claimed(view, task) if task.running else ():
         if view.get(DataClaim, (claim := _new_claim(task, data)).id) is None:
-            yield _at(view, claim, task.node_id)
+            yield at_node(view, claim, task.node_id)
 
 
 def _is_no_data(view: View, claim: DataClaim, task: Task | None) -> bool:
@@ -315,7 +368,8 @@ class ClaimController(Controller):
                 )
                 tasks = view.tasks_on_node(node.id) if upgraded else ()
                 named = {task.service_name for task in tasks if host_names.is_unrecorded(view, task)}
-                return named | {claim.service_name for claim in view.claims_at(node.id)}
+                claims = (*view.claims_at(node.id), *_claims_on_news(view, event.old, node))
+                return named | {claim.service_name for claim in claims}
             case DataClaim() as claim:
                 users = view.services_using(mount_key(Mount(source=claim.source)))
                 return {claim.service_name, *(each.spec.name for each in users)}
@@ -331,6 +385,15 @@ class ClaimController(Controller):
     def decide(self, view: View, subject: str) -> Plan:
         """Settle one service's claims."""
         return settle(view, subject, self.now(subject))
+
+
+def _claims_on_news(view: View, old: object, node: Node) -> Iterator[DataClaim]:
+    """Yield the claims on what a node has just begun to report, whichever node they name."""
+    has = node.description
+    if isinstance(old, Node) and old.status == node.status and old.description == has:
+        return
+    for source in {*(has.data_marks or ()), *has.local_volumes, *has.empty_volumes}:
+        yield from view.claims_on(source)
 
 
 def _needs_claims(view: View, task: Task) -> bool:

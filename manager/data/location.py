@@ -11,6 +11,8 @@ from cluster.states import Availability, NodeState, TaskState
 from cluster.volumes.local_data import last_use
 from cluster.volumes.task_data import Data, DataKind, data_of
 from manager.constraint.enforcer import available, unfit
+from manager.data.marks import is_newest, known_copies, mark_on, newest_copy
+from manager.data.newest import holder, recoveries
 from manager.data.writers import labels_of, stack_in
 from manager.store import View
 
@@ -35,12 +37,27 @@ def is_bound(view: View, task: Task) -> bool:
 
 def local_data(view: View, task: Task) -> list[Data]:
     """Return the data of a task that only one node has, with what its image had in the slot before."""
-    data = {each.source: each for each in data_of(task) if each.is_local}
+    data: dict[str, Data] = {}
+    for each in data_of(task):
+        if each.is_local and (each.written or each.source not in data):
+            data[each.source] = each
     if task.status.container is None:
         for claim in view.claims_of(task.service_name, task.slot):
             if claim.of_image:
                 data.setdefault(claim.source, Data(DataKind.VOLUME, claim.source))
+        for name in _forgotten_image_volumes(view, task):
+            data.setdefault(name, Data(DataKind.VOLUME, name))
     return [each for each in data.values() if not is_replicated(view, each.source)]
+
+
+def _forgotten_image_volumes(view: View, task: Task) -> list[str]:
+    """Return the volumes SERVICE.PATH.SLOT of a service that was deployed after the managers' backup."""
+    if not recoveries(view) or view.claims_of(task.service_name, task.slot):
+        return []
+    names = {name for node in view.all(Node) for name in node.description.local_volumes}
+    prefix, suffix = f"{task.service_name}.", f".{task.slot}"
+    own = (name for name in names if name.startswith(prefix) and name.removeprefix(prefix).endswith(suffix))
+    return sorted(name for name in own if not view.claims_on(name))
 
 
 def is_replicated(view: View, name: str) -> bool:
@@ -85,29 +102,50 @@ def _wrote_nothing(task: Task) -> bool:
 def _locate(view: View, task: Task, data: Data) -> Location | None:
     """The slot's own claim comes first, then another's on the same data, and then what the nodes report."""
     own = view.get(DataClaim, claim_id(task.service_name, task.slot, data.source))
-    if own is not None and holds(view, own):
-        return location_of(view, own, data)
+    home = location_of(view, own, data) if own is not None and holds(view, own) else None
+    if home is not None and data.written:
+        return home
     others = [each for each in view.claims_on(data.source) if each is not own]
-    if claim := max(_inherited(view, task, data, others), key=lambda each: each.version, default=None):
-        return location_of(view, claim, data)
+    inherited = sorted(_inherited(view, task, data, others), key=lambda each: each.version, reverse=True)
+    if written := [location_of(view, each, data) for each in inherited if not each.read_only]:
+        return home if home in written else written[0]
     if data.kind is DataKind.FOLDER:
-        return None
-    return _reported(view, task, data)
+        return _forgotten_folder(view, task, data)
+    # Readers may each have a copy, so another reader's claim counts only if nothing else is known.
+    read = (location_of(view, each, data) for each in inherited if each.slot == task.slot)
+    fitting = (each for each in read if each.node is None or not unfit(task.spec, each.node))
+    return home or _reported(view, task, data) or next(fitting, None)
 
 
 def _reported(view: View, task: Task, data: Data) -> Location | None:
     """Return the node on which a volume without a claim was last used: the slot's own comes first."""
     taken = _ruled_out(view, data)
+    having = (node for node in view.all(Node) if data.source in node.description.local_volumes)
+    newest = filter(None, (_with_newest_copy(view, node, data.source) for node in having))
     node = max(
-        (
-            node
-            for node in view.all(Node)
-            if data.source in node.description.local_volumes and node.id not in taken
-        ),
+        (node for node in newest if node.id not in taken),
         key=lambda node: (node.id == task.data_node, last_use(node, [data.source]), node.id),
         default=None,
     )
     return Location(data, node.id, node.display_name, node) if node is not None else None
+
+
+def _with_newest_copy(view: View, node: Node, source: str) -> Node | None:
+    """Return the node with the newest copy of what this node has; None if a claim knows of a later one."""
+    mark = mark_on(node, source)
+    copy = newest_copy(view, source, mark.identity) if mark is not None else None
+    if copy is None:
+        return node
+    return copy.node if is_newest(view, source, copy.node.id) else None
+
+
+def _forgotten_folder(view: View, task: Task, data: Data) -> Location | None:
+    """Return the node on which a guarded task first used a folder after the managers' backup."""
+    for node, source, _ in known_copies(view, data.source) if recoveries(view) else ():
+        is_free = node.id not in _ruled_out(view, data) and is_newest(view, source, node.id)
+        if is_free and not unfit(task.spec, node):
+            return Location(data, node.id, node.display_name, node)
+    return None
 
 
 def _remembered(view: View, task: Task, data: list[Data]) -> list[Location]:
@@ -127,9 +165,10 @@ def _remembered(view: View, task: Task, data: list[Data]) -> list[Location]:
 
 
 def _ruled_out(view: View, data: Data) -> set[str]:
-    """Return the nodes whose volume of this name is another slot's, or was given up."""
+    """Return the nodes whose volume of this name another slot writes, or was given up."""
     claims = view.claims_on(data.source)
-    return {each.node_id for each in claims if holds(view, each)}.union(*(each.abandoned for each in claims))
+    written = {each.node_id for each in claims if holds(view, each) and not each.read_only}
+    return written.union(*(each.abandoned for each in claims))
 
 
 def _inherited(view: View, task: Task, data: Data, claims: list[DataClaim]) -> Iterator[DataClaim]:
@@ -164,20 +203,12 @@ def _is_same_folder(view: View, task: Task, claim: DataClaim) -> bool:
 
 
 def location_of(view: View, claim: DataClaim, data: Data | None = None) -> Location:
-    """Return where a claim's data is: on its node, or on the same machine if that has joined anew."""
+    """Return where a claim's data is: where the nodes report its newest copy, or else on its node."""
     data = data or Data(DataKind.FOLDER if claim.is_folder else DataKind.VOLUME, claim.source)
-    node = view.get(Node, claim.node_id)
-    if node is None or node.status.state is NodeState.DOWN:
-        node = next((each for each in view.all(Node) if _is_back(each, claim)), node)
+    node = holder(view, claim)
     return Location(
         data, node.id if node else claim.node_id, node.display_name if node else claim.hostname, node
     )
-
-
-def _is_back(node: Node, claim: DataClaim) -> bool:
-    """A machine that was installed anew has the name and the address, too. So it must report the volume."""
-    same = claim.hostname == node.display_name or claim.address == node.status.address != ""
-    return same and node.status.state is NodeState.READY and claim.source in node.description.local_volumes
 
 
 def _may_go_without(view: View, task: Task, location: Location) -> bool:

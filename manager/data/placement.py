@@ -8,8 +8,9 @@ from typing import NamedTuple
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import DataMove, Node, StackRemoval, Task
 from cluster.volumes.task_data import DataKind, data_of, mount_key
-from manager.data.location import Location, is_bound, locations
+from manager.data.location import Location, is_bound, local_data, locations
 from manager.data.moving import group_location, hindrance, move_of
+from manager.data.newest import doubt
 from manager.data.writers import Writer, labels_of, other_writers, stack_in
 from manager.store import View
 
@@ -55,6 +56,10 @@ def _of_own_data(view: View, task: Task) -> DataRule:
     if task.one_off is not None or not is_guarded(labels_of(view, task)):
         return _ANYWHERE
     located = locations(view, task) if is_bound(view, task) else []
+    if is_bound(view, task):
+        sources = [each.source for each in local_data(view, task)]
+        if why := doubt(view, sources, located[0].node_id if located else ""):
+            return DataRule(located[0] if located else None, waits=why)
     move = move_of(view, task, located) if view.count(DataMove) and is_bound(view, task) else None
     located = group_location(view, move) if move and not located else located
     if move and located and (why := hindrance(view, task, move, located[0])):

@@ -7,6 +7,7 @@ from cluster.objects.data_move import MovePhase
 from cluster.volumes.moves import MoveOrder, MoveReport
 from manager.data.bundles import bundles
 from manager.data.location import holds
+from manager.data.newest import doubt
 from manager.data.stop_order import awaited
 from manager.data_moves import pulls
 from manager.data_moves.transitions import failed, is_idle, write
@@ -85,6 +86,8 @@ def at_once(tx: Transaction, node_id: str, now: int) -> None:
 def _completed(view: View, move: DataMove, now: int) -> DataMove:
     """Return a move once its node has carried out the phase's order."""
     if move.phase is MovePhase.FINISHING:
+        if unsure := doubt(view, list(move.sources), move.source_id):
+            return failed(move, unsure, now)
         whole = any(each.sources == move.sources for each in bundles(view, move.source_id))
         if not (whole and is_idle(view, move)) or is_claimed(view, move, move.target_id):
             return failed(move, "the use of the data changed while it was copied", now)

@@ -11,6 +11,7 @@ from cluster.seams import SECOND
 from cluster.states import Availability, NodeState
 from manager.controller.plan import Change, Plan
 from manager.data.bundles import Bundle, bundles, cause, move_id, wanted_tasks
+from manager.data.newest import doubt
 from manager.data.writers import stack_in
 from manager.data_moves import pulls
 from manager.data_moves.nodes import is_claimed
@@ -111,6 +112,8 @@ def _before_flip(
     target = view.get(Node, move.target_id)
     if any(each is not None and each.status.state is NodeState.UNKNOWN for each in (node, target)):
         return move  # a new leader has yet to hear of it
+    if unsure := doubt(view, list(bundle.sources), node.id):  # a move would make a stale copy the newest
+        return replace(move, phase=MovePhase.WAITING, obstacle=unsure)
     if move.phase.under_way or move.asked:
         why = targets.confirm(node, bundle, target) if target is not None else "the target was removed"
         if why := why or pulls.failure(view, move):

@@ -6,6 +6,7 @@ from cluster.objects import DataMove, Task
 from cluster.objects.data_move import MovePhase
 from cluster.volumes.task_data import data_of
 from manager.data.claims import relocate
+from manager.data.marks import successor_mark
 from manager.data.writers import writes
 from manager.store import Transaction, View
 
@@ -41,7 +42,9 @@ def write(tx: Transaction, old: DataMove | None, new: DataMove | None) -> None:
         if new is not None and was_flipped != (new.phase is MovePhase.INSTALLING or new.phase.arrived):
             way = (old.target_id, old.source_id) if was_flipped else (old.source_id, old.target_id)
             for source in old.sources:
-                relocate(tx, source, *way)
+                # On the way back the generation rises again, as the target may have installed its copy.
+                mark = successor_mark(tx, source, way[0], new.since)
+                relocate(tx, source, *way, mark, marked=not was_flipped)
         goes_on = new is not None and new.phase.under_way and new.since == old.since
         for pull in () if goes_on else tx.pulls_for(old.id):
             tx.delete(Task, pull.id)

@@ -43,6 +43,7 @@ def decided(task: Task) -> tuple[object, ...]:
         task.generic_resources,
         task.registry_auth,
         task.claimed_data,
+        task.data_marks,
     )
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from cluster.errors import ShoalError
-from cluster.objects import Cluster, Node, NodeDescription, NodeTLSInfo
+from cluster.objects import Cluster, Node, NodeDescription, NodeStatus, NodeTLSInfo
 from cluster.objects.node import NodeNAT
 from cluster.pki.root_ca import issuer_among
 from cluster.protocol import peer_digests
@@ -17,6 +17,7 @@ from cluster.seams import MILLISECOND, Clock
 from cluster.states import NodeState
 from cluster.values.addresses import is_ip, within
 from manager.ca.root import signing_roots
+from manager.data.choices import note_forgotten_node
 from manager.dispatcher.channel import PeerIdentity
 from manager.store import OVERTAKEN, Store, Transaction
 
@@ -50,9 +51,10 @@ def register(tx: Transaction, peer: PeerIdentity, hello: Hello) -> Node | None:
     Nothing is written if nothing changed, so that reconnecting costs no Raft entry.
     """
     node = tx.get(Node, peer.node_id)
-    if node is None:
-        return None
     address = _host(hello.address) or peer.address
+    if node is None:
+        note_forgotten_node(tx, peer.node_id, address, hello.description)
+        return None
     data_path = hello.data_path_address or address
     nat = locate(node.nat, hello.description, address, peer.address)
     if nat is not None and nat.followed:
@@ -61,7 +63,7 @@ def register(tx: Transaction, peer: PeerIdentity, hello: Hello) -> Node | None:
     seen = replace(
         node,
         description=hello.description,
-        status=replace(node.status, state=NodeState.READY, message="", address=address),
+        status=NodeStatus(state=NodeState.READY, address=address, down_at=node.status.down_at),
         data_path_address=data_path,
         nat=nat,
         tls=_tls(node.tls, peer, hello, cluster) if cluster is not None else node.tls,

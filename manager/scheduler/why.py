@@ -54,7 +54,7 @@ class Nodes:
     def waits_at_home(self, task: Task) -> str:
         """Say why a task waits for the node with its local data or its group, or return ""."""
         table = self._table
-        if (rule := data_rule(self._view, task)).location or rule.barred:
+        if (rule := data_rule(self._view, task)).location or rule.barred or rule.waits:
             decision = confirm(table, task) if task.node_id else decide(table, [task], 0)
             return decision.data_wait
         find = group_home if affinity(task.service_labels) and not task.node_id else home

@@ -14,11 +14,14 @@ from cluster.objects import DataClaim, Node, Task
 from cluster.objects.formats import DATA_GUARD
 from cluster.states import NodeState
 from manager.admission.lookup import find_node
+from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.api.reads import read
 from manager.data.claims import abandon
 from manager.data.location import Location, holds, is_bound, location_of, locations
+from manager.data.marks import mark_on, successor_mark
+from manager.data.newest import divergence
 from manager.explain.drain import forecast
 from manager.rbac.scoped import unscoped
 from manager.rbac.visible import may_see
@@ -56,11 +59,14 @@ async def abandon_data(request: web.Request) -> web.Response:
     def write(seen: Transaction) -> list[Json]:
         tx = unscoped(seen)
         check_allows(tx, DATA_GUARD)
-        meant = _meant(_located(tx, stacks), wanted)
+        located = _located(tx, stacks)
+        older = _older_copies(tx, located) if wanted.node and wanted.to else []
+        meant = _meant(located + older, wanted)
         target = find_node(tx, wanted.to) if wanted.to else None
         for each in meant:
             _check_target(each, target)
-            abandon(tx, each.data.source, each.node_id, target.id if target else "")
+            mark = successor_mark(tx, each.data.source, each.node_id, request.app[ACCESS].clock.now())
+            abandon(tx, each.data.source, each.node_id, target.id if target else "", mark)
         return [{"Source": each.data.source, "Node": each.hostname} for each in meant]
 
     return answer({"Abandoned": await writes(request).update_retrying(write)})
@@ -75,6 +81,16 @@ def _located(view: View, stacks: tuple[str, ...]) -> list[Location]:
         if is_bound(view, task) and (not stacks or may_see(task, stacks)):
             located += locations(view, task)
     return list({(each.data.source, each.node_id): each for each in located}.values())
+
+
+def _older_copies(view: View, located: list[Location]) -> list[Location]:
+    """Return the copies that have diverged from this data. No claim names them, but they can be given up."""
+    copies = []
+    for each in located:
+        if found := divergence(view, each.data.source, each.node_id):
+            node = found.older.node
+            copies.append(Location(each.data, node.id, node.display_name, node))
+    return copies
 
 
 def _meant(located: list[Location], wanted: _Abandoned) -> list[Location]:
@@ -107,5 +123,6 @@ def _check_target(location: Location, target: Node | None) -> None:
         raise InvalidArgument(f"{source} is on node {target.display_name} already")
     if target.status.state is not NodeState.READY:
         raise FailedPrecondition(f"node {target.display_name} is {target.status.state}")
-    if not source.startswith("/") and source not in target.description.local_volumes:
+    has_copy = source in target.description.local_volumes or mark_on(target, source) is not None
+    if not source.startswith("/") and not has_copy:
         raise FailedPrecondition(f"node {target.display_name} reports no volume {source} with data")

@@ -1,0 +1,102 @@
+"""A claim changes its node when a person or a move chooses another copy, or a node reports a newer one."""
+
+from msgspec.structs import replace
+
+from cluster.objects import DataClaim, Node, NodeDescription, Task
+from cluster.objects.data_claim import DataMark, claim_id, next_generation
+from cluster.volumes.task_data import Data
+from manager.data.location import holds, location_of
+from manager.data.marks import is_newest, known_marks, mark_on, new_identity, recency
+from manager.data.newest import holder, is_current, later_copy, recoveries
+from manager.store import Transaction, View
+
+MAX_KEPT = 8
+"""A claim names so many tasks and abandoned nodes: the latest."""
+
+
+def put(tx: Transaction, claim: DataClaim) -> None:
+    """Create or update a claim."""
+    stored = tx.get(DataClaim, claim.id)
+    if stored is None:
+        tx.create(claim)
+    elif stored != claim:
+        tx.update(claim)
+
+
+def at_node(view: View, claim: DataClaim, node_id: str) -> DataClaim:
+    """Return a claim that names this node."""
+    node = view.get(Node, node_id)
+    return replace(
+        claim,
+        node_id=node_id,
+        hostname=node.display_name if node else claim.hostname,
+        address=node.status.address if node else claim.address,
+        abandoned=tuple(each for each in claim.abandoned if each != node_id),
+    )
+
+
+def given_up(view: View, claim: DataClaim) -> DataClaim:
+    """Return a claim without a node. It remembers the node on which it leaves data behind."""
+    left = (claim.node_id,) if holds(view, claim) else ()
+    abandoned = (*claim.abandoned, *left)[-MAX_KEPT:]
+    return replace(claim, node_id="", unconfirmed=(), used=False, abandoned=abandoned)
+
+
+def chosen(view: View, claim: DataClaim, mark: DataMark | None) -> DataClaim:
+    """Return a claim whose copy was just chosen. Without a `mark`, the node's report will bring one."""
+    return replace(claim, mark=mark or claim.mark, chosen_in=recoveries(view))
+
+
+def following_reports(view: View, claim: DataClaim) -> DataClaim:
+    """Return a claim that names the newest reported copy of its data."""
+    node = holder(view, claim) if holds(view, claim) else None
+    if node is None:
+        return claim
+    if later := later_copy(view, claim):
+        return replace(at_node(view, given_up(view, claim), node.id), mark=later.mark, used=True)
+    claim = replace(claim, mark=claim.mark or mark_on(node, claim.source))
+    return claim if node.id == claim.node_id else at_node(view, claim, node.id)
+
+
+def follow_reports(tx: Transaction, node_id: str) -> None:
+    """Have all claims of a node follow the reports. They go together, as one may vouch for the machine."""
+    for claim in [following_reports(tx, each) for each in tx.claims_at(node_id)]:
+        put(tx, claim)
+
+
+def note_forgotten_node(tx: Transaction, node_id: str, address: str, description: NodeDescription) -> None:
+    """Record the newer copies of a node that joined after the backup: their tasks wait until it rejoins."""
+    for source, mark in (description.data_marks or {}).items():
+        for claim in tx.claims_on(source):
+            if claim.mark is None or claim.mark.identity != mark.identity or is_current(tx, claim):
+                continue
+            if mark.generation > claim.mark.generation:
+                there = replace(given_up(tx, claim), node_id=node_id, mark=mark, used=True)
+                put(tx, replace(there, hostname=description.hostname, address=address))
+
+
+def mark_for(view: View, task: Task, data: Data) -> DataMark:
+    """Return the mark that a task's data has once the task has started on its node."""
+    now = max(task.created_at, task.status.timestamp)
+    mark = present_mark(view, data.source, task.node_id) or _mark_of_new_copy(view, task, data.source, now)
+    return replace(mark, used_at=max(now, mark.used_at, mark.generation)) if data.written else mark
+
+
+def present_mark(view: View, source: str, node_id: str) -> DataMark | None:
+    """Return the mark of a node's copy, if that copy is the live one of its data."""
+    claims = (each for each in view.claims_on(source) if holds(view, each))
+    here = (following_reports(view, each) for each in claims if location_of(view, each).node_id == node_id)
+    if marks := [claim.mark for claim in here if claim.mark is not None]:
+        return max(marks, key=recency)
+    return mark_on(view.get(Node, node_id), source) if is_newest(view, source, node_id) else None
+
+
+def _mark_of_new_copy(view: View, task: Task, source: str, now: int) -> DataMark:
+    """A slot that goes on without its data keeps the identity, unless others go on with that data."""
+    own = view.get(DataClaim, claim_id(task.service_name, task.slot, source))
+    others = (each for each in view.claims_on(source) if each != own and holds(view, each))
+    taken = {each.mark.identity for each in others if each.mark is not None}
+    identity = new_identity(source, task.id)
+    if own is not None and own.mark is not None and own.mark.identity not in taken:
+        identity = own.mark.identity
+    return DataMark(identity=identity, generation=next_generation(known_marks(view, source), now))
