@@ -34,13 +34,22 @@ def check_local_options(options: Mapping[str, str]) -> None:
     if not options:
         return
     for name, needed in (("type", "device"), ("device", "type")):
-        if options.get(name) and not options.get(needed) and not _bind(options):
+        if options.get(name) and not options.get(needed) and not is_bind(options):
             raise InvalidArgument(f'missing required option: "{needed}"')
     if options.get("o") and not options.get("device"):
         raise InvalidArgument('missing required option: "device"')
 
 
-def _bind(options: Mapping[str, str]) -> bool:
+def is_local_device(options: Mapping[str, str]) -> bool:
+    """Return whether a volume's options mount a folder or a block device of the node."""
+    device = options.get("device", "")
+    if is_bind(options):
+        return device.startswith("/")
+    return device.startswith("/dev/") and options.get("type") not in ("tmpfs", "ramfs")
+
+
+def is_bind(options: Mapping[str, str]) -> bool:
+    """Return whether a volume's options bind the folder that `device` names."""
     flags = options.get("o", "").split(",")
     return bool(options.get("device")) and ("bind" in flags or "rbind" in flags)
 

@@ -9,7 +9,8 @@ from worker.replicated_volumes.copying.link import Link
 from worker.replicated_volumes.copying.pipes import CopyFailed, pipe
 from worker.runtime.spawn import find_program
 
-_KEPT = ("--numeric-owner", "--acls", "--xattrs", "--xattrs-include=*")
+_KEPT = ("--numeric-owner", "--acls", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=*.shoal.mark.*")
+"""An archive has no marks: it may be unpacked as other data (`worker.volumes.mark_attributes`)."""
 _COMPRESSED = {
     b"\x1f\x8b\x08": "--gzip",
     b"BZh9": "--bzip2",

@@ -1,63 +1,76 @@
-"""A guarded task starts only on the data that its claims mean, never on a volume or folder that is new."""
+"""A guarded task starts only on the data that its claims mean, and marks the data on which it starts."""
 
-import hashlib
-import os
+from collections.abc import Collection, Iterable
 from contextlib import suppress
-from pathlib import Path
+from functools import partial
+
+from msgspec.structs import replace
 
 from cluster.errors import NotFound
-from cluster.system.state_files import sync_soon, write_durably
+from cluster.objects import Task
+from cluster.objects.data_claim import DataMark
+from cluster.spec import Mount
+from cluster.values.stack_label import AS_MOUNTED
+from cluster.volumes.local_options import local_settings
+from cluster.volumes.marks import Verdict, judge
+from cluster.volumes.task_data import data_of
+from worker.runtime.mounts.filesystems import VolumeUnavailable
+from worker.volumes import marks
+from worker.volumes.foreign import probed
+from worker.volumes.places import Place, drop_stale_mount, opened, place_of
 from worker.volumes.store import VolumeStore
 
-_MOUNT_POINTS = ".mount-points"
-"""This folder, among the volumes, has a file for each path that was a mount point when a task last began."""
+
+async def unusable_data(store: VolumeStore, task: Task, foreign: Collection[str] = ()) -> dict[str, Verdict]:
+    """Return what is wrong with each source of a task's claimed data on which it may not start."""
+    mounts = {data.source: data.mount for data in data_of(task)}
+    verdicts = {}
+    for source in task.claimed_data:
+        if source not in foreign and (place := _place_for(store, source, mounts.get(source))):
+            verdicts[source] = await probed(partial(check, store, place, task.data_marks.get(source)))
+    return {source: verdict for source, verdict in verdicts.items() if verdict is not Verdict.USABLE}
 
 
-def why_missing(volumes: VolumeStore, source: str) -> str:
-    """Say how a volume or bound path on which a task has run was lost; "" if it is here."""
-    path = _path(volumes, source)
-    if path is None or not os.path.exists(path):
-        return "is missing"
-    if not source.startswith("/") and volumes.get(source).options:  # it is mounted at the start
-        return ""
-    if not source.startswith("/") and volumes.get(source).unusable:  # the mount repairs or refuses it
-        return ""
-    if not source.startswith("/") and not volumes.was_used(source):
-        return "was removed and made anew"
-    return "is empty, as its disk is not mounted" if is_unmounted(volumes, source) else ""
+def check(store: VolumeStore, place: Place, wanted: DataMark | None = None) -> Verdict:
+    """Judge what is in a place now. Blocks."""
+    try:
+        with store.mark_lock(place.source), opened(store, place) as folder:
+            drop_stale_mount(place, folder)
+            return judge(marks.examine(store, place, folder), wanted)
+    except (VolumeUnavailable, OSError):
+        return Verdict.MISSING
+    finally:
+        store.marks_changed.add(place.source)  # the node's report must agree with the verdict
 
 
-def is_unmounted(volumes: VolumeStore, source: str) -> bool:
-    """Return whether a volume or bound path was a disk of its own, and is an empty folder now."""
-    path = _path(volumes, source)
-    if path is not None and _mark(volumes, source).exists() and not _is_mount_point(path):
-        with suppress(OSError):
-            return not os.listdir(path)
-    return False
+async def mark_data(store: VolumeStore, task: Task, sources: Iterable[str]) -> None:
+    """Mark these sources of a task that has started."""
+    for source in sources:
+        if place := place_of(store, source):
+            await probed(partial(mark, store, place, task))
 
 
-def note_mount_point(volumes: VolumeStore, source: str) -> None:
-    """Record whether a volume or bound path is a disk of its own, which leaves an empty folder behind."""
-    path, mark = _path(volumes, source), _mark(volumes, source)
-    with suppress(OSError):  # a full disk must not stop the task
-        if path is not None and _is_mount_point(path):
-            if not mark.exists():
-                mark.parent.mkdir(exist_ok=True)
-                write_durably(mark, b"", wait=False)
-                sync_soon(volumes.root)
-        else:
-            mark.unlink()
+def mark(store: VolumeStore, place: Place, task: Task) -> None:
+    """Give the data in a place the mark that a started task has for it. Blocks."""
+    given = task.data_marks.get(place.source)
+    written = [data.written for data in data_of(task) if data.source == place.source]
+    if given is not None and (any(written) or not written):  # no spec shows an image's volume
+        given = replace(given, used_at=max(given.used_at, task.created_at))
+    # If the disk has just gone, the next task's check says so.
+    with store.mark_lock(place.source), suppress(VolumeUnavailable, OSError), opened(store, place) as folder:
+        marks.note_start(store, place, folder, given)
 
 
-def _path(volumes: VolumeStore, source: str) -> Path | None:
+def _place_for(store: VolumeStore, source: str, mount: Mount | None) -> Place | None:
+    """Return the place that a mount will lead to, once it has made its volume or changed its device."""
+    settings = local_settings(mount) if mount else None
+    if settings is None or not settings.options:
+        return place_of(store, source)
+    has_template = any("{{" in value for value in settings.options.values())
     with suppress(NotFound):
-        return Path(source) if source.startswith("/") else volumes.get(source).path
-    return None
-
-
-def _is_mount_point(path: Path) -> bool:
-    return os.path.ismount(os.path.realpath(path))
-
-
-def _mark(volumes: VolumeStore, source: str) -> Path:
-    return volumes.root / _MOUNT_POINTS / hashlib.sha256(source.encode()).hexdigest()
+        volume = store.get(source)
+        follows_mount = volume.mount_options and AS_MOUNTED in {**volume.labels, **settings.labels}
+        if has_template or not follows_mount:
+            return place_of(store, source)
+    # The check just before the start sees the volume with its templates filled in.
+    return None if has_template else place_of(store, source, settings.options)

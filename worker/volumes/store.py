@@ -5,6 +5,7 @@ import logging
 import os
 import re
 import tempfile
+import threading
 from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import suppress
 from pathlib import Path
@@ -41,7 +42,10 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _RECORD, _TIE = "volume.json", "tied"
 """While a volume has the `tied` file, it is removed with its owner, even after a daemon was killed."""
 _USED = "used"
-_TEMPORARY = (".new-", ".staged-", ".removed-")
+MARK_RECORD = "mark.json"
+DEVICE_MOUNT = ".device-"
+"""The node mounts a volume's block device on such a folder while it reads or restores the files."""
+_TEMPORARY = (".new-", ".staged-", ".removed-", DEVICE_MOUNT)
 """The store's temporary folders begin so. Other hidden ones, such as `.snapshots`, are not Shoal's."""
 _BOOKKEEPING = {
     _RECORD,
@@ -50,6 +54,8 @@ _BOOKKEEPING = {
     f"{_TIE}.new",
     _USED,
     f"{_USED}.new",
+    MARK_RECORD,
+    f"{MARK_RECORD}.new",
     seeding.RECORD,
     f"{seeding.RECORD}.new",
 }
@@ -124,7 +130,13 @@ class VolumeStore:
         self.unknown_users: Callable[[], Mapping[str, str]] = dict
         """This returns a message for each container whose record is damaged; it may use any volume."""
         self._unsynced: set[Path] = set()
+        self._mark_locks: dict[str, threading.Lock] = {}
+        self.marks_changed: set[str] = set()
+        """The marks of these volumes and bound paths must be read again for the node's next report."""
         private_directory(root)
+        for left_mounted in root.glob(f"{DEVICE_MOUNT}*"):
+            with suppress(OSError):  # it is logged below
+                unmount(left_mounted)
         for home in sorted(root.iterdir()):
             if home.name.startswith("."):
                 if home.name.startswith(_TEMPORARY):
@@ -323,6 +335,7 @@ class VolumeStore:
             if volume.owner:
                 write_durably(made / _TIE, b"", wait=False)
             (made / _USED).unlink(missing_ok=True)  # of data that somebody has deleted
+            (made / MARK_RECORD).unlink(missing_ok=True)
             (made / volume.path.name).mkdir(mode=0o755, exist_ok=True)
             if made != home:
                 made.rename(home)
@@ -365,6 +378,7 @@ class VolumeStore:
             if unused:
                 (home / _USED).unlink()
         self._volumes[name] = self._load(home)
+        self.marks_changed.add(name)
         self.notice("create", self._volumes[name])
 
     @property
@@ -421,6 +435,10 @@ class VolumeStore:
             write_durably(self._root / name / _USED, str(at).encode(), wait=False)
         except OSError as error:  # a full disk must not stop the task
             log.warning("can't record the use of a volume", extra={"volume": name, "error": str(error)})
+
+    def mark_lock(self, source: str) -> threading.Lock:
+        """Return the lock of the thread that reads or writes the marks of a volume or bound path."""
+        return self._mark_locks.setdefault(source, threading.Lock())
 
     def was_used(self, name: str) -> bool:
         """Return whether a task or an import has written to a volume. A power loss may empty the record."""

@@ -51,6 +51,7 @@ from worker.volumes.inventory import (
     with_content,
     without_content,
 )
+from worker.volumes.mark_reports import MarkReports
 
 log = logging.getLogger("shoal.daemon.agent")
 
@@ -86,6 +87,7 @@ class AgentRunner:
         self._empty_volumes: dict[str, int] = {}
         self._used_volumes: dict[str, int] = {}
         self._volume_owners: tuple[tuple[str, ...], dict[str, str]] = (), {}
+        self._mark_reports = MarkReports(engine.volumes, clock)
         self._disk_full = ""
         self._stopping = self._volumes_closed = False
         self.volume_port: NodePort | None = None
@@ -217,13 +219,14 @@ class AgentRunner:
 
     async def _list_volumes(self) -> bool:
         """Find the local volumes that have content, and whose they are; return whether that has changed."""
+        marks_changed = await self._mark_reports.refresh(self.tasks)
         known, volumes = self._local_volumes, self._engine.volumes.all()
         self._local_volumes = await asyncio.to_thread(with_content, volumes, known) if volumes else {}
         owners, self._volume_owners = self._volume_owners, (host_volumes(volumes), volume_stacks(volumes))
         empty, self._empty_volumes = self._empty_volumes, without_content(volumes, self._local_volumes)
         used, self._used_volumes = self._used_volumes, last_uses(volumes, self._local_volumes)
         now = self._local_volumes, self._empty_volumes, self._used_volumes, self._volume_owners
-        return now != (known, empty, used, owners)
+        return marks_changed or now != (known, empty, used, owners)
 
     async def subnets(self) -> tuple[NodeSubnet, ...]:
         """Return the current subnets of this host."""
@@ -344,6 +347,7 @@ class AgentRunner:
             local_volumes=self._local_volumes,
             empty_volumes=self._empty_volumes,
             used_volumes=self._used_volumes,
+            data_marks=self._mark_reports.marks,
             host_volumes=self._volume_owners[0],
             volume_stacks=self._volume_owners[1],
             disk_full=self._disk_full,

@@ -1,15 +1,27 @@
 """A node tells the data that a task has run with from a volume or folder that only has its name."""
 
+import hashlib
+import os
 import random
 import shutil
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from cluster.objects import Task
+from cluster.objects.data_claim import DataMark
+from cluster.seams import SECOND
+from cluster.volumes.marks import Copy, Verdict, judge
 from tests.fakes.clock import ManualClock
-from worker.volumes import claimed
-from worker.volumes.claimed import note_mount_point, why_missing
+from worker.volumes import claimed, mark_attributes, marks
+from worker.volumes.mark_reports import MarkReports
+from worker.volumes.places import place_of
 from worker.volumes.store import VolumeStore
+
+MARK = DataMark(identity="shop", generation=10, used_at=10)
+LATER = DataMark(identity="shop", generation=20, used_at=20)
+OTHER = DataMark(identity="blog", generation=10, used_at=10)
 
 
 @pytest.fixture
@@ -20,44 +32,132 @@ def store(tmp_path: Path) -> VolumeStore:
     return made
 
 
-def test_a_volume_that_was_always_empty_is_here(store: VolumeStore) -> None:
-    assert why_missing(VolumeStore(store.root, ManualClock(), random.Random(1)), "data") == ""
+@pytest.fixture(params=["volume", "bind", "device"])
+def data(request, store: VolumeStore, tmp_path: Path) -> tuple[str, Path]:
+    """Return a source on which a task has run, and its folder."""
+    if not mark_attributes.attach(tmp_path, MARK):
+        pytest.skip("the temporary folder keeps no extended attributes")
+    (disk := tmp_path / "disk").mkdir()
+    store.create("device", options={"type": "none", "o": "bind", "device": str(disk)})
+    kinds = {"volume": ("data", store.get("data").path), "bind": (str(disk), disk), "device": ("device", disk)}
+    start(store, kinds[request.param][0])
+    return kinds[request.param]
+
+
+def start(store: VolumeStore, source: str, mark: DataMark = MARK, at: int = 10) -> None:
+    claimed.mark(store, place_of(store, source), Task(id="t", created_at=at, data_marks={source: mark}))
+
+
+def verdict(store: VolumeStore, source: str, wanted: DataMark = MARK) -> Verdict:
+    store.refresh(source)
+    return claimed.check(store, place_of(store, source), wanted)
+
+
+def test_marked_data_looks_empty_and_passes_up_to_its_generation(store, data) -> None:
+    source, folder = data
+    assert os.listdir(folder) == []
+    assert verdict(store, source) is Verdict.USABLE
+    assert verdict(store, source, LATER) is Verdict.OLDER
+    start(store, source, LATER)
+    start(store, source, MARK)
+    assert mark_attributes.read(folder) == (LATER,)
+
+
+def test_a_blank_disk_waits_until_a_person_puts_files_back(store, data) -> None:
+    source, folder = data
+    folder.rmdir()
+    (folder / "lost+found").mkdir(parents=True)
+    assert verdict(store, source) is Verdict.BLANK
+    (folder / "rows").touch()
+    assert verdict(store, source) is Verdict.USABLE
+    mark_attributes.attach(folder, OTHER)
+    assert verdict(store, source) is Verdict.OTHER
+
+
+def test_an_earlier_copy_with_its_attributes_is_older(store, data) -> None:
+    source, folder = data
+    start(store, source, at=15)
+    mark_attributes.attach(folder, MARK)
+    assert verdict(store, source) is Verdict.OLDER
+
+
+@pytest.mark.parametrize("failing", [(os, "setxattr"), (marks, "write_durably")])
+def test_a_write_that_fails_causes_no_wait(store, data, monkeypatch, failing) -> None:
+    monkeypatch.setattr(*failing, Mock(side_effect=OSError("no space")))
+    start(store, data[0], LATER)
+    assert verdict(store, data[0], LATER) is Verdict.USABLE
+
+
+async def test_a_node_reports_only_what_it_holds(store, data) -> None:
+    source, folder = data
+    clock = Mock(monotonic=lambda: 0)
+    reports = MarkReports(VolumeStore(store.root, ManualClock(), random.Random(1)), clock)
+    assert await reports.refresh()
+    assert reports.marks == {source: MARK}
+    assert not await reports.refresh()
+    folder.rmdir()
+    folder.mkdir()
+    clock.monotonic = lambda: 30 * SECOND
+    assert await reports.refresh()
+    assert reports.marks == {}
+
+
+def test_two_owners_may_bind_one_folder(store, tmp_path) -> None:
+    start(store, str(tmp_path))
+    assert verdict(store, str(tmp_path), OTHER) is Verdict.USABLE
+    start(store, str(tmp_path), OTHER)
+    assert verdict(store, str(tmp_path)) is Verdict.USABLE
+
+
+def test_a_bound_file_may_be_replaced(store, tmp_path) -> None:
+    (file := tmp_path / "acme.json").touch()
+    start(store, str(file))
+    file.unlink()
+    assert verdict(store, str(file)) is Verdict.MISSING
+    file.touch()
+    assert verdict(store, str(file)) is Verdict.USABLE
+
+
+def test_a_data_root_may_be_copied_without_attributes(store, tmp_path) -> None:
+    start(store, "data")
+    copied = VolumeStore(shutil.copytree(store.root, tmp_path / "new"), ManualClock(), random.Random(1))
+    mark_attributes.clear(copied.get("data").path)
+    assert verdict(copied, "data") is Verdict.USABLE
+
+
+def test_files_that_lay_beneath_a_disk_are_not_its_data() -> None:
+    assert judge(Copy(recorded=(MARK,), unmounted=True, changed=False), MARK) is Verdict.OLDER
+    assert judge(Copy(recorded=(MARK,), unmounted=True, changed=True), MARK) is Verdict.USABLE
+
+
+def test_an_unmarked_volume_that_was_always_empty_is_here(store: VolumeStore) -> None:
+    assert verdict(VolumeStore(store.root, ManualClock(), random.Random(1)), "data") is Verdict.USABLE
 
 
 @pytest.mark.parametrize("folder", ["data", "data/_data"])
-def test_a_volume_that_was_deleted_by_hand_is_missing_also_if_made_anew(
-    store: VolumeStore, folder: str
-) -> None:
+def test_a_volume_that_was_deleted_by_hand_is_missing_also_if_made_anew(store, folder: str) -> None:
+    start(store, "data")
     shutil.rmtree(store.root / folder)
-    assert why_missing(store, "data") == "is missing"
-    store.refresh("data")
-    assert store.create("data").path.is_dir()
-    assert why_missing(store, "data") == "was removed and made anew"
+    assert verdict(store, "data") is Verdict.MISSING
+    (store.create("data").path / "of the image").touch()
+    assert verdict(store, "data") is Verdict.MADE_ANEW
 
 
 def test_an_anonymous_volume_that_a_mount_names_is_here(store: VolumeStore) -> None:
-    assert why_missing(store, store.create().name) == ""
+    assert verdict(store, store.create().name) is Verdict.USABLE
 
 
 def test_a_volume_that_is_put_back_is_here(store: VolumeStore, tmp_path: Path) -> None:
     (store.root / "data").rename(tmp_path / "away")
-    store.refresh("data")
-    assert why_missing(store, "data") == "is missing"
+    assert verdict(store, "data") is Verdict.MISSING
     (tmp_path / "away").rename(store.root / "data")
-    store.refresh("data")
-    assert why_missing(store, "data") == ""
+    assert verdict(store, "data") is Verdict.USABLE
 
 
-def test_an_empty_mount_point_is_not_the_folder(
-    store: VolumeStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    folder = tmp_path / "disk"
-    assert why_missing(store, str(folder)) == "is missing"
-    folder.mkdir()
-    with monkeypatch.context() as mounted:
-        mounted.setattr(claimed, "_is_mount_point", lambda _: True)
-        note_mount_point(store, str(folder))
-        assert why_missing(store, str(folder)) == ""
-    assert why_missing(store, str(folder)) == "is empty, as its disk is not mounted"
+def test_an_empty_mount_point_that_an_earlier_release_noted_is_not_the_folder(store, tmp_path) -> None:
+    (folder := tmp_path / "disk").mkdir()
+    (notes := store.root / ".mount-points").mkdir()
+    (notes / hashlib.sha256(bytes(folder)).hexdigest()).touch()
+    assert verdict(store, str(folder)) is Verdict.UNMOUNTED
     (folder / "copied").touch()
-    assert why_missing(store, str(folder)) == ""
+    assert verdict(store, str(folder)) is Verdict.USABLE

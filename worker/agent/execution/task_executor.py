@@ -81,7 +81,7 @@ from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.runtime.oci import OCIRuntime
 from worker.volumes.bound_folder import prepare_folders
-from worker.volumes.claimed import note_mount_point, why_missing
+from worker.volumes.claimed import mark_data, unusable_data
 from worker.volumes.foreign import foreign_mounts
 from worker.volumes.mounts import anonymous_targets, resolve_mounts
 from worker.volumes.slot_volumes import slot_volume_names, with_folders, with_slot_volumes
@@ -161,12 +161,12 @@ class TaskExecutor:
 
     async def _check_data(self, task: Task) -> None:
         """Raise DataMissing unless this node has what the task's claims mean."""
-        await foreign_mounts(task, self.volumes)  # a path that hangs must do so here, and not on the loop
+        foreign = await foreign_mounts(task, self.volumes)  # a path that hangs does so here, not on the loop
         if not is_guarded(task.service_labels) and not task.claimed_data:
             return
         for source in {*task.claimed_data, *(each.source for each in data_of(task) if each.is_local)}:
             self.volumes.refresh(source)
-        if lost := {each: why for each in task.claimed_data if (why := why_missing(self.volumes, each))}:
+        if lost := await unusable_data(self.volumes, task, foreign):
             kinds = {each: DataKind.FOLDER if each.startswith("/") else DataKind.VOLUME for each in lost}
             what = ", ".join(f"its {kinds[each]} {each} {why}" for each, why in lost.items())
             raise DataMissing(f"it waits for its data on node {self.describe().hostname}: {what}", (*lost,))
@@ -224,6 +224,8 @@ class TaskExecutor:
                 await self.network.close_ports(identifier)
             await self._task_ports.before_start(task)
             try:
+                if task.claimed_data:  # a disk may have gone since the task was prepared
+                    await self._check_data(task)
                 with (
                     self.tracer.span("start container", of_task(task.trace, task.id)),
                     self.moves.taken(identifier) as memory,
@@ -236,9 +238,9 @@ class TaskExecutor:
                 await self.network.remove_sandbox(identifier)
                 raise TaskFailed(str(error), self._container_status(identifier)) from error
         self._note_use(task)
-        if is_guarded(task.service_labels):
-            for source in {*named, *(each.source for each in data_of(task) if each.is_local)} - {*foreign}:
-                note_mount_point(self.volumes, source)
+        if task.data_marks or is_guarded(task.service_labels):
+            sources = {*named, *(each.source for each in data_of(task) if each.is_local)}
+            await mark_data(self.volumes, task, sources - {*foreign})
         try:
             await self.moves.arrived(identifier)
         except ShoalError as error:

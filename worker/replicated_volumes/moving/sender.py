@@ -10,7 +10,9 @@ from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.runtime.mounts import seeding
 from worker.runtime.mounts.mountinfo import mounted_within
 from worker.syscalls import sync_file_system
-from worker.volumes.claimed import is_unmounted
+from worker.volumes.claimed import check
+from worker.volumes.places import Place
+from cluster.volumes.marks import Verdict
 from worker.volumes.store import Volume, size_of
 
 
@@ -37,6 +39,9 @@ async def send(local: LocalVolumes, link: Link, name: str, since: int, *, last: 
     Raises CopyFailed, OSError.
     """
     volume = _movable(local, name, last=last)
+    verdict = await blocking(check, local.store, Place(name, volume.path, {}))
+    if verdict not in (Verdict.USABLE, Verdict.MADE_ANEW):  # a volume may move before its first task
+        raise Unmovable(f"volume {name} {verdict}")
     if not last:  # only then does the next write through a mapping change a stamp
         await blocking(sync_file_system, str(volume.path))
     before = await blocking(stamps.of, volume.path, since + last * SECOND, 0)
@@ -58,8 +63,6 @@ def _movable(local: LocalVolumes, name: str, *, last: bool) -> Volume:
     volume, running = local.store.get(name), local.running(name)
     if volume.driver != "local" or volume.mount_options:
         raise Unmovable(f"volume {name} has driver options")
-    if is_unmounted(local.store, name):
-        raise Unmovable(f"volume {name} is empty, as its disk is not mounted")
     if plain := set(running).intersection(local.standalone(name)):
         raise Unmovable(f"container {min(plain)[:12]} uses volume {name}, and is no task: stop it")
     if last and running:

@@ -1,0 +1,63 @@
+"""Data carries its marks as extended attributes of its top folder, so `initdb` still finds that empty."""
+
+import hashlib
+import os
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+import msgspec
+
+from cluster.objects.data_claim import DataMark
+from cluster.system.state_files import sync_paths
+from cluster.volumes.marks import recency
+
+KEPT_MARKS = 16
+"""A folder keeps its newest marks. ext4 has one block for all attributes of a file."""
+_ALL_IDS = ["0", "0", "4294967295"]
+
+
+@cache
+def prefix() -> str:
+    """Return how the attributes' names begin. Only the machine's real root sees or sets `trusted.` ones."""
+    id_map = Path("/proc/self/uid_map")
+    is_real_root = os.geteuid() == 0 and (not id_map.exists() or id_map.read_text().split() == _ALL_IDS)
+    return "trusted.shoal.mark." if is_real_root else "user.shoal.mark."
+
+
+def read(folder: Path) -> tuple[DataMark, ...]:
+    """Return the marks that a folder carries."""
+    marks = []
+    for name in _names(folder):
+        with suppress(OSError, msgspec.DecodeError):  # a damaged mark vouches for nothing
+            marks.append(msgspec.json.decode(os.getxattr(folder, name), type=DataMark))
+    return tuple(marks)
+
+
+def attach(folder: Path, mark: DataMark) -> bool:
+    """Write a mark to the disk. Return False if that is full or read-only, or keeps no attributes."""
+    others = sorted((each for each in read(folder) if each.identity != mark.identity), key=recency)
+    try:
+        for oldest in others[: 1 - KEPT_MARKS]:
+            os.removexattr(folder, _name(oldest))
+        os.setxattr(folder, _name(mark), msgspec.json.encode(mark))
+        sync_paths([folder])
+    except OSError:
+        return False
+    return True
+
+
+def clear(folder: Path) -> None:
+    """Remove a folder's marks. Raises OSError."""
+    for name in _names(folder):
+        os.removexattr(folder, name)
+
+
+def _name(mark: DataMark) -> str:
+    return prefix() + hashlib.sha256(mark.identity.encode()).hexdigest()[:16]
+
+
+def _names(folder: Path) -> list[str]:
+    with suppress(OSError):  # the file system keeps no attributes
+        return [name for name in os.listxattr(folder) if name.startswith(prefix())]
+    return []

@@ -1,0 +1,113 @@
+"""A node reports the marks of the data that it holds."""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import partial
+
+from msgspec.structs import replace
+
+from cluster.extensions.storage.data import is_guarded
+from cluster.objects import Task, TaskStatus
+from cluster.objects.data_claim import DataMark
+from cluster.seams import SECOND, Clock
+from cluster.states import TaskState
+from cluster.volumes.local_data import MAX_REPORTED, SET_ASIDE
+from cluster.volumes.marks import reported
+from cluster.volumes.task_data import data_of
+from worker.runtime.mounts.filesystems import VolumeUnavailable
+from worker.volumes import claimed, marks
+from worker.volumes.foreign import probed
+from worker.volumes.places import opened, place_of
+from worker.volumes.store import VolumeStore
+
+_FULL_LOOK_INTERVAL = 30 * SECOND
+"""So often the node looks for disks that a person has mounted or taken away."""
+_PATIENCE_SECONDS = 2.0
+
+
+class MarkReports:
+    """`marks` is the node's report. Between full looks, only data with news is read."""
+
+    def __init__(self, store: VolumeStore, clock: Clock) -> None:
+        self._store, self._clock = store, clock
+        self.marks: dict[str, DataMark] = {}
+        self._found: dict[str, DataMark | None] = {}
+        self._volumes: set[tuple[str, int]] = set()
+        self._seen_tasks: dict[str, dict[str, DataMark]] = {}
+        self._next_full_look = clock.monotonic()
+        self._pending: set[str] = set()
+
+    async def refresh(self, tasks: Iterable[tuple[Task, TaskStatus]] = ()) -> bool:
+        """Bring `marks` up to date, and return whether it has changed."""
+        await self._mark_running(tasks)
+        volumes = {(each.name, each.created_at) for each in self._store.all() if not each.anonymous}
+        self._pending.update(name for name, _ in volumes ^ self._volumes)
+        self._volumes = volumes
+        while self._store.marks_changed:
+            self._pending.add(self._store.marks_changed.pop())
+        if self._clock.monotonic() >= self._next_full_look:
+            self._next_full_look = self._clock.monotonic() + _FULL_LOOK_INTERVAL
+            self._pending.update(self._sources_in_sight())
+        if self._pending:
+            await _briefly(self._look_at_pending)
+        found = [(source, mark) for source, mark in self._found.copy().items() if mark]
+        found.sort(key=_importance, reverse=True)
+        before, self.marks = self.marks, dict(found[:MAX_REPORTED])
+        return self.marks != before
+
+    def _sources_in_sight(self) -> list[str]:
+        """Return the sources with a record that can be read without mounting a device."""
+        places = (place_of(self._store, source) for source in self._found.copy())
+        known = [place.source for place in places if place and not place.is_block_device]
+        return [*known, *marks.bound_paths(self._store)]
+
+    def _look_at_pending(self) -> None:
+        """A path that hangs keeps this thread and its lock. The next thread goes on with the other paths."""
+        for source in self._pending.copy():
+            lock = self._store.mark_lock(source)
+            if lock.acquire(blocking=False):
+                try:
+                    self._pending.discard(source)
+                    self._look_at(source)
+                finally:
+                    lock.release()
+
+    def _look_at(self, source: str) -> None:
+        place = place_of(self._store, source)
+        if place is None or marks.record_of(self._store, place) is None:
+            self._found.pop(source, None)
+            return
+        try:
+            with opened(self._store, place) as folder:
+                self._found[source] = reported(marks.examine(self._store, place, folder))
+        except (VolumeUnavailable, OSError):
+            self._found[source] = None
+
+    async def _mark_running(self, tasks: Iterable[tuple[Task, TaskStatus]]) -> None:
+        """Mark the data of tasks that ran before they got their marks, as across an upgrade."""
+        seen, self._seen_tasks = self._seen_tasks, {}
+        for task, status in tasks:
+            if status.state is TaskState.RUNNING and is_guarded(task.service_labels):
+                self._seen_tasks[task.id] = task.data_marks
+                if seen.get(task.id) != task.data_marks and data_of(running := replace(task, status=status)):
+                    await _briefly(partial(self._mark_unmarked, running))
+
+    def _mark_unmarked(self, task: Task) -> None:
+        places = (place_of(self._store, data.source) for data in data_of(task) if data.is_local)
+        for place in filter(None, places):
+            record, given = marks.record_of(self._store, place), task.data_marks.get(place.source)
+            if record is None or (given and all(each.identity != given.identity for each in record.marks)):
+                claimed.mark(self._store, place, task)
+
+
+def _importance(entry: tuple[str, DataMark]) -> tuple[bool, int]:
+    source, mark = entry
+    return not SET_ASIDE.fullmatch(source), max(mark.generation, mark.used_at)
+
+
+async def _briefly(work: Callable[[], None]) -> None:
+    """Run work in a thread, which goes on alone if a disk is slow to answer."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_PATIENCE_SECONDS):
+            await probed(work)

@@ -1,0 +1,152 @@
+"""A node marks its copies of guarded data, and keeps a record of each mark (`cluster.volumes.marks`).
+
+A mark is on the data's disk before the record is written. So a power loss never leaves a record that is
+ahead of its data, which would make the data look like an older copy. All functions here may block.
+"""
+
+import hashlib
+import logging
+import os
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster.errors import NotFound
+from cluster.objects.data_claim import DataMark
+from cluster.system.state_files import json_of, make_folder, read_or_report, write_durably
+from cluster.volumes.marks import Copy, renewed
+from worker.volumes import mark_attributes
+from worker.volumes.places import Place, is_blank
+from worker.volumes.store import MARK_RECORD, VolumeStore
+
+log = logging.getLogger("shoal.volumes")
+
+_HOST_RECORDS = ".marks"
+"""This folder, among the volumes, has the records of bound paths and devices."""
+_MOUNT_POINTS = ".mount-points"
+"""0.3.0 left a file in this folder for each source that was a mount point."""
+_EMPTIED_AT_BOOT = ("/run/", "/dev/shm/")
+
+
+class MarkRecord(msgspec.Struct, frozen=True, kw_only=True):
+    """The node has given these `marks` to the data of one place, the latest last."""
+
+    source: str = ""
+    marks: tuple[DataMark, ...] = ()
+    attached: bool = False
+    """The data carries the marks, too."""
+    mount_point: str = ""
+    """The data's own disk was mounted there."""
+    changed_at: int = 0
+    """The data's top folder had this ctime (ns)."""
+    home_inode: int = 0
+    """A plain volume's folder had this inode. Another one shows that the record was copied with the data."""
+
+
+def record_of(store: VolumeStore, place: Place) -> MarkRecord | None:
+    """Return the record of a place, if a guarded task has started there or data was installed."""
+    return _read(_record_path(store, place))
+
+
+def bound_paths(store: VolumeStore) -> list[str]:
+    """Return the bound paths that have a record."""
+    records = map(_read, (store.root / _HOST_RECORDS).glob("*.json"))
+    return [record.source for record in records if record and record.source.startswith("/")]
+
+
+def examine(store: VolumeStore, place: Place, folder: Path) -> Copy | None:
+    """Describe the copy whose files are at `folder`; None if nothing can be read there."""
+    try:
+        return _examine(store, place, folder)
+    except (OSError, NotFound):
+        return None
+
+
+def _examine(store: VolumeStore, place: Place, folder: Path) -> Copy:
+    record = record_of(store, place)
+    changed_at, carried, empty = folder.stat().st_ctime_ns, mark_attributes.read(folder), is_blank(folder)
+    if record is None:
+        was_mount_point = not place.device and (store.root / _MOUNT_POINTS / _digest(place.source)).exists()
+        return Copy(
+            carried=carried,
+            empty=empty,
+            of_host=place.of_host,
+            made_anew=not place.of_host and not store.was_used(place.source),
+            unmounted=was_mount_point and not os.path.ismount(folder.resolve()),
+        )
+    # As when a person has moved the whole data root, by a program that drops attributes.
+    copied_together = not (place.of_host or record.mount_point or carried) and (
+        record.home_inode != place.path.parent.stat().st_ino
+    )
+    return Copy(
+        carried=carried if record.attached and not copied_together else record.marks,
+        recorded=record.marks,
+        empty=empty,
+        of_host=place.of_host,
+        unmounted=bool(record.mount_point) and not os.path.ismount(record.mount_point),
+        changed=changed_at > record.changed_at,
+    )
+
+
+def note_start(store: VolumeStore, place: Place, folder: Path, given: DataMark | None) -> None:
+    """Mark the copy on which a task has started. A full disk does not stop the task."""
+    if (copy := examine(store, place, folder)) is None:
+        return
+    marks = copy.recorded
+    if given is not None:
+        others = [each for each in marks if each.identity != given.identity]
+        marks = (*others, renewed(copy, given))[-mark_attributes.KEPT_MARKS :]
+    try:
+        _write(store, place, folder, marks)
+    except OSError as error:
+        log.warning("can't record the mark of data", extra={"source": place.source, "error": str(error)})
+
+
+def install(store: VolumeStore, place: Place, folder: Path, mark: DataMark | None) -> None:
+    """Give a copy that came from elsewhere this mark, in place of all that it has. Raises OSError."""
+    mark_attributes.clear(folder)
+    _write(store, place, folder, (mark,) if mark else ())
+
+
+def _write(store: VolumeStore, place: Place, folder: Path, marks: tuple[DataMark, ...]) -> None:
+    # Editors replace a single file by another, which would lose the attribute.
+    lasts = folder.is_dir() and not str(folder.resolve()).startswith(_EMPTIED_AT_BOOT)
+    attached = bool(marks) and lasts and mark_attributes.attach(folder, marks[-1])
+    record = MarkRecord(
+        source=place.source,
+        marks=marks,
+        attached=attached,
+        mount_point="" if place.is_block_device else _own_mount_point(store, folder),
+        changed_at=folder.stat().st_ctime_ns,
+    )
+    if not place.of_host:
+        record = replace(record, home_inode=place.path.parent.stat().st_ino)
+    path = _record_path(store, place)
+    if place.of_host:
+        make_folder(path.parent)
+    write_durably(path, msgspec.json.encode(record))
+    store.marks_changed.add(place.source)
+
+
+def _own_mount_point(store: VolumeStore, folder: Path) -> str:
+    """Return where a folder's file system is mounted; "" if the node's records are below that, too."""
+    real = folder.resolve()
+    point = next(each for each in (real, *real.parents) if os.path.ismount(each))
+    return "" if store.root.resolve().is_relative_to(point) else str(point)
+
+
+def _record_path(store: VolumeStore, place: Place) -> Path:
+    """A plain volume's record is renamed and removed with the volume."""
+    if not place.of_host:
+        return place.path.with_name(MARK_RECORD)
+    return store.root / _HOST_RECORDS / f"{_digest(place.source + place.device)}.json"
+
+
+def _read(path: Path) -> MarkRecord | None:
+    return read_or_report(path, json_of(MarkRecord), "the data's next task writes it again")
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()
