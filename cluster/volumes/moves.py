@@ -2,10 +2,11 @@
 
 import msgspec
 
+from cluster.objects.data_claim import DataMark
 from cluster.objects.data_move import MovePhase
 
 
-class MoveOrder(msgspec.Struct, frozen=True):
+class MoveOrder(msgspec.Struct, frozen=True, omit_defaults=True):
     """A node takes part in this phase of a move: as the target if it has a `source_id`, else as the source.
 
     `attempt` is the move's `since`. The source is reached at `address`, once it has opened its port.
@@ -17,6 +18,8 @@ class MoveOrder(msgspec.Struct, frozen=True):
     volumes: tuple[str, ...]
     source_id: str = ""
     address: str = ""
+    marks: dict[str, DataMark] = {}
+    """The target gives each volume its mark as it installs the copy."""
 
 
 class MoveReport(msgspec.Struct, frozen=True):

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.objects import DataMove, Node
+from cluster.objects.data_claim import DataMark
 from cluster.objects.data_move import MovePhase
 from cluster.volumes.moves import MoveOrder, MoveReport
 from manager.data.bundles import bundles
@@ -31,9 +32,16 @@ def orders(view: View, node_id: str) -> tuple[MoveOrder, ...]:
 def _order(view: View, move: DataMove, node_id: str) -> MoveOrder | None:
     order = MoveOrder(move.id, move.since, move.phase, move.sources)
     if node_id == move.target_id and move.phase.under_way:
+        if move.phase is MovePhase.INSTALLING:
+            order = replace(order, marks=_marks_at_target(view, move))
         return replace(order, source_id=move.source_id, address=address(view.by_id(Node), move.source_id))
     retires = move.phase is MovePhase.RETIRING and not is_claimed(view, move, move.source_id)
     return order if node_id == move.source_id and (move.phase.under_way or retires) else None
+
+
+def _marks_at_target(view: View, move: DataMove) -> dict[str, DataMark]:
+    claims = (claim for source in move.sources for claim in view.claims_on(source))
+    return {claim.source: claim.mark for claim in claims if claim.mark and claim.node_id == move.target_id}
 
 
 def is_claimed(view: View, move: DataMove, node_id: str) -> bool:

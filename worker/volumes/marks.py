@@ -7,7 +7,6 @@ ahead of its data, which would make the data look like an older copy. All functi
 import hashlib
 import logging
 import os
-from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -27,7 +26,7 @@ _HOST_RECORDS = ".marks"
 """This folder, among the volumes, has the records of bound paths and devices."""
 _MOUNT_POINTS = ".mount-points"
 """0.3.0 left a file in this folder for each source that was a mount point."""
-_EMPTIED_AT_BOOT = ("/run/", "/dev/shm/")
+_EMPTIED_AT_BOOT = ("/run/", "/dev/")
 
 
 class MarkRecord(msgspec.Struct, frozen=True, kw_only=True):

@@ -13,7 +13,7 @@ from cluster.objects.data_move import MovePhase
 from cluster.volumes.moves import MoveOrder, MoveReport
 from cluster.volumes.replicated import Allowed
 from tests.host.replicated_volumes.nodes import NAME, Node, fill, tree
-from worker.volumes import claimed
+from worker.volumes import marks, places
 from worker.volumes.store import size_of
 
 pytestmark = pytest.mark.host
@@ -121,8 +121,8 @@ async def test_a_volume_that_is_gone_blocks_the_move(pair):
 async def test_an_empty_mount_point_does_not_move_in_the_place_of_its_disk(pair, monkeypatch):
     a, b, data = pair
     with monkeypatch.context() as mounted:
-        mounted.setattr(claimed, "_is_mount_point", lambda _: True)
-        claimed.note_mount_point(a.store, NAME)
+        mounted.setattr("os.path.ismount", lambda _: True)
+        marks.note_start(a.store, places.place_of(a.store, NAME), data, None)
     data.rename(data.with_name("disk"))
     data.mkdir()
     report = await b.obey(MovePhase.COPYING, "a")

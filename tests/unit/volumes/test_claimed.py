@@ -39,7 +39,11 @@ def data(request, store: VolumeStore, tmp_path: Path) -> tuple[str, Path]:
         pytest.skip("the temporary folder keeps no extended attributes")
     (disk := tmp_path / "disk").mkdir()
     store.create("device", options={"type": "none", "o": "bind", "device": str(disk)})
-    kinds = {"volume": ("data", store.get("data").path), "bind": (str(disk), disk), "device": ("device", disk)}
+    kinds = {
+        "volume": ("data", store.get("data").path),
+        "bind": (str(disk), disk),
+        "device": ("device", disk),
+    }
     start(store, kinds[request.param][0])
     return kinds[request.param]
 

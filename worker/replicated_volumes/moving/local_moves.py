@@ -34,6 +34,8 @@ from worker.replicated_volumes.moving.sender import Unmovable, VolumeOffer
 from worker.runtime.mounts import seeding
 from worker.runtime.rootfs import remove_tree
 from worker.syscalls import sync_file_system
+from worker.volumes import marks
+from worker.volumes.places import Place
 from worker.volumes.store import ARRIVING, Volume, check_name
 
 log = logging.getLogger("shoal.volumes")
@@ -127,6 +129,7 @@ class LocalMoves:
         copies = [each for home, each in self._copies.items() if home.parent == self._folder(order)]
         size = sum(each.size for each in copies)
         copied = size if done else sum(min(each.received, each.size) for each in copies)
+        order = msgspec.structs.replace(order, marks={})  # managers of 0.3.0 refuse the field
         with suppress(ShoalError):  # the next report says it again
             await calls.MOVED(self._managers, MoveReport(order, done, error, blocks, copied, size))
 
@@ -214,6 +217,8 @@ class LocalMoves:
         if not ((folder := self._folder(order)) / _COMPLETE).exists():
             raise CopyFailed("its copy is gone")
         for name in (each for each in order.volumes if (folder / each).exists()):
+            arrived = Place(name, folder / name / "_data", {})
+            await blocking(marks.install, self._store, arrived, arrived.path, order.marks.get(name))
             self._set_aside(name, "before")
             self._store.adopt(folder / name)
 

@@ -3,6 +3,7 @@
 import msgspec
 
 from cluster.seams import SECOND
+from cluster.volumes.marks import Verdict
 from worker.replicated_volumes.copying import rsync, stamps
 from worker.replicated_volumes.copying.link import Link
 from worker.replicated_volumes.copying.pipes import PIECE, CopyFailed
@@ -12,7 +13,6 @@ from worker.runtime.mounts.mountinfo import mounted_within
 from worker.syscalls import sync_file_system
 from worker.volumes.claimed import check
 from worker.volumes.places import Place
-from cluster.volumes.marks import Verdict
 from worker.volumes.store import Volume, size_of
 
 
