@@ -245,6 +245,7 @@ class Release(_Message, frozen=True):
     `Finishing` has a sentence for each service whose old tasks are still at work after the release.
     Of the services in `Serving`, some may be `Stopped`, or `Moving` off a drained node while clients wait.
     `WayOut` says what to do now about a release that has gone wrong; lists leave it out.
+    No node that is up has the built images of the services in `WithoutImage`, so a rollback to it is refused.
     """
 
     stack: str
@@ -269,6 +270,7 @@ class Release(_Message, frozen=True):
     way_out: list[str] = []
     stopped: list[str] = []
     moving: list[str] = []
+    without_image: list[str] = []
 
 
 class Releases(_Message, frozen=True):

@@ -13,6 +13,7 @@ from manager.admission.safe_defaults import takes_traffic
 from manager.data.overlap import finishing_notes
 from manager.data.upgrades import steps_setting_up
 from manager.deployments.context import Standing
+from manager.deployments.images.lost import services_without_image
 from manager.deployments.judging.drains import is_moving
 from manager.deployments.judging.survey import backward, final_standing, forward
 from manager.deployments.judging.way_out import way_out
@@ -48,6 +49,11 @@ def row(deployment: Deployment) -> Release:
     )
 
 
+def listed(view: View, deployment: Deployment) -> Release:
+    """Return a release's row, with what keeps a rollback from it."""
+    return replace(row(deployment), without_image=services_without_image(view, deployment))
+
+
 def report(view: View, deployment: Deployment, now: int) -> Release:
     """Return a release with its steps, and with what serves now."""
     steps, status, standings = view.steps_of(deployment.id), deployment.status, {}
@@ -76,7 +82,7 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
         for step in steps
     ]
     return replace(
-        row(deployment),
+        listed(view, deployment),
         warnings=list(deployment.warnings),
         finishing=list(finishing),
         way_out=way_out(view, deployment),

@@ -26,6 +26,7 @@ from manager.admission.data_loss import Level, rename_warnings
 from manager.data.upgrades import interruption_warnings, steps_setting_up, upgrading_task
 from manager.deployments import expiry
 from manager.deployments.context import Context
+from manager.deployments.images.lost import lost_images
 from manager.deployments.judging.commits import confirm_commit
 from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.earlier_images import downgrade_warnings, with_earlier_images
@@ -171,7 +172,7 @@ def _planned(
         steps,
         view,
         planner.view,
-        refusals,
+        [*refusals, *lost_images(view, deployment, steps)],
         [Refusal(kind=each.kind, name=each.name, message=each.message, flag=FLAG) for each in empty],
         left_out,
         point_lines,

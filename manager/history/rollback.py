@@ -25,6 +25,7 @@ from cluster.spec.network import NetworkSpec
 from cluster.spec.settings import ConfigSpec
 from cluster.validation.specs import mode_word
 from cluster.values.cluster_images import short
+from manager.images.problems import why_lost
 from manager.planning import Proposal, propose
 from manager.planning.proposal import Applied
 from manager.rbac.visible import loses
@@ -139,6 +140,11 @@ def _check_images(now: View, spec: ServiceSpec, present: Service | None) -> None
                 f"service {spec.name} can't go back: its image {short(reference)} was deleted, as only a "
                 f"service's latest builds are kept ({KEEP_IMAGES} says how many). Choose a later version, "
                 "or build that one again with `shoal deploy`"
+            )
+        if reason := why_lost(now, reference):
+            raise FailedPrecondition(
+                f"service {spec.name} can't go back: {reason}. Choose a later version, or build that one "
+                "again with `shoal deploy`"
             )
 
 

@@ -111,6 +111,16 @@ def unavailable(view: View, service_ids: Iterable[str]) -> list[str]:
     ]
 
 
+def why_lost(view: View, reference: str) -> str:
+    """Return, for a refusal, why no node can get a recorded image; "" if one can."""
+    image, nodes = view.get(ClusterImage, reference), view.by_id(Node)
+    if image is None or up(image.copies, nodes):
+        return ""
+    if down := sorted(hostname(nodes, each) for each in image.copies if nodes.get(each) is not None):
+        return f"its image {short(reference)} is on no node that is up, until {' or '.join(down)} is back"
+    return f"no node has its image {short(reference)} any more"
+
+
 def loss(view: View, node_id: str) -> str:
     """Return a sentence on the needed images that no other node that is up has, or ""."""
     nodes = view.by_id(Node)

@@ -34,7 +34,7 @@ from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.survey import final_standing
 from manager.deployments.plan_text import plan_lines
 from manager.deployments.releases import history, is_unfinished, last_good, newest, revision, services_of
-from manager.deployments.report import report, row, step_report, within
+from manager.deployments.report import listed, report, step_report, within
 from manager.deployments.rollback import Rollback, rollback
 from manager.deployments.steps import kind_of
 from manager.planning.comparison import printable
@@ -209,7 +209,8 @@ async def list_releases(request: web.Request) -> web.Response:
     releases, services = history(view, stack), services_of(view, stack)
     good = last_good(releases)
     rows = [
-        within(view, row(each), each, caller(request).stacks) async for each in pace(request).each(releases)
+        within(view, listed(view, each), each, caller(request).stacks)
+        async for each in pace(request).each(releases)
     ]
     return answer(
         Releases(

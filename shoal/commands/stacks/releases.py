@@ -64,6 +64,7 @@ def _row(release: Release) -> Record:
     subject = release.subject
     commit, dash, mark = release.commit.partition("-")
     result = release.status + (f", rollback to {release.restores}" if release.restores else "")
+    result += ", image gone" if release.without_image else ""
     return Record(
         {
             "Release": str(release.number),

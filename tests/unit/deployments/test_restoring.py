@@ -7,12 +7,13 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import ShoalError
-from cluster.objects import Deployment, Network, Secret, Service
+from cluster.objects import ClusterImage, Deployment, Network, Secret, Service
 from cluster.objects.formats import Format
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import TaskState
 from manager.store import View
 from tests.unit.deployments.live import PATH, Live, migration, remove, service
+from tests.unit.deployments.shop import built
 from tests.unit.deployments.stack_data import restore
 
 RECORD = "/shoal/backup/restore/record"
@@ -210,3 +211,23 @@ async def test_a_restore_starts_a_service_whose_way_back_has_failed(live: Live, 
     await let_go(live)
     assert (await live.ended({"Number": 3}))["Status"] == "deployed"
     assert live.images() == {"db": {"v1"}}
+
+
+async def test_a_rollback_to_an_image_that_no_node_has(live: Live) -> None:
+    old, new = await built(live, 1), await built(live, 2)
+    await live.deploy(service("web", old), Commit="abc1234")
+    await live.deploy(service("web", new))
+
+    async def copies_on(node_id: str) -> None:
+        await live.store.update(lambda tx: tx.update(replace(tx.get(ClusterImage, old), copies={node_id: 1})))
+
+    await copies_on("a former node")
+    assert [each["WithoutImage"] for each in (await live.api.ok("GET", PATH))["Releases"]] == [
+        [],
+        ["shop_web"],
+    ]
+    status, refusal = await live.api("POST", "/shoal/stacks/shop/rollback", {})
+    assert status == 400
+    assert "`shoal deploy` with the files of release 1 (commit abc1234)" in refusal["message"]
+    await copies_on("host1")  # as the build does
+    assert (await live.deploy(service("web", old)))["Status"] == "deployed"

@@ -153,6 +153,16 @@ async def _(scene):
     scene.observations["answers"] = {"web": Answers((Count(scene.now, scene.now + 1, RequestUsage(30, 8)),))}
 
 
+@case("job-undone", "no longer waits to run")
+async def _(scene):
+    await scene.respecify(mode=ServiceMode(replicated_job=ReplicatedJobMode()))
+    await scene.change(Task, "t1", job_iteration=0)
+    await scene.status(TaskState.COMPLETE)
+    await scene.change(Service, "web", job_status=JobStatus(undone_by="b1"))
+    yield
+    await scene.change(Service, "web", job_status=JobStatus())
+
+
 @case("port-taken", "No other program")
 async def _(scene):
     await scene.change(Service, "web", endpoint=Endpoint(ports=(PORT,)))

@@ -1,0 +1,42 @@
+"""A release does not wait for a cluster image that no node can give it. Pure."""
+
+from collections.abc import Iterator, Sequence
+
+from cluster.api.deployments import Refusal
+from cluster.objects import ClusterImage, Deployment, DeploymentStep
+from cluster.objects.cluster_image import images_of
+from manager.images.problems import why_lost
+from manager.store import View
+
+
+def lost_images(view: View, deployment: Deployment, steps: Sequence[DeploymentStep]) -> Iterator[Refusal]:
+    """Refuse each service that would get such an image. A restore brings its images along."""
+    if deployment.backup:
+        return
+    files = "its files"
+    if deployment.restores:
+        files = f"the files of release {deployment.restores}"
+        files += f" (commit {deployment.commit})" if deployment.commit else ""
+    for step in steps:
+        if step.service is None or not step.changed:
+            continue
+        had = images_of(step.before.spec.task_template) if step.before else set()
+        for reference in sorted(images_of(step.service.task_template) - had):
+            if reason := why_lost(view, reference):
+                message = f"{reason}. To build it again, run `shoal deploy` with {files}"
+                yield Refusal(kind="service", name=step.name, message=message)
+
+
+def services_without_image(view: View, release: Deployment) -> list[str]:
+    """Return the services that a rollback to a release would write, and whose images are gone."""
+    return [
+        step.name
+        for step in view.steps_of(release.id)
+        if step.service is not None
+        and not (step.one_way or step.follows)
+        and any(_is_gone(view, reference) for reference in images_of(step.service.task_template))
+    ]
+
+
+def _is_gone(view: View, reference: str) -> bool:
+    return view.get(ClusterImage, reference) is None or bool(why_lost(view, reference))
