@@ -28,7 +28,8 @@ class StoreRequest(_Body, frozen=True):
 class SetupRequest(_Body, frozen=True):
     """What a request leaves out stays as it is. `shared` says that all managers have the store's folder.
 
-    Timeouts are in ns, and the size is in bytes.
+    Timeouts are in ns, and the size is in bytes. With `expiry` false, no backup is ever deleted; that is set
+    unasked for a store in which only locks may be deleted.
     """
 
     store: StoreRequest | None = None
@@ -43,6 +44,7 @@ class SetupRequest(_Body, frozen=True):
     part_timeout: int | None = None
     dump_timeout: int | None = None
     dump_size: int | None = None
+    expiry: bool | None = None
 
 
 class ListRequest(_Body, frozen=True):

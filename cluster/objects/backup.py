@@ -29,7 +29,7 @@ def ended_by(error: str) -> str:
 class BackupStore(Record, frozen=True):
     """A store is a restic repository with all that opens it.
 
-    `repository` is `s3:…`, `sftp:…` or a folder. `environment` has S3's credentials; `ssh_key` and
+    `repository` is `s3:…`, `rest:…`, `sftp:…` or a folder. `environment` has the credentials; `ssh_key` and
     `known_hosts` are the contents of the files that SFTP needs.
     """
 
@@ -80,6 +80,8 @@ class BackupSettings(Record, frozen=True):
     timezone: str = "UTC"
     keep: Retention = Retention()
     limits: PartLimits = PartLimits()
+    keeps_all: bool = False
+    """Nothing is deleted from the repository, whatever `keep` says."""
 
 
 class BackupProgress(Record, frozen=True):

@@ -14,9 +14,14 @@ MAX_TEXT_LENGTH = 1024
 MAX_FILE_LENGTH = 16384
 VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_DEFAULT_REGION")
 """restic gets only these variables from the user: others, such as RESTIC_PASSWORD_COMMAND, run programs."""
-_FORMS = "s3:https://HOST/BUCKET, sftp:USER@HOST:/PATH, sftp://USER@HOST:PORT//PATH or an absolute path"
+REST_USER, REST_PASSWORD = REST_VARIABLES = ("RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD")
+_FORMS = (
+    "s3:https://HOST/BUCKET, rest:https://HOST/PATH, sftp:USER@HOST:/PATH, sftp://USER@HOST:PORT//PATH "
+    "or an absolute path"
+)
 _NAME = r"[A-Za-z0-9_][A-Za-z0-9_.-]*"
 _S3 = re.compile(rf"s3:(https?://)?({_NAME}|\[[0-9a-fA-F:]+\])(:[0-9]{{1,5}})?/[^/@\s][^@]*")
+_REST = re.compile(rf"rest:https?://({_NAME}|\[[0-9a-fA-F:]+\])(:[0-9]{{1,5}})?(/[^@\s?#]*)?")
 _SFTP = re.compile(rf"sftp:(?:(?P<user>{_NAME})@)?(?P<host>{_NAME}):.+")
 _SFTP_URL = re.compile(rf"sftp://(?:(?P<user>{_NAME})@)?(?P<host>{_NAME})(?::(?P<port>[0-9]{{1,5}}))?/.+")
 
@@ -40,9 +45,11 @@ def sftp_server(repository: str) -> SftpServer | None:
 def check_store(store: BackupStore) -> None:
     """Raise InvalidArgument unless restic can be given this store. No message repeats a value."""
     texts = {"the repository": store.repository, "the passphrase": store.passphrase}
+    rest = _REST.fullmatch(store.repository)
+    allowed = REST_VARIABLES if rest else VARIABLES
     for name, value in store.environment.items():
-        if name not in VARIABLES:
-            raise InvalidArgument(f"a repository takes only these variables: {', '.join(VARIABLES)}")
+        if name not in allowed:
+            raise InvalidArgument(f"a repository takes only these variables: {', '.join(allowed)}")
         texts[name] = value
     for name, text in texts.items():
         if len(text) > MAX_TEXT_LENGTH or re.search(r"[\0\r\n]", text):
@@ -52,12 +59,12 @@ def check_store(store: BackupStore) -> None:
     if max(len(store.ssh_key), len(store.known_hosts)) > MAX_FILE_LENGTH:
         raise InvalidArgument(f"an SSH key and known hosts have at most {MAX_FILE_LENGTH} characters each")
     s3, sftp = _S3.fullmatch(store.repository), sftp_server(store.repository)
-    if not (s3 or sftp or store.is_folder):
+    if not (s3 or rest or sftp or store.is_folder):
         raise InvalidArgument(f"the repository must be {_FORMS}, without a password in it")
     if s3 and not all(store.environment.get(name) for name in VARIABLES[:2]):
         raise InvalidArgument(f"an S3 repository needs {VARIABLES[0]} and {VARIABLES[1]}")
-    if store.environment and not s3:
-        raise InvalidArgument("only an S3 repository takes variables")
+    if store.environment and not (s3 or rest):
+        raise InvalidArgument("only an S3 or REST repository takes variables")
     if (store.ssh_key or store.known_hosts) and not sftp:
         raise InvalidArgument("only an SFTP repository takes an SSH key and known hosts")
 

@@ -31,12 +31,13 @@ def backup_changes(old: Backups | None, new: Backups | None) -> Iterator[str]:
 
 def _open(settings: BackupSettings) -> dict[str, str]:
     keep, limits = settings.keep, settings.limits
+    counts = f"last {keep.last}, daily {keep.daily}, weekly {keep.weekly}, monthly {keep.monthly}"
     return {
         "repository": settings.store.repository,
         "node": settings.node_id or "the leader",
         "schedule": f"{settings.schedule} ({settings.timezone})",
         "check schedule": settings.check_schedule,
-        "retention": f"last {keep.last}, daily {keep.daily}, weekly {keep.weekly}, monthly {keep.monthly}",
+        "retention": "all" if settings.keeps_all else counts,
         "limits": f"part {duration_text(limits.timeout)}, dumps {duration_text(limits.dump_timeout)}, "
         f"dump {limits.dump_size} bytes",
     }

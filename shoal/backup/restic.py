@@ -72,15 +72,17 @@ class Repository:
         """Create the repository. restic refuses if there is one."""
         await self._run(2 * OPEN_SECONDS, "init")
 
-    async def store(self, name: str, chunks: AsyncIterator[bytes], tags: Sequence[str] = ()) -> Stored:
+    async def store(
+        self, name: str, chunks: AsyncIterator[bytes], tags: Sequence[str] = (), strict: bool = False
+    ) -> Stored:
         """Store a stream as the file `name`, which has no slash. If the stream raises, there is no snapshot.
 
-        restic refuses an empty stream.
+        restic refuses an empty stream. A lock that can't be removed is an error only if `strict`.
         """
         digest, size = hashlib.sha256(), 0
         arguments = ["backup", "--json", "--quiet", "--host=shoal", "--stdin", f"--stdin-filename={name}"]
         try:
-            async with restic(self._store, self._cache, [*arguments, *_tags(tags)]) as running:
+            async with restic(self._store, self._cache, [*arguments, *_tags(tags)], strict) as running:
                 async for chunk in chunks:
                     digest.update(chunk)
                     size += len(chunk)
@@ -150,7 +152,7 @@ class Repository:
         await self._run(UPKEEP_SECONDS, "check", "--quiet", "--read-data", *(() if lock else ("--no-lock",)))
 
     async def _run(self, seconds: float, *arguments: str) -> bytes:
-        async with restic(self._store, self._cache, arguments) as running:
+        async with restic(self._store, self._cache, arguments, strict=True) as running:
             return await self._output(running, seconds)
 
     async def _output(self, running: Restic, seconds: float) -> bytes:

@@ -5,6 +5,7 @@ Secrets reach restic in its environment and in files in memory, never on its com
 
 import asyncio
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -12,11 +13,12 @@ import signal
 import socket
 from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
+from urllib.parse import quote
 
 from cluster.errors import ShoalError, Unavailable
 from cluster.objects.backup import BackupStore
 from cluster.system.programs import oldest, require
-from cluster.validation.backup import sftp_server
+from cluster.validation.backup import REST_PASSWORD, REST_USER, REST_VARIABLES, sftp_server
 
 PIECE = 1 << 18
 _TAIL_BYTES = 8192
@@ -40,7 +42,14 @@ _DAMAGE = re.compile(
     "invalid data returned|ciphertext verification failed"
 )
 _IN_JSON = re.compile(r'^\{"message_type":"exit_error".*?"message":"(.*)"\}$', re.MULTILINE)
-_NOISE = re.compile(r"Is there a repository|the `unlock` command|github\.com/|runtime\.|main\.|\s|$")
+_NOISE = re.compile(r"Is there a repository|the `unlock` command|\s|$")
+_GO_FRAME = re.compile(r"^\S+\n\t\S+\.(?:go|s):\d+.*$|^[a-z][\w./-]*\.[A-Za-z(][\w.()*]*$", re.MULTILINE)
+"""A stack trace has the name of a function on one line, and mostly its file on the next."""
+_REFUSAL = re.compile(
+    rb"(?P<operation>Save|Remove)\(<(?P<file>\w+)[^>]*>\) (?:returned error|failed).*?(?P<answer>(?i:"
+    rb"access ?denied|permission denied|forbidden|unauthorized|not (?:authorized|entitled|permitted)))"
+)
+"""restic tries again for minutes after such an answer, and may then end with status 0."""
 
 
 class ResticError(ShoalError):
@@ -69,10 +78,39 @@ class Damaged(ResticError):
     """The repository lacks data, or gives back other data than was stored."""
 
 
+class Refused(ResticError):
+    """The store forbids something that every backup needs (400)."""
+
+    status = 400
+
+
+class DeletionRefused(Refused):
+    """The store forbids only what expiry needs."""
+
+
+def _refused(line: re.Match[bytes], place: str) -> Refused:
+    answer = line["answer"].decode()
+    if line["operation"] == b"Save":
+        return Refused(
+            f"{place} forbids writing ({answer}). Backups need the rights to list, read, write and delete: "
+            "in S3, s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject"
+        )
+    if line["file"] == b"lock":
+        return Refused(
+            f"{place} forbids deletion ({answer}), and restic must delete its own locks. Allow deletion "
+            "(in S3, s3:DeleteObject) at least below the repository's folder locks/, which holds no backup"
+        )
+    return DeletionRefused(
+        f"{place} forbids deletion ({answer}). Allow it, or keep all backups with "
+        "`shoal backup setup --no-expiry`"
+    )
+
+
 class Restic:
     """This is a running restic. What it writes to standard error is kept, as far as a message needs it."""
 
-    def __init__(self, process: asyncio.subprocess.Process, store: BackupStore) -> None:
+    def __init__(self, process: asyncio.subprocess.Process, store: BackupStore, strict: bool = False) -> None:
+        """A `strict` one ends as soon as the store forbids anything."""
         assert process.stdin
         assert process.stdout
         assert process.stderr
@@ -80,6 +118,8 @@ class Restic:
         self._process = process
         self._store = store
         self._said = b""
+        self._strict = strict
+        self._refusal: Refused | None = None
         self._listening = asyncio.create_task(self._listen(process.stderr))
 
     async def _listen(self, stderr: asyncio.StreamReader) -> None:
@@ -87,24 +127,39 @@ class Restic:
             self._said = (self._said + piece)[-_TAIL_BYTES:]
             if _NO_BUCKET.search(self._said):
                 self._signal(signal.SIGKILL)
+            if self._strict:
+                for line in _REFUSAL.finditer(self._said):
+                    self._give_up(line)
+
+    def _give_up(self, line: re.Match[bytes]) -> None:
+        """End restic. It gets the time to remove its lock, unless locks are what the store refuses."""
+        is_lock = line["file"] == b"lock"
+        if is_lock or self._refusal is None:
+            self._refusal = _refused(line, self._store.repository)
+            self._signal(signal.SIGKILL if is_lock else signal.SIGINT, group=is_lock)
 
     async def finish(self) -> None:
         """Wait for the end. Raises ResticError unless restic succeeded."""
         status = await self._process.wait()
         await self._listening
-        if status:
+        if status or self._refusal:
             raise self.error(f"restic ended with status {status}")
 
     def error(self, what: str) -> ResticError:
         """Return the error that restic's last words stand for."""
+        if self._refusal is not None:
+            return self._refusal
         said, place = self._said.decode(errors="replace"), self._store.repository
         if "wrong password" in said:
             return WrongPassphrase(f"the passphrase does not open the repository {place}")
         missing = "unable to open config file" in said and _MISSING.search(said) and "Access Key" not in said
         if missing or _NO_BUCKET.search(self._said):
             return NoRepository(f"there is no repository at {place}")
-        said = _IN_JSON.sub(r"\1", said)
-        for secret in (self._store.passphrase, self._store.environment.get("AWS_SECRET_ACCESS_KEY")):
+        said = _GO_FRAME.sub("", _IN_JSON.sub(_unescaped, said))
+        variables = self._store.environment
+        password = variables.get(REST_PASSWORD, "")
+        keys = (variables.get("AWS_SECRET_ACCESS_KEY"), password, quote(password, safe=""))
+        for secret in (self._store.passphrase, *keys):
             said = said.replace(secret, "***") if secret else said
         lines = [line.strip() for line in said.splitlines() if not _NOISE.match(line) and line != place]
         kind = Damaged if _DAMAGE.search(said) else ResticError
@@ -139,7 +194,9 @@ class Restic:
 
 
 @contextlib.asynccontextmanager
-async def restic(store: BackupStore, cache: Path | None, arguments: Sequence[str]) -> AsyncIterator[Restic]:
+async def restic(
+    store: BackupStore, cache: Path | None, arguments: Sequence[str], strict: bool = False
+) -> AsyncIterator[Restic]:
     """Start restic, and end it when the block is left."""
     program = shutil.which("restic")
     if program is None:
@@ -155,7 +212,7 @@ async def restic(store: BackupStore, cache: Path | None, arguments: Sequence[str
         name: os.environ[name] for each in _INHERITED for name in (each, each.lower()) if name in os.environ
     }
     environment |= store.environment
-    environment |= {"RESTIC_REPOSITORY": store.repository, "RESTIC_PASSWORD": store.passphrase}
+    environment |= {"RESTIC_REPOSITORY": _with_login(store), "RESTIC_PASSWORD": store.passphrase}
     polite = [word for command in _LOW_PRIORITY if shutil.which(command[0]) for word in command]
     caching = ("--cache-dir", str(cache), "--cleanup-cache") if cache else ("--no-cache",)
     with contextlib.ExitStack() as files:
@@ -172,11 +229,25 @@ async def restic(store: BackupStore, cache: Path | None, arguments: Sequence[str
             )
         except OSError as error:
             raise ResticError(f"restic can't be run: {error}") from error
-        running = Restic(process, store)
+        running = Restic(process, store, strict)
         try:
             yield running
         finally:
             await running.end()
+
+
+def _unescaped(message: re.Match[str]) -> str:
+    with contextlib.suppress(ValueError):
+        return str(json.loads(f'"{message[1]}"'))
+    return message[1]
+
+
+def _with_login(store: BackupStore) -> str:
+    """Return the repository with a REST server's login, which restic 0.14 reads only from there."""
+    if REST_USER not in store.environment:
+        return store.repository
+    user, password = (quote(store.environment.get(name, ""), safe="") for name in REST_VARIABLES)
+    return store.repository.replace("://", f"://{user}:{password}@", 1)
 
 
 def _ssh_option(store: BackupStore, files: contextlib.ExitStack) -> tuple[str, ...]:

@@ -133,6 +133,8 @@ class Run:
     damaged: bool = False
     control: Control = field(default_factory=Control)
     stack: str = ""
+    unlock_error: str = ""
+    """Stale locks stay for this reason. No exclusive lock is taken then: it would stop all later backups."""
 
     async def back_up(self, contents: Contents) -> RunResult:
         """Store a backup, then apply the retention. Raises ShoalError if there is no new backup."""
@@ -185,7 +187,7 @@ class Run:
 
     async def _verify(self) -> None:
         repository = self.opened.repository
-        await repository.check(lock=not self.after_break)
+        await repository.check(lock=not (self.after_break or self.unlock_error))
         snapshots = await self._snapshots()
         backups = await list_backups(repository, snapshots, self.opened.catalog)
         own = [each for each in backups if each.cluster_id == self.cluster_id]
@@ -304,7 +306,9 @@ class Run:
         )
 
     async def _expire(self) -> None:
-        if self.damaged:
+        if self.unlock_error:
+            raise ResticError(self.unlock_error)
+        if self.damaged or self.settings.keeps_all:
             return
         repository = self.opened.repository
         snapshots = await self._snapshots()

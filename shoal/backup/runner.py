@@ -15,7 +15,7 @@ from cluster.objects.backup import BACKUP, BackupProgress, BackupRun, Backups
 from cluster.seams import SECOND, Clock
 from shoal.backup.contents import ClusterContents
 from shoal.backup.node import Manager, ThisNode
-from shoal.backup.restic import STALE_LOCK_SECONDS
+from shoal.backup.restic import STALE_LOCK_SECONDS, Repository
 from shoal.backup.run import Control, Run
 from shoal.backup.settings import open_store, read_record
 
@@ -84,7 +84,7 @@ async def _result(
         settings = record.settings
         after_break = clock.now() - record.broken_off_at < STALE_LOCK_SECONDS * SECOND
         opened = await open_store(settings.store, swarm.engine.data_root, settings.repository_id)
-        await opened.repository.unlock()
+        unlock_error = await _unlock(opened.repository)
         damaged = bool(record.damage)
         run = Run(
             claimed.id,
@@ -97,6 +97,7 @@ async def _result(
             damaged,
             control,
             claimed.stack,
+            unlock_error,
         )
         return await (run.back_up(ClusterContents(swarm)) if claimed.kind == BACKUP else run.check())
     except ShoalError as error:
@@ -106,6 +107,15 @@ async def _result(
         return RunResult(
             error=f"an internal error, which shoald's log on {swarm.engine.machine.hostname} has"
         )
+
+
+async def _unlock(repository: Repository) -> str:
+    """Remove stale locks, and return why that has failed, or "". Most locks are in no backup's way."""
+    try:
+        await repository.unlock()
+    except ShoalError as error:
+        return str(error)
+    return ""
 
 
 def _runs(record: Backups | None, id: str) -> bool:

@@ -13,6 +13,7 @@ from cluster.validation.backup import check_settings
 from shoal.backup.node import Manager
 from shoal.backup.restic import Repository
 from shoal.backup.restic_process import NoRepository, ResticError
+from shoal.backup.trial import is_append_only
 
 CACHE = "backup-cache"
 """This folder of the data root has restic's cache and the catalog's. It may be deleted at any time."""
@@ -76,8 +77,29 @@ async def set_up(proxy: Manager, node_id: str, data_root: Path, wanted: SetupReq
         settings = replace(settings, repository_id=opened.id)
     elif record is not None and record.paused:
         await _check_here(proxy, settings, node_id)
+    if wanted.store is not None or (wanted.expiry and not settings.store.is_folder):
+        is_busy = bool(record and record.running) and old.repository_id == settings.repository_id
+        settings = await _tried(settings, data_root, wanted, is_busy=is_busy)
     await proxy.call("POST", "/shoal/backup/settings", msgspec.to_builtins(settings))
     return created
+
+
+async def _tried(
+    settings: BackupSettings, data_root: Path, wanted: SetupRequest, *, is_busy: bool
+) -> BackupSettings:
+    """Return the settings with which the store works. Raises ShoalError.
+
+    To delete a snapshot, restic locks the whole repository, which would break a backup that runs.
+    """
+    repository = Repository(settings.store, data_root / CACHE / "restic")
+    if not await is_append_only(settings.store, repository, try_expiry=not (settings.keeps_all or is_busy)):
+        return settings
+    if wanted.expiry:
+        raise FailedPrecondition(
+            f"{settings.store.repository} forbids the deletion of backups, so none can expire. Allow "
+            "deletion there, or leave out --expiry to keep all backups"
+        )
+    return replace(settings, keeps_all=True)
 
 
 def changed(old: BackupSettings, wanted: SetupRequest, node_id: str) -> BackupSettings:
@@ -89,6 +111,8 @@ def changed(old: BackupSettings, wanted: SetupRequest, node_id: str) -> BackupSe
         if store.is_folder:
             store = replace(store, repository=str(Path(store.repository)))
         old = replace(old, store=store, node_id=node_id if store.is_folder and not wanted.shared else "")
+    if wanted.expiry is not None:
+        old = replace(old, keeps_all=not wanted.expiry)
     times = {name: getattr(wanted, name) for name in ("schedule", "check_schedule", "timezone")}
     counts = {name: getattr(wanted, f"keep_{name}") for name in ("last", "daily", "weekly", "monthly")}
     keep = replace(old.keep, **{name: count for name, count in counts.items() if count is not None})

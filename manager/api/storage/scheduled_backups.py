@@ -24,7 +24,7 @@ from cluster.objects.backup import (
     BackupSettings,
     PartLimits,
 )
-from cluster.objects.formats import BACKUP_LIMITS, BACKUPS
+from cluster.objects.formats import BACKUP_LIMITS, BACKUPS, STORED_STACKS
 from cluster.rbac import UserRole
 from cluster.validation.backup import check_settings
 from cluster.values.timestamps import rfc3339
@@ -39,7 +39,7 @@ from manager.explain.formatting import host
 from manager.notifications.pausing import resume
 from manager.replicated_volumes.survey import survey
 from manager.store import Transaction, View
-from manager.store.format import allows, check_allows
+from manager.store.format import allows, check_allows, managers_know
 
 _RESTORING = "a restore is not finished: see `shoal restore status`"
 
@@ -58,6 +58,7 @@ async def inspect_backups(request: web.Request) -> web.Response:
             "CheckSchedule": settings.check_schedule,
             "Timezone": settings.timezone,
             "Keep": {"Last": keep.last, "Daily": keep.daily, "Weekly": keep.weekly, "Monthly": keep.monthly},
+            "Expiry": not settings.keeps_all,
             "PartTimeout": settings.limits.timeout,
             "DumpTimeout": settings.limits.dump_timeout,
             "DumpSize": settings.limits.dump_size,
@@ -155,6 +156,10 @@ async def set_settings(request: web.Request) -> web.Response:
         check_allows(tx, BACKUPS)
         if settings.limits != PartLimits():
             check_allows(tx, BACKUP_LIMITS)
+        if settings.keeps_all and not managers_know(tx, STORED_STACKS):
+            raise FailedPrecondition(
+                "to keep all backups, upgrade all managers: older ones would expire them"
+            )
         resume(tx, {each.name for each in cluster_of(tx).channels})
         if old is None or old.settings.repository_id != settings.repository_id:
             old = Backups()

@@ -49,6 +49,11 @@ backup.add_command(restore)
 @one("--keep-daily", "Keep the last backup of this many days (default: 7)", _COUNT)
 @one("--keep-weekly", "Keep the last backup of this many weeks (default: 4)", _COUNT)
 @one("--keep-monthly", "Keep the last backup of this many months (default: 6)", _COUNT)
+@click.option(
+    "--expiry/--no-expiry",
+    default=None,
+    help="Delete old backups, or keep all (default: delete, if the store allows it)",
+)
 @one("--part-timeout", "A volume or image fails after this time (default: 12h)", _DURATION)
 @one("--dump-timeout", "The dumps of one stack have this time together (default: 4h)", _DURATION)
 @one("--dump-size", "A dump fails when it is larger (default: 500g)", _SIZE)
@@ -56,16 +61,21 @@ backup.add_command(restore)
 def setup(session: Session, /, repository: str | None, **given: Any) -> None:
     """Set up backups to a restic repository, change their settings, or resume them.
 
-    REPOSITORY is s3:https://HOST/BUCKET, sftp:USER@HOST:/PATH, or a folder of the manager. It is created if
-    it does not exist. What you leave out stays as it is. In a restored cluster, this also resumes the
-    notification channels.
+    REPOSITORY is s3:https://HOST/BUCKET, rest:https://HOST/PATH, sftp:USER@HOST:/PATH, or a folder of the
+    manager. It is created if it does not exist, and a write and a deletion are tried. What you leave out
+    stays as it is. In a restored cluster, this also resumes the notification channels.
     """
     files = {name: given.pop(name) for name in ("passphrase_file", "env_file", "ssh_key", "known_hosts")}
     wanted = {name.title().replace("_", ""): each for name, each in given.items() if each is not None}
     wanted["Store"] = store_request(repository, confirm=True, **files)
     paused = [each["Name"] for each in session.engine.get("/shoal/notifications") if each.get("Paused")]
     created = _slowly(session, "/shoal/backup/setup", wanted)["Created"]
-    _show(session.engine.get("/shoal/backup"))
+    _show(state := session.engine.get("/shoal/backup"))
+    if not state.get("Expiry", True) and given["expiry"] is None:
+        eprint(
+            "no backup expires, so the repository only grows: the store forbids deletion, or expiry was "
+            "turned off. Where deletion is allowed, `shoal backup setup --expiry` turns it on"
+        )
     if paused:
         eprint(f"notification channels are resumed too: {', '.join(paused)}")
     if created:
@@ -260,11 +270,12 @@ def _show(entry: Json) -> None:
     def schedule(times: str, following: str | None) -> str:
         return f"{times} ({entry['Timezone']}), " + (f"next at {_time(following)}" if following else "paused")
 
+    counts = ", ".join(f"{name.lower()} {count}" for name, count in entry["Keep"].items())
     lines = [
         ("Repository", entry["Repository"] + (f" on {entry['Node']}" if entry["Node"] else "")),
         ("Backups", schedule(entry["Schedule"], entry["NextBackupAt"])),
         ("Checks", schedule(entry["CheckSchedule"], entry["NextCheckAt"])),
-        ("Keep", ", ".join(f"{name.lower()} {count}" for name, count in entry["Keep"].items())),
+        ("Keep", counts if entry.get("Expiry", True) else "all"),
     ]
     if "DumpSize" in entry:
         part, dumps = (quantities.duration_text(entry[key]) for key in ("PartTimeout", "DumpTimeout"))

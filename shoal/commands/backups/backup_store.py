@@ -20,7 +20,12 @@ passphrase_option = one(
 )
 store_options = options(
     passphrase_option,
-    one("--env-file", "For S3: a file with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", _FILE),
+    one(
+        "--env-file",
+        "A file with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3, "
+        "or RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD",
+        _FILE,
+    ),
     one("--ssh-key", "For SFTP: a private key without a passphrase (default: root's on the manager)", _FILE),
     one("--known-hosts", "For SFTP: a file with the server's key (default: root's on the manager)", _FILE),
 )

@@ -36,6 +36,7 @@ BOOKKEEPING = {
 }
 """Shoal keeps these fields for itself, and nothing that a user has asked for ends with them."""
 EFFECTS = {
+    "BackupSettings.keeps_all": "old backups expire again",
     "Channel.include_output": "its messages quote what tasks and dumps printed",
     "Channel.paused": "it is no longer paused, and sends this restored cluster's problems",
     "Cluster.removed_users": "the certificates of removed users count as those of the user *",

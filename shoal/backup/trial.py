@@ -1,0 +1,51 @@
+"""Set-up tries what backups will do, so that a store that forbids it is found before the first night."""
+
+import asyncio
+import contextlib
+import tempfile
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from cluster.errors import FailedPrecondition
+from cluster.objects.backup import BackupStore
+from shoal.backup.restic import Repository
+from shoal.backup.restic_process import DeletionRefused, Locked
+
+_TAG = "shoal-trial"
+"""No backup has this tag, so a trial's snapshot that can't be deleted is never listed."""
+
+
+async def is_append_only(store: BackupStore, repository: Repository, *, try_expiry: bool) -> bool:
+    """Write to a store, and return whether it then refuses to delete anything but locks.
+
+    Raises ShoalError if backups can't work there.
+    """
+    if store.is_folder:
+        await asyncio.to_thread(_try_folder, Path(store.repository))
+        return False
+    await repository.unlock()
+    with contextlib.suppress(Locked):  # another restic is at work, so the first backup will tell
+        stored = await repository.store("trial", _content(), [_TAG], strict=True)
+        try:
+            await repository.forget([stored.snapshot] if try_expiry else [])
+        except DeletionRefused:
+            return True
+    return False
+
+
+async def _content() -> AsyncIterator[bytes]:
+    yield b"shoal backup setup\n"
+
+
+def _try_folder(repository: Path) -> None:
+    """A folder needs no restic, whose every start costs half a second."""
+    locks = repository / "locks"
+    try:
+        locks.mkdir(mode=0o700, exist_ok=True)
+        with tempfile.NamedTemporaryFile(dir=locks, prefix="trial-", buffering=0) as file:
+            file.write(b"trial")
+    except OSError as error:
+        raise FailedPrecondition(
+            f"backups must write and delete files in {repository}, and the manager can't: {error.strerror}. "
+            "Make the folder writable for root, and repeat this command"
+        ) from error
