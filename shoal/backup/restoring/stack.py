@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 import msgspec
 from msgspec.structs import replace
 
-from cluster.api.deployments import Progress, Release, Releases, WantedService, WantedStack
+from cluster.api.deployments import Progress, Release, Releases, WantedExpiry, WantedService, WantedStack
 from cluster.api.spec_json import spec_json
 from cluster.engine_json import Json
 from cluster.errors import Conflict, ErrorCode, ShoalError
@@ -19,6 +19,8 @@ from cluster.objects.stacks.project_config import config_spec
 from cluster.spec import ServiceSpec
 from cluster.values.logins import bound
 from cluster.values.timestamps import rfc3339
+from manager.deployments import expiry
+from manager.deployments.judging.commits import running_commit
 from manager.deployments.releases import history, services_of
 from manager.orchestrator.rollout import as_good
 from manager.stacks.earlier_records import is_record
@@ -55,7 +57,11 @@ async def restore_stack(
         backup=backup,
     )
     path, saved = f"/shoal/stacks/{stack}/deployments", read_stack(state, stack)
-    if knows_stacks := await _knows_stacks(proxy, path):
+    listed = await _releases(proxy, path)
+    wanted = _with_commit(replace(wanted, expires=_expiry(state, stack, listed)), state, stack, listed)
+    if wanted.expires is not None:
+        report(expiry.plan_line(state, stack, wanted.expires))
+    if knows_stacks := listed.knows_stacks:
         wanted = replace(wanted, remembered=packed(saved))
     else:
         await _restore_project_config(proxy, saved)
@@ -84,14 +90,30 @@ async def restore_stack(
         )
 
 
-async def _knows_stacks(proxy: Manager, path: str) -> bool:
-    """Return whether a deployment can carry what the backup remembers of its stack."""
+async def _releases(proxy: Manager, path: str) -> Releases:
+    """Return what the cluster has of a stack now. One that stores no releases has no expiries either."""
     try:
-        return msgspec.convert(await proxy.call("GET", path), Releases).knows_stacks
+        return msgspec.convert(await proxy.call("GET", path), Releases)
     except ShoalError as error:
         if error.error_code != ErrorCode.NOT_FINALIZED and error.status not in _ONE_BY_ONE:
             raise
-        return False
+        return Releases(exists=True, safe=False)
+
+
+def _expiry(state: View, stack: str, present: Releases) -> WantedExpiry | None:
+    """A stack that runs keeps its own expiry, or lack of one. A removed one gets the backup's."""
+    if not present.exists:
+        saved = expiry.as_wanted(state, stack)
+        return replace(saved, confirmed=True) if saved else None
+    own = present.expiry
+    return WantedExpiry(after=own.after, volumes=own.volumes, variables=own.variables) if own else None
+
+
+def _with_commit(wanted: WantedStack, state: View, stack: str, present: Releases) -> WantedStack:
+    """Name the commit that ran at the backup, with which the next plan compares its checkout."""
+    if (commit := running_commit(state, stack)) is None:
+        return wanted
+    return replace(wanted, commit=commit.name, commit_time=commit.time if present.knows_stacks else 0)
 
 
 async def _restore_project_config(proxy: Manager, saved: Stack) -> None:

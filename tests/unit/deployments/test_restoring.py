@@ -231,3 +231,19 @@ async def test_a_rollback_to_an_image_that_no_node_has(live: Live) -> None:
     assert "`shoal deploy` with the files of release 1 (commit abc1234)" in refusal["message"]
     await copies_on("host1")  # as the build does
     assert (await live.deploy(service("web", old)))["Status"] == "deployed"
+
+
+@pytest.mark.parametrize(("since", "after"), [("removed", 600), ("prolonged", 900), ("made permanent", None)])
+async def test_a_restored_preview_has_its_commit_and_expires(
+    live: Live, since: str, after: int | None
+) -> None:
+    await live.deploy(service("web"), Commit="abc1234", Expires={"After": 600, "Volumes": True})
+    backup = live.view
+    if since == "removed":
+        await remove(live, Volumes=True)
+    else:
+        await live.deploy(service("web", "v2"), Commit="def5678", Expires=after and {"After": after})
+    await restore(live, backup)
+    listed = await live.api.ok("GET", PATH)
+    assert listed["Releases"][0]["Commit"] == "abc1234"
+    assert (listed["Expiry"] or {}).get("After") == after
