@@ -1,6 +1,7 @@
 """Bodies of the routes that restore. Those under /shoal/backup/restore refuse blank values."""
 
 from enum import StrEnum
+from typing import Annotated
 
 import msgspec
 
@@ -13,11 +14,19 @@ IN_A_CLUSTER = (
 )
 
 
-class ResumeRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+class _Waiting(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", forbid_unknown_fields=True):
+    """These fields are given by name only, so that the released ones keep their positions."""
+
+    detach: bool = False
+    timeout: Annotated[float, msgspec.Meta(ge=0)] = 0
+
+
+class ResumeRequest(_Waiting, frozen=True):
     """Without a `store`, the cluster's own repository is read.
 
     `nodes` maps hostnames in the backup to those of the nodes that get their data; "" stands for all that
-    are not up.
+    are lost. The answer waits until the services are ready, unless the client wants to `detach`. `timeout`
+    limits that wait, in seconds.
     """
 
     store: StoreRequest | None = None
@@ -42,8 +51,20 @@ class ContinueRequest(ResumeRequest, frozen=True):
     without: tuple[str, ...] = ()
 
 
-class StackRequest(ResumeRequest, frozen=True):
-    """`backup` is a backup's id; without it, the newest is read."""
+class _Planned(ResumeRequest, frozen=True, kw_only=True):
+    """A new restore has a plan."""
+
+    dry_run: bool = False
+    confirmed: bool = False
+    allow_unready: bool = False
+
+
+class StackRequest(_Planned, frozen=True):
+    """`backup` is a backup's id; without it, the newest is read.
+
+    A `dry_run` only checks the restore and shows its plan. A plan that the user has `confirmed` is not shown
+    again. With `allow_unready`, a service that would lack its image or a node is no obstacle.
+    """
 
     backup: str | None = None
 

@@ -88,6 +88,8 @@ class NodeReport(Record, frozen=True, metaclass=Adaptable):
     """These of the requested paths hold no data."""
     registries: tuple[RegistryAnswer, ...] = ()
     """These are the registries' answers, in the order of the questions."""
+    absent_images: tuple[str, ...] = ()
+    """The node lacks these of the requested images."""
 
 
 class NodeDiagnosis(Record, frozen=True):

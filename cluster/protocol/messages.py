@@ -268,6 +268,7 @@ class DiagnosisRequest(Message, frozen=True, tag="diagnosis_request"):
     in_steps: bool = False  # send probes once all nodes listen, and listen until all have sent
     data_paths: tuple[DataPath, ...] = ()  # say which of this node's hold no data, and do nothing else
     registries: tuple[RegistryQuestion, ...] = ()  # ask these, and do nothing else
+    images: tuple[str, ...] = ()  # say which of these this node lacks, and do nothing else
 
 
 class DiagnosisStep(Message, frozen=True, tag="diagnosis_step"):

@@ -62,6 +62,9 @@ class Agents(Protocol):
     async def vacant(self, paths: Collection[DataPath]) -> frozenset[DataPath]:
         """Ask the nodes which of these paths hold no data; only the leader gets answers."""
 
+    async def absent_images(self, names: Sequence[str]) -> frozenset[str]:
+        """Return the images that all connected nodes say they lack; only the leader gets answers."""
+
     async def ask_registries(
         self, node_id: str, questions: Sequence[RegistryQuestion]
     ) -> Sequence[RegistryAnswer]:

@@ -209,6 +209,11 @@ class Dispatcher(ControlLoop):
             return None
         return await term.inquiries.diagnoses.trace(session, query)
 
+    async def absent_images(self, names: Sequence[str]) -> frozenset[str]:
+        """Return the images that all connected nodes say they lack; only the leader gets answers."""
+        term = self._term
+        return await term.inquiries.diagnoses.absent_images(term.sessions, names) if term else frozenset()
+
     async def ask_registries(
         self, node_id: str, questions: Sequence[RegistryQuestion]
     ) -> Sequence[RegistryAnswer]:

@@ -44,6 +44,9 @@ class Manager(Protocol):
 class Restorable(Protocol):
     """A node's part in a cluster can be replaced."""
 
+    async def check_restore(self, request: RestoreRequest) -> None:
+        """Raise ShoalError if a restored manager could not use the request's addresses."""
+
     async def restore(
         self, request: RestoreRequest, file: Path, prepare: Callable[[Contents], Contents] | None
     ) -> Membership:

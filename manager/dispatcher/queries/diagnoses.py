@@ -118,6 +118,15 @@ class Diagnoses:
             each for id, report in reports.items() if report for each in report.vacant if each.node_id == id
         )
 
+    async def absent_images(self, sessions: Mapping[str, Session], names: Sequence[str]) -> frozenset[str]:
+        """Return the images that all these nodes lack. A node that is silent or too old may have any."""
+        if not (names and sessions and all(each.diagnosis for each in sessions.values())):
+            return frozenset()
+        reports = await self._ask_only(list(sessions.values()), images=tuple(names))
+        return frozenset(names).intersection(
+            *(each.absent_images if each else () for each in reports.values())
+        )
+
     async def ask_registries(
         self, session: Session, questions: Sequence[RegistryQuestion]
     ) -> Sequence[RegistryAnswer]:

@@ -21,6 +21,7 @@ from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource
 from cluster.volumes.local_data import local_volumes
 from cluster.volumes.task_data import DataKind, data_of_spec
 from manager.constraint.enforcer import unfit
+from shoal.backup.manifest import VolumePart
 
 
 def destination(host: str, hosts: Mapping[str, str], up: Collection[str]) -> str:
@@ -31,6 +32,28 @@ def destination(host: str, hosts: Mapping[str, str], up: Collection[str]) -> str
 def destination_of(step: RestoreStep, hosts: Mapping[str, str], up: Collection[str]) -> str:
     """Return the hostname of the node for a step."""
     return step.destination or destination(step.host, hosts, up)
+
+
+def without_their_data(
+    local: Sequence[RestoreStep],
+    present: Sequence[VolumeSource],
+    hosts: Mapping[str, str],
+    up: Collection[str],
+) -> set[str]:
+    """Return the hostnames that count as up, but for which `--node NEW` stands, as their data is gone.
+
+    Such a node has died a moment ago, or is a new machine with the old name.
+    """
+    if "" not in hosts:
+        return set()
+    names = {step.name for step in local}
+    copies = [each for each in present if each.name in names and not each.left_behind]
+    intact = [each for each in copies if not each.problem]
+    gone = {each.hostname for each in copies if each.problem}
+    if not gone and all(step.host in up for step in local):
+        moved = {each.name for each in intact if each.claimed}
+        gone = {step.host for step in local if step.name not in moved}
+    return gone - {each.hostname for each in intact} - set(hosts.values())
 
 
 def following(
@@ -144,7 +167,9 @@ def settled(
     The choice is made once, so that a node that goes down meanwhile does not get its volumes split.
     The user may `also` name these hosts, to which volumes have moved.
     """
-    check_used(hosts, {step.host for step in local}.union(also), up)
+    is_obeyed = {destination_of(step, hosts, up) for step in local} == {hosts.get("")}
+    doubtful = {old: new for old, new in hosts.items() if old or not is_obeyed}
+    check_used(doubtful, {step.host for step in local}.union(also), up)
     check_up(hosts, up)
     if stranded := [step for step in local if destination_of(step, hosts, up) not in up]:
         raise _needs_node([f"volume {step.name} was on {step.host}" for step in stranded], hosts, up)
@@ -184,6 +209,28 @@ def still_awaited(steps: Sequence[RestoreStep], claimed: Sequence[ClaimedData]) 
             f"on {hostname}, which the restore did not bring back. To go on without it, run "
             f"`shoal volume abandon {shlex.join(('--node', hostname, source))}`"
         )
+
+
+def volumes_to_follow(
+    restore: Restore, saved: Sequence[VolumePart], present: Sequence[VolumeSource]
+) -> Iterator[str]:
+    """Yield the command for each further lost volume of the restored volumes' stacks and services."""
+    written = {(step.name, step.host) for step in restore.steps}
+    restored = [part for part in saved if (part.name, part.node) in written]
+    stacks = {part.stack for part in restored} - {""}
+    services = {name for part in restored for name in part.services}
+    lost = {each.name for each in present if each.problem and each.services}
+    intact = {(each.name, each.hostname) for each in present if not each.problem}
+    targets = sorted({*restore.hosts.values(), *(step.destination for step in restore.steps)} - {""})
+    for part in saved:
+        is_related = part.stack in stacks or not services.isdisjoint(part.services)
+        if is_related and part.name in lost and (part.name, part.node) not in written | intact:
+            words = [part.name, "--backup", restore.backup]
+            if sum(each.name == part.name for each in saved) > 1:  # each needs a node of its own
+                words += ["--from-node", part.node]
+            elif part.kind == "local" and targets:
+                words += ["--node", targets[0]]
+            yield f"volume {part.name} is still lost: run `shoal restore volume {shlex.join(words)}`"
 
 
 def unused_copies(restore: Restore) -> Iterator[str]:
@@ -249,9 +296,10 @@ def of_managers(local: Iterable[RestoreStep], nodes: Iterable[Node]) -> Iterator
     managers = {node.description.hostname for node in nodes if node.role is Role.MANAGER}
     for step in local:
         if step.host in managers:
+            result = "wait for it, unless a node has it" if step.claims else "may start on an empty one"
             yield (
-                f"volume {step.name} of the former manager {step.host} is not restored, so its services may "
-                f"start on an empty one: see `shoal restore volume {step.name}`"
+                f"volume {step.name} of the former manager {step.host} is not restored, so its services "
+                f"{result}: see `shoal restore volume {step.name}`"
             )
 
 

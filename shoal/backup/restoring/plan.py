@@ -9,20 +9,21 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, NotFound
+from cluster.extensions.backup import excludes
 from cluster.objects import ClusterImage, Node, Service
 from cluster.objects.cluster_image import images_of
 from cluster.objects.data_claim import slot_name
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.values.cluster_images import short
 from cluster.values.timestamps import rfc3339
-from cluster.volumes.backup import VolumeSource
+from cluster.volumes.backup import ClaimedData, VolumeSource
 from cluster.volumes.task_data import DataKind, data_of_spec
 from manager.backup.holds import homes
 from manager.data.claims import is_used
 from manager.data.copies import located_claims
 from manager.data.host_names import names_of
 from manager.explain.formatting import span
-from manager.replicated_volumes.users import services_naming
+from manager.replicated_volumes.users import services_naming, volume_names
 from manager.store import View
 from manager.store.tables import stack_of
 from shoal.backup.manifest import Manifest, Missing, VolumePart, stand_in
@@ -110,6 +111,19 @@ def unrecorded(backup: Manifest, state: View, stack: str) -> list[tuple[str, str
         if claim.service_name in services and claim.used and not claim.is_folder and is_used(state, claim):
             written[claim.source] = claim.service_name
     return sorted((volume, name) for volume, name in written.items() if volume not in recorded)
+
+
+def excluded_and_lost(state: View, stack: str, claimed: Sequence[ClaimedData]) -> list[ClaimedData]:
+    """Return a stack's volumes on lost nodes that all their services exclude from backups."""
+    excluded = {
+        (service.spec.name, name)
+        for service in state.of_stack(Service, stack)
+        for name, mount in volume_names(service.id, service.spec).items()
+        if excludes(service.spec, mount)
+    }
+    needed = {each.source for each in claimed if (each.service, each.source) not in excluded}
+    lost = (each for each in claimed if each.lost and each.source not in needed)
+    return list({(each.source, each.node_id): each for each in lost}.values())
 
 
 def with_users(plan: Restore, present: Sequence[VolumeSource]) -> Restore:

@@ -13,12 +13,14 @@ from cluster.api.deployments import Progress, Release, Releases, WantedExpiry, W
 from cluster.api.spec_json import spec_json
 from cluster.engine_json import Json
 from cluster.errors import Conflict, ErrorCode, ShoalError
-from cluster.objects import Config, Network, Secret, Service, Stack
+from cluster.objects import ClusterImage, Config, Network, Secret, Service, Stack
 from cluster.objects.deployment import StepAction
+from cluster.objects.restore import Restore, StepKind
 from cluster.objects.stacks.project_config import config_spec
 from cluster.spec import ServiceSpec
 from cluster.values.logins import bound
 from cluster.values.timestamps import rfc3339
+from manager.backup.rehearsal import Definitions
 from manager.deployments import expiry
 from manager.deployments.judging.commits import running_commit
 from manager.deployments.releases import history, services_of
@@ -33,7 +35,7 @@ from shoal.backup.node import Manager
 
 _PATHS: dict[Any, str] = {Network: "/networks", Secret: "/secrets", Config: "/configs"}
 _POLL_SECONDS = 0.1
-_PLAN_SECONDS = 300.0
+PLAN_SECONDS = 300.0
 _ONE_BY_ONE = (404, 413)
 """The leader is of an earlier release, or the stack is too large for one request."""
 
@@ -46,16 +48,14 @@ async def restore_stack(
     Networks, secrets and configs that exist stay as they are. It returns when the services are written, as
     they may start only afterwards; the release goes on until they are ready.
     """
-    services = services_of(state, stack)
-    ids = await _restore_objects(proxy, state, stack, services, report)
+    ids, missing = await _match_objects(proxy, state, stack, report)
+    for old in missing:
+        created = await proxy.call("POST", f"{_PATHS[type(old)]}/create", spec_json(old.spec))
+        ids[old.id] = created.get("ID") or created["Id"]
+        report(f"created {old.kind} {old.spec.name}")
     await _restore_variables(proxy, state, stack, report)
     present = {each["Spec"]["Name"]: each for each in await proxy.call("GET", "/services")}
-    wanted = WantedStack(
-        services=[_wanted(each, present.get(each.spec.name), ids) for each in services],
-        defaults="safe" if is_safe(state, stack) else "plain",
-        subject=f"restored from backup {backup}",
-        backup=backup,
-    )
+    wanted = _wanted_stack(state, stack, present, ids, backup)
     path, saved = f"/shoal/stacks/{stack}/deployments", read_stack(state, stack)
     listed = await _releases(proxy, path)
     wanted = _with_commit(replace(wanted, expires=_expiry(state, stack, listed)), state, stack, listed)
@@ -66,9 +66,9 @@ async def restore_stack(
     else:
         await _restore_project_config(proxy, saved)
     try:
-        posted = await proxy.call("POST", path, spec_json(wanted), timeout=_PLAN_SECONDS)
+        posted = await proxy.call("POST", path, spec_json(wanted), timeout=PLAN_SECONDS)
     except ShoalError as error:
-        if error.error_code != ErrorCode.NOT_FINALIZED and error.status not in _ONE_BY_ONE:
+        if not is_unsupported(error):
             raise
         await _write_services(proxy, wanted.services, present, report)
         if knows_stacks:
@@ -90,12 +90,49 @@ async def restore_stack(
         )
 
 
+async def definitions_of(
+    proxy: Manager, state: View, stack: str, plan: Restore, report: Callable[[str], None]
+) -> Definitions:
+    """Return what `restore_stack` would write, and report the objects that it would create or keep."""
+    ids, missing = await _match_objects(proxy, state, stack, report)
+    for old in missing:
+        ids[old.id] = f"restored-{old.id}"
+        report(f"+ {old.kind} {old.spec.name}")
+    present = {each["Spec"]["Name"]: each for each in await proxy.call("GET", "/services")}
+    images = (state.get(ClusterImage, step.name) for step in plan.steps if step.kind is StepKind.IMAGE)
+    return Definitions(
+        stack=stack,
+        wanted=_wanted_stack(state, stack, present, ids, plan.backup),
+        networks={ids[each.id]: each.spec for each in missing if isinstance(each, Network)},
+        secrets={ids[each.id]: each.spec for each in missing if isinstance(each, Secret)},
+        configs={ids[each.id]: each.spec for each in missing if isinstance(each, Config)},
+        images=list(filter(None, images)),
+    )
+
+
+def _wanted_stack(
+    state: View, stack: str, present: Mapping[str, Json], ids: Mapping[str, str], backup: str
+) -> WantedStack:
+    services = services_of(state, stack)
+    return WantedStack(
+        services=[_wanted(each, present.get(each.spec.name), ids) for each in services],
+        defaults="safe" if is_safe(state, stack) else "plain",
+        subject=f"restored from backup {backup}",
+        backup=backup,
+    )
+
+
+def is_unsupported(error: ShoalError) -> bool:
+    """Return whether an error means that the leader can't plan this stack as a whole."""
+    return error.error_code == ErrorCode.NOT_FINALIZED or error.status in _ONE_BY_ONE
+
+
 async def _releases(proxy: Manager, path: str) -> Releases:
     """Return what the cluster has of a stack now. One that stores no releases has no expiries either."""
     try:
         return msgspec.convert(await proxy.call("GET", path), Releases)
     except ShoalError as error:
-        if error.error_code != ErrorCode.NOT_FINALIZED and error.status not in _ONE_BY_ONE:
+        if not is_unsupported(error):
             raise
         return Releases(exists=True, safe=False)
 
@@ -133,15 +170,17 @@ def _lost_releases(state: View, stack: str, present: Releases) -> bool:
     return bool(had) and had.isdisjoint((each.number, each.created_at) for each in present.releases)
 
 
-async def _restore_objects(
-    proxy: Manager, state: View, stack: str, services: Sequence[Service], report: Callable[[str], None]
-) -> dict[str, str]:
-    """Create the missing networks, secrets and configs, and return the present ids by those in `state`.
+async def _match_objects(
+    proxy: Manager, state: View, stack: str, report: Callable[[str], None]
+) -> tuple[dict[str, str], list[Network | Secret | Config]]:
+    """Return the present ids of networks, secrets and configs by those in `state`, and the missing ones.
 
     They are no steps of the release, as they may be another stack's, or older versions of a secret.
     """
+    services = services_of(state, stack)
     used = {id for each in services for id in references(each.spec.task_template, each.spec.networks or ())}
     ids: dict[str, str] = {}
+    missing: list[Network | Secret | Config] = []
     for kind, path in _PATHS.items():
         listed = await proxy.call("GET", path)
         present = {each.get("Spec", each)["Name"]: each.get("ID") or each["Id"] for each in listed}
@@ -152,13 +191,12 @@ async def _restore_objects(
             if present.get(name) == old.id or (old.id not in used and (newest or stack_of(old) != stack)):
                 continue
             if name not in present:
-                created = await proxy.call("POST", f"{path}/create", spec_json(old.spec))
-                present[name] = created.get("ID") or created["Id"]
-                report(f"created {old.kind} {name}")
-            elif kind is not Network:
+                missing.append(old)
+                continue
+            if kind is not Network:
                 report(f"{old.kind} {name} was replaced since the backup, and keeps its present content")
             ids[old.id] = present[name]
-    return ids
+    return ids, missing
 
 
 async def _restore_variables(proxy: Manager, state: View, stack: str, report: Callable[[str], None]) -> None:

@@ -1,5 +1,6 @@
 """`shoal restore …` brings a volume, a stack or the whole cluster back from a backup."""
 
+import math
 import os
 import shlex
 import time
@@ -9,14 +10,15 @@ from urllib.parse import quote
 import click
 from click.core import ParameterSource
 
-from cluster.errors import Unavailable
+from cluster.errors import BadRequest, ShoalError, Unavailable
 from shoal.cli.forms import Command, Group, flag, many, one, options
 from shoal.cli.output import eprint, print_line, print_warnings, table
+from shoal.cli.seconds import SECONDS
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json, json_lines
 from shoal.commands.address_options import address_options
 from shoal.commands.backups.backup_store import store_options, store_request
-from shoal.commands.replacing import LEAVING, confirm_replacing, yes_option
+from shoal.commands.replacing import LEAVING, will_ask, yes_option
 
 _PATH = "/shoal/backup/restore"
 _POLL_SECONDS = 1.0
@@ -31,10 +33,13 @@ _COMMON = options(
         "--node",
         multiple=True,
         metavar="[OLD=]NEW",
-        help="Put the data of the node with hostname OLD on node NEW; without OLD, of all that are not up",
+        help="Put the data of the node with hostname OLD on node NEW; without OLD, of all that are lost",
     ),
     store_options,
+    flag("-d --detach", "Don't wait for the services to be ready, or for other nodes to join"),
+    one("--timeout", "How long to wait for that (default for services: 10m without progress)", SECONDS),
 )
+_DRY_RUN = flag("--dry-run", "Check the restore and show its plan, but change nothing")
 
 
 class _Command(Command):
@@ -66,6 +71,7 @@ def restore() -> None:
 @_BACKUP
 @_IN_A_CLUSTER
 @_COMMON
+@_DRY_RUN
 @yes_option
 @pass_session
 def volume(
@@ -74,23 +80,24 @@ def volume(
     """Restore a volume from a scheduled backup. Its services stop, and its present data is set aside."""
     own = {"Backup": backup, "FromNode": from_node, "Target": given.pop("as")}
     path, common = f"volumes/{quote(name, safe='')}", _common(**given)
-    if not own["Target"]:
-        confirm_replacing(session, f"{_PATH}/{path}", _consequence(f"volume {name}", backup), yes=yes)
-    _restore(session, path, common, own)
+    _planned(
+        session, path, common, own, _consequence(f"volume {name}", backup), yes=yes or bool(own["Target"])
+    )
 
 
 @restore.command()
 @click.argument("name", metavar="STACK")
+@flag("--allow-unready", "Restore although a service would lack its image or a node")
 @_BACKUP
 @_IN_A_CLUSTER
 @_COMMON
+@_DRY_RUN
 @yes_option
 @pass_session
 def stack(session: Session, /, name: str, backup: str | None, yes: bool = False, **given: Any) -> None:
     """Restore a stack with its volumes from a scheduled backup. Their present data is set aside."""
     path, common = f"stacks/{quote(name, safe='')}", _common(**given)
-    confirm_replacing(session, f"{_PATH}/{path}", _consequence(f"stack {name}", backup), yes=yes)
-    _restore(session, path, common, {"Backup": backup})
+    _planned(session, path, common, {"Backup": backup}, _consequence(f"stack {name}", backup), yes=yes)
 
 
 @restore.command()
@@ -100,7 +107,7 @@ def stack(session: Session, /, name: str, backup: str | None, yes: bool = False,
 @address_options
 @flag("--state-only", "Restore only the managers' state, for workers that still have their data")
 @flag("-f --force", "Leave the cluster that this node is in")
-@flag("-d --detach", "Don't wait for other nodes to join")
+@_DRY_RUN
 @yes_option
 @pass_session
 def cluster(session: Session, /, backup: str | None, detach: bool, yes: bool = False, **given: Any) -> None:
@@ -110,25 +117,20 @@ def cluster(session: Session, /, backup: str | None, detach: bool, yes: bool = F
             f"{given['repository']} is a file, not a repository: `shoal restore managers` reads those"
         )
     names = ("advertise_addr", "listen_addr", "data_path_addr", "state_only")
-    own = {name.title().replace("_", ""): given.pop(name) or None for name in names}
-    if given["force"]:
-        confirm_replacing(session, f"{_PATH}/cluster", LEAVING, yes=yes)
-    _restore(session, "cluster", _common(**given), own | {"Backup": backup}, detach)
-    eprint(
-        "scheduled backups are paused, and so are notification channels: when the original cluster is gone "
-        "for good, run `shoal backup setup`, or `shoal notify resume` for the channels alone"
-    )
+    own = {_field(name): given.pop(name) or None for name in names}
+    consequence = LEAVING if given["force"] else "This node becomes the restored cluster's only manager."
+    common = _common(detach=detach, **given)
+    _planned(session, "cluster", common, own | {"Backup": backup}, consequence, yes=yes)
 
 
 @restore.command()
 @_IN_A_CLUSTER
 @_COMMON
 @many("--without", "Go on without this volume, node or failed part; its services start with what is there")
-@flag("-d --detach", "Don't wait for other nodes to join")
 @pass_session
 def resume(session: Session, /, detach: bool, without: tuple[str, ...] = (), **given: Any) -> None:
     """Continue an unfinished restore."""
-    _restore(session, "resume", _common(**given), {"Without": without} if without else {}, detach)
+    _restore(session, "resume", _common(detach=detach, **given), {"Without": without} if without else {})
 
 
 @restore.command()
@@ -172,12 +174,49 @@ def _common(node: tuple[str, ...], repository: str | None, force: bool, **files:
             raise click.UsageError(f"--node takes a hostname, or OLD=NEW, not {each!r}")
         if nodes.setdefault(old, new) != new:
             raise click.UsageError(f"--node names both {nodes[old]} and {new} for {old or 'the same data'}")
-    return {"Store": store_request(repository, **files), "Nodes": nodes, "Force": force}
+    later = {
+        _field(name): files.pop(name, None) for name in ("dry_run", "detach", "timeout", "allow_unready")
+    }
+    request = {"Store": store_request(repository, **files), "Nodes": nodes, "Force": force}
+    return request | {field: value for field, value in later.items() if value}  # 0.3.0 refuses these fields
 
 
-def _restore(session: Session, path: str, common: Json, own: Json, detach: bool = False) -> None:
+def _field(option: str) -> str:
+    return option.title().replace("_", "")
+
+
+def _planned(session: Session, path: str, common: Json, own: Json, consequence: str, *, yes: bool) -> None:
+    """Restore, or only show the plan. A person at a terminal sees the plan first, and is asked."""
+    if common.get("DryRun"):
+        _follow(session, path, common | own)
+        print_line("This was a dry run: nothing was changed.")
+        return
+    if will_ask(yes=yes):
+        try:
+            plan = _follow(session, path, common | own | {"DryRun": True})
+            own = own | {"Backup": plan["Backup"], "Confirmed": True}  # a newer one may be made meanwhile
+        except ShoalError as error:
+            if error.status != BadRequest.status:
+                raise
+            eprint(f"there is no plan to show: {error}")  # 0.3.0 has no dry run
+        click.confirm(f"{consequence} Go on?", abort=True, err=True)
+    _restore(session, path, common, own)
+
+
+def _restore(session: Session, path: str, common: Json, own: Json) -> None:
     """Send the request, and resume the restore whenever a node that it waits for has joined."""
-    left = _follow(session, path, common | own)
+    try:
+        left = _follow(session, path, common | own)
+    except ShoalError as error:
+        if error.status != BadRequest.status or "Detach" not in common:
+            raise
+        # 0.3.0 refuses the field, and waits for no service anyway.
+        left = _follow(session, path, {key: common[key] for key in common.keys() - {"Detach"}} | own)
+    if path == "cluster":
+        eprint(
+            "scheduled backups are paused, and so are notification channels: when the original cluster is "
+            "gone for good, run `shoal backup setup`, or `shoal notify resume` for the channels alone"
+        )
     while absent := left["AbsentNodes"]:
         token = session.engine.get("/swarm")["JoinTokens"]["Worker"]
         address = session.engine.get("/info")["Swarm"]["RemoteManagers"][0]["Addr"]
@@ -187,18 +226,38 @@ def _restore(session: Session, path: str, common: Json, own: Json, detach: bool 
         eprint(f"for machines with other hostnames, run `shoal restore resume {choice}`")
         if left["Errors"]:
             break
-        if detach:
+        if common.get("Detach"):
             return
+        deadline = time.monotonic() + common.get("Timeout", math.inf)
         while not _ready(session) & set(absent):
+            if time.monotonic() > deadline:
+                raise Unavailable(f"the restore still waits for {', '.join(absent)}: {_next(left, common)}")
             time.sleep(_POLL_SECONDS)
-        left = _follow(session, "resume", common | {"Force": False} if path == "cluster" else common)
+        again = {field: value for field, value in common.items() if field != "AllowUnready"}
+        left = _follow(session, "resume", again | {"Force": False} if path == "cluster" else again)
+    _conclude(left, common)
+
+
+def _conclude(left: Json, common: Json) -> None:
+    """Say how a restore has ended. Raises Unavailable if it has failed."""
+    for line in left.get("Waiting", ()):
+        eprint(line)
     for line in left["Errors"]:
         eprint(f"failed: {line}")
+    if left["Errors"] and left.get("Restored"):
+        raise Unavailable(
+            "the data is restored, but not all services are ready. Correct the cause, or restore another "
+            "backup from `shoal backup ls`"
+        )
     if left["Errors"]:
         raise Unavailable(f"the restore is not finished, and services may wait for it: {_next(left, common)}")
-    if not own.get("Target"):  # a volume under a new name has no services
+    if left.get("Ready"):
+        print_line("The restore is complete.")
+    elif left.get("Waiting"):
+        print_line("This part is restored, but services still wait for other nodes or volumes.")
+    else:
         eprint("the services may still be starting: `shoal service ls` shows when they run")
-    print_line("The restore is complete.")
+        print_line("The data is restored.")
 
 
 def _next(left: Json, asked: Json | None = None) -> str:

@@ -71,6 +71,8 @@ class NodeExaminer:
             return await self._trace(request.trace)
         if request.registries and self._images is not None:
             return NodeReport(registries=await self._images.ask_registries(request.registries))
+        if request.images and self._images is not None:
+            return NodeReport(absent_images=tuple(n for n in request.images if _lacks(self._images, n)))
         if request.access_log:
             return await self._access_log(request.access_log)
         if request.data_paths:
@@ -161,6 +163,14 @@ async def changed(network: NetPlane) -> list[NodeFinding]:
 def _unknown(why: str) -> NodeFinding:
     remedy = "`sudo shoal doctor` on this node"
     return NodeFinding(area="node", subject="its own check", level="note", detail=why, remedy=remedy)
+
+
+def _lacks(images: ImageStore, name: str) -> bool:
+    try:
+        images.get(name)
+    except ShoalError:
+        return True
+    return False
 
 
 async def _connect_all(managers: tuple[ManagerAddress, ...]) -> dict[str, str]:

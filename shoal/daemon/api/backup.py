@@ -11,7 +11,7 @@ from cluster.api.documented import documented
 from cluster.api.request import body
 from cluster.api.rules import ADMIN
 from cluster.engine_json import Json
-from cluster.errors import NotFound, ShoalError
+from cluster.errors import ShoalError
 from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
 from shoal.daemon.swarm.parts import SwarmParts
@@ -58,6 +58,7 @@ def routes(app: web.Application, swarm: SwarmParts) -> None:
     async def dump(request: web.Request) -> web.StreamResponse:
         """Read a service's dump from a backup. The answer breaks off if the dump is not as it was stored."""
         from shoal.backup.manifest import find_manifest
+        from shoal.backup.restoring.source import no_dump
         from shoal.backup.settings import open_own, open_store
 
         asked, root = await body(request, DumpRequest), swarm.engine.data_root
@@ -66,9 +67,7 @@ def routes(app: web.Application, swarm: SwarmParts) -> None:
         manifest = await find_manifest(opened.repository, asked.backup)
         part = next((each for each in manifest.dumps if each.service == asked.service), None)
         if part is None:
-            raise NotFound(
-                f"backup {manifest.id} has no dump of {asked.service}: `shoal backup ls` lists the backups"
-            )
+            raise await no_dump(opened.repository, manifest, asked.service)
         response = web.StreamResponse(headers={"Content-Type": "application/octet-stream"})
         try:
             async with aclosing(opened.repository.verified(part.stored)) as pieces:

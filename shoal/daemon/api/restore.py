@@ -39,6 +39,13 @@ class _Handlers:
     def __init__(self, swarm: SwarmParts) -> None:
         self._swarm = swarm
         self._work: asyncio.Future[Json] | None = None
+        self._restorer: Restorer | None = None
+
+    def _writing(self) -> asyncio.Future[Json] | None:
+        """Return the work of the restore that still takes its steps on this manager."""
+        if self._work is None or self._work.done() or (self._restorer and self._restorer.only_waits):
+            return None
+        return self._work
 
     @documented(returns=Json)
     async def status(self, _: web.Request) -> web.Response:
@@ -52,8 +59,8 @@ class _Handlers:
         """Abort the restore. The `Services` that waited for it start with the data that is there."""
         from shoal.backup.restoring.restorer import abort
 
-        if self._work is not None:
-            await cancel_and_wait(self._work)
+        if (work := self._writing()) is not None:
+            await cancel_and_wait(work)
         return answer({"Services": await abort(self._swarm)})
 
     @documented(body=VolumeRequest, returns=_LINES)
@@ -62,6 +69,8 @@ class _Handlers:
 
         Lines have a `Status`. The last has an `Error`, or `Warnings` and the `Errors` and `AbsentNodes` that
         steps wait for, with the command that can `Resume`. `Overrides` are flags that get past the `Error`.
+        Once the data is `Restored`, the services are `Ready`, or are named in `Errors`, or are `Waiting` for
+        further nodes or volumes. A dry run ends with the id of the `Backup` that it has planned for.
         """
         asked = await body(request, VolumeRequest)
         return await self._stream(request, lambda each: each.volume(request.match_info["name"], asked))
@@ -90,10 +99,10 @@ class _Handlers:
         """Do the work beside the answer, so that a slow or absent client does not hold it up."""
         from shoal.backup.restoring.restorer import Restorer
 
-        if self._work is not None and not self._work.done():
+        if self._writing() is not None:
             raise Conflict("a restore is running on this manager: see `shoal restore status`")
         lines: asyncio.Queue[Json | None] = asyncio.Queue()
-        restorer = Restorer(self._swarm, lambda text: lines.put_nowait({"Status": text}))
+        self._restorer = restorer = Restorer(self._swarm, lambda text: lines.put_nowait({"Status": text}))
         self._work = running = asyncio.ensure_future(work(restorer))
         running.add_done_callback(lambda _: lines.put_nowait(None))
         response = web.StreamResponse(headers={"Content-Type": _LINES})

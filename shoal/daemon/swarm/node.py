@@ -263,6 +263,10 @@ class SwarmNode:
         self._member.has_certificate()
         log.info("joined the cluster", extra={"node": answer.node_id, "role": answer.role.value})
 
+    async def check_restore(self, request: RestoreRequest) -> None:
+        """Raise ShoalError if a restored manager could not use the request's addresses."""
+        await self._recovery.usable_addresses(request)
+
     async def restore(
         self, request: RestoreRequest, file: Path, prepare: Prepare | None = None
     ) -> Membership:

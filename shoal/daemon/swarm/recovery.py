@@ -21,7 +21,7 @@ from shoal.daemon.manager.proxy import NoManagerHere
 from shoal.daemon.membership import Membership
 from shoal.daemon.swarm.addressing import moved
 from shoal.daemon.swarm.member import Member
-from shoal.daemon.swarm.requests import InitRequest, addresses, listening
+from shoal.daemon.swarm.requests import Addresses, InitRequest, addresses, listening
 from shoal.daemon.swarm.restore import Prepare, check_listening, stage, verified
 from shoal.daemon.swarm.system_addresses import own_addresses, resolve
 
@@ -98,6 +98,17 @@ class Recovery:
         if not seen.get("Error") and seen.get("Managers", 0) > 1:
             raise Conflict(NOTHING_LOST)
 
+    async def usable_addresses(self, request: RestoreRequest) -> Addresses:
+        """Return the addresses of a restored manager. Raises ShoalError if it could not listen there."""
+        init = InitRequest(
+            listen_addr=request.listen_addr,
+            advertise_addr=request.advertise_addr,
+            data_path_addr=request.data_path_addr,
+        )
+        where, present = await addresses(init), self._member.membership
+        check_listening(where.listen, present.listen_address if present else "")
+        return where
+
     async def restore(
         self, request: RestoreRequest, file: Path, prepare: Prepare | None = None
     ) -> Membership:
@@ -111,13 +122,7 @@ class Recovery:
             contents = await asyncio.to_thread(verified, file, request.passphrase)
             if prepare is not None:
                 contents = await asyncio.to_thread(prepare, contents)
-            init = InitRequest(
-                listen_addr=request.listen_addr,
-                advertise_addr=request.advertise_addr,
-                data_path_addr=request.data_path_addr,
-            )
-            where, present = await addresses(init), self._member.membership
-            check_listening(where.listen, present.listen_address if present else "")
+            where = await self.usable_addresses(request)
             root = self._member.store.restored
             try:
                 membership = await asyncio.to_thread(stage, contents, where, root, self._clock, self._rng)

@@ -15,15 +15,15 @@ from cluster.api.restore import ClusterRequest
 from cluster.errors import Conflict, ShoalError
 from cluster.objects import DataClaim, Task
 from cluster.objects.restore import Restore, RestoreStep, StepKind
-from cluster.states import NodeState
-from cluster.volumes.backup import VolumeSource
-from shoal.backup.manifest import Manifest, Missing, VolumePart, tags
+from cluster.states import NodeState, TaskState
+from cluster.volumes.backup import NODE_DOWN, VolumeSource
+from shoal.backup.manifest import DumpPart, Manifest, Missing, VolumePart, tags
 from shoal.backup.restic import Stored
-from shoal.backup.restoring import restorer
+from shoal.backup.restoring import final_check, preflight, restorer, source
 from shoal.backup.restoring.run import RECORD
 from shoal.daemon.api.restore import _Handlers
 from tests.support.advice import advised_command
-from tests.unit.advice.shop import DB, add_node, deployed, fill, refused, running, set_state
+from tests.unit.advice.shop import DB, add_node, deployed, fill, refused, running, set_state, succeeds
 from tests.unit.api.proxy import Proxy
 from tests.unit.deployments.command_line import Ended, Shell
 from tests.unit.deployments.live import remove
@@ -91,10 +91,14 @@ async def backups(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         "open_own": AsyncMock(),
         "read_record": AsyncMock(return_value=None),
         "Restorer._has_data": AsyncMock(return_value=False),
-        "Restorer._state": AsyncMock(side_effect=lambda chosen: backups.states[chosen.id]),
+        "Source.state": AsyncMock(side_effect=lambda chosen: backups.states[chosen.id]),
     }
     for name, fake in fakes.items():
-        monkeypatch.setattr(f"{restorer.__name__}.{name}", fake)
+        for module in (restorer, preflight, source):
+            if hasattr(module, name.partition(".")[0]):
+                monkeypatch.setattr(f"{module.__name__}.{name}", fake)
+    monkeypatch.setattr(final_check, "POLL_SECONDS", 0.01)
+    monkeypatch.setattr(final_check, "time", SimpleNamespace(monotonic=lambda: shoal.live.clock.now() / 1e9))
     monkeypatch.setattr("shoal.backup.restoring.run.PAUSE_SECONDS", 0.01)
     handlers = _Handlers(
         SimpleNamespace(
@@ -126,7 +130,8 @@ async def test_a_copy_from_an_earlier_backup_replaces_nothing(backups: Backups) 
 
 async def test_a_stack_that_was_removed_before_the_last_backup(shoal: Shell, backups: Backups) -> None:
     await remove(shoal.live)
-    backups.take("b2")
+    backups.take("b2", DATA)  # the volume has outlived the services
+    backups.take("b3")
     await backups.follow(await backups.restore("stack shop"))
     assert shoal.live.images() == RUNS
 
@@ -184,7 +189,7 @@ async def test_volumes_that_a_stack_can_t_get_back(shoal: Shell, backups: Backup
 
 async def test_an_unfinished_restore(shoal: Shell, backups: Backups) -> None:
     backups.failures.append(OSError("no space left"))
-    failed, refusal = [await backups.restore("stack shop") for _ in range(2)]
+    failed, refusal = await backups.restore("stack shop"), await backups.restore("volume shop_data")
     assert advised_command(failed.err, "resume") == advised_command(refusal.err, "resume")
     await backups.follow(refusal, "resume")
     assert shoal.live.images() == RUNS
@@ -243,14 +248,100 @@ async def test_a_volume_that_no_backup_has(shoal: Shell, backups: Backups) -> No
 
 
 async def test_a_cluster_s_restore_on_a_member(backups: Backups, monkeypatch: pytest.MonkeyPatch) -> None:
-    node = Mock(restore=AsyncMock())
+    node = AsyncMock()
     swarm = Mock(proxy=Proxy(backups.shoal.live.api), node=node, engine=Mock(data_root=Path()))
     monkeypatch.setattr(restorer.Restorer, "_open", AsyncMock())
-    monkeypatch.setattr(restorer.Restorer, "_sealed", AsyncMock(return_value=b""))
+    monkeypatch.setattr(source.Source, "sealed", AsyncMock(return_value=b""))
     restoring = restorer.Restorer(swarm, print)
-    restoring._repository, restoring._passphrase = Mock(), "words"
-    asked = ClusterRequest(store=Mock(), state_only=True)
+    restoring._source.repository, restoring._source.passphrase = Mock(), "words"
+    asked = ClusterRequest(store=Mock(), state_only=True, detach=True)
     with pytest.raises(Conflict, match="add --force"):
         await restoring.cluster(asked)
     assert not (await restoring.cluster(replace(asked, force=True)))["Errors"]
     node.restore.assert_awaited_once()
+
+
+async def test_all_obstacles_are_named_before_anything_stops(shoal: Shell, backups: Backups) -> None:
+    web = "web: {image: v1:1, ports: ['8090:80']}"
+    await deployed(shoal, f"{DB}, {web}, agent: {{image: v1:1}}")
+    backups.take("b2", DATA)
+    await succeeds(shoal, "service rm shop_web shop_agent")
+    await deployed(
+        shoal, f"{DB}, {web.replace('web', 'app')}, agent: {{image: v1:1, deploy: {{mode: global}}}}"
+    )
+    starts = shoal.live.starts.copy()
+    refusal = await backups.restore("stack shop")
+    assert (backups.written, shoal.live.starts, shoal.live.view.cluster().restore) == ([], starts, None)
+    for name in ("shop_app", "shop_agent"):
+        await shoal.follow(refusal._replace(err=refusal.err.replace(backups.host, shoal.host)), name)
+    assert "The restore is complete" in (await backups.restore("stack shop", 0)).out
+    assert shoal.live.images().keys() == {"db", "web", "agent"}
+
+
+async def test_a_service_that_could_not_start(shoal: Shell, backups: Backups) -> None:
+    placed = "deploy: {placement: {constraints: [node.hostname==host2]}}"
+    await deployed(shoal, f"{DB}, web: {{image: old:1, {placed}}}")
+    backups.take("b2", DATA)
+    await succeeds(shoal, "service rm shop_web")
+    await set_state(shoal, "host2", NodeState.DOWN)
+    shoal.live.api.manager.agents.lost_images.add("old:1")
+    refusal = await backups.restore("stack shop --detach")
+    assert "no node has its image old:1" in refusal.err
+    assert "would find no node" in refusal.err
+    assert not backups.written
+    await backups.follow(refusal)
+    assert "service shop_web is not ready" in (await backups.restore("stack shop --allow-unready")).err
+
+
+async def test_a_dry_run_shows_what_is_at_stake(shoal: Shell, backups: Backups) -> None:
+    await deployed(shoal, DB.replace("]", "], environment: {PASSWORD: first, SAME: x}"))
+    backups.take("b2", DATA)
+    await deployed(shoal, DB.replace("]", "], environment: {PASSWORD: second, SAME: x}"))
+    await fill(shoal, "host1", "shop_data")
+    plan = await backups.restore("stack shop --dry-run", 0)
+    assert "~ volume shop_data on host1: replaced" in plan.out
+    plan = await backups.restore("volume shop_data --node host1=host2 --dry-run", 0)
+    assert "warning: variable PASSWORD of service shop_db changed" in plan.err
+    assert "host1 still has volume shop_data with newer data" in plan.err
+    assert not backups.written
+
+
+async def test_a_service_that_crashes_on_the_restored_data(shoal: Shell, backups: Backups) -> None:
+    await deployed(shoal, DB.replace("]", "], restart: always"))
+    shoal.live.amend = lambda _, status: (
+        replace(status, state=TaskState.FAILED, error="exit 3")
+        if status.state is TaskState.RUNNING
+        else status
+    )
+    failed = await backups.restore("volume shop_data")
+    assert "exit 3" in failed.err
+    assert "service logs shop_db" in failed.err
+    assert shoal.live.view.cluster().restore is None  # so backups go on
+
+
+async def test_a_failed_restore_starts_nothing_on_an_empty_volume(shoal: Shell, backups: Backups) -> None:
+    backups.failures.append(OSError("damaged"))
+    await backups.restore("volume shop_data")
+    assert await running(shoal) == {}
+    await backups.restore("volume shop_data", 0)
+    assert shoal.live.images() == RUNS
+
+
+@pytest.mark.parametrize("node", ["host1", "host2"])
+async def test_a_node_that_counts_as_up_without_its_data(backups: Backups, node: str) -> None:
+    backups.present[0] = replace(backups.present[0], problem="host1 does not answer")
+    plan = await backups.restore(f"volume shop_data --node {node} --dry-run", 0)
+    assert f"+ volume shop_data on {node}" in plan.out
+
+
+async def test_a_replicated_volume_whose_node_is_down(backups: Backups) -> None:
+    backups.take("b2", replace(DATA, kind="replicated", driver="shoal"))
+    backups.present[0] = replace(backups.present[0], driver="shoal", problem=NODE_DOWN)
+    await backups.follow(await backups.restore("volume shop_data --detach"))
+
+
+async def test_the_backup_with_a_dump_is_named(backups: Backups) -> None:
+    backups.manifests["b1"] = replace(backups.manifests["b1"], dumps=(DumpPart(service="db", stored=STORED),))
+    backups.take("b2")
+    refusal = await source.no_dump(Mock(), backups.manifests["b2"], "db")
+    assert advised_command(str(refusal), "dump") == "shoal backup dump b1 db db.dump"

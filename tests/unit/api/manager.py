@@ -48,6 +48,7 @@ class LoneManager:
         self.removed: list[str] = []
         self.left: set[str] = set()
         self.known = Observed()
+        self.lost_images: set[str] = set()
         self.vacant_paths: set[tuple[str, str]] = set()
         self.access_reports: dict[str, NodeReport] = {}
         self.traced: list[tuple[str, TraceQuery]] = []
@@ -110,6 +111,9 @@ class LoneManager:
 
     async def vacant(self, paths: Collection[DataPath]) -> frozenset[DataPath]:
         return frozenset(each for each in paths if (each.source, each.path) in self.vacant_paths)
+
+    async def absent_images(self, names: Sequence[str]) -> frozenset[str]:
+        return frozenset(self.lost_images.intersection(names))
 
     async def ask_registries(
         self, node_id: str, questions: Sequence[RegistryQuestion]

@@ -30,8 +30,8 @@ from shoal.backup.manifest import Manifest, Missing, tags
 from shoal.backup.restic import Stored
 from shoal.backup.restoring.nodes import following, maybe_cut_off, still_awaited, unused_copies
 from shoal.backup.restoring.plan import stack_plan, unrecorded, volume_plan
-from shoal.backup.restoring.restorer import Restorer
 from shoal.backup.restoring.second_writers import check_writers
+from shoal.backup.restoring.source import Source
 from shoal.backup.run import kept
 from tests.unit.data.world import World, world_in
 from tests.unit.replicated_volumes.volumes import node
@@ -337,8 +337,8 @@ async def test_the_newest_other_backup_with_a_volume_is_named(monkeypatch) -> No
     async def read(_, id):
         return manifests[id]
 
-    monkeypatch.setattr("shoal.backup.restoring.restorer.read_manifest", read)
-    restorer = Restorer(SimpleNamespace(proxy=None), print)
-    restorer._repository = SimpleNamespace(snapshots=snapshots)
-    assert (await restorer._elsewhere(empty, "data")).endswith("`shoal restore volume data --backup older`")
-    assert await restorer._elsewhere(empty, "data", "b") == await restorer._elsewhere(empty, "logs") == ""
+    monkeypatch.setattr("shoal.backup.restoring.source.read_manifest", read)
+    source = Source(SimpleNamespace(proxy=None), print)
+    source.repository = SimpleNamespace(snapshots=snapshots)
+    assert (await source.elsewhere(empty, "data")).endswith("`shoal restore volume data --backup older`")
+    assert await source.elsewhere(empty, "data", "b") == await source.elsewhere(empty, "logs") == ""

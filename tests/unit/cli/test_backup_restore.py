@@ -98,7 +98,11 @@ def test_a_restore_that_lacks_a_part_offers_the_command_that_can_finish(engine: 
 def test_a_terminal_is_asked_before_live_data_is_replaced(
     engine: FakeEngine, run: Run, monkeypatch: pytest.MonkeyPatch, line: str, path: str
 ) -> None:
-    engine.on("POST", path, (409, "the request arrived"))
+    def is_dry_run(body: object) -> bool:
+        return isinstance(body, dict) and "DryRun" in body
+
+    plan = {"Warnings": [], "Backup": "b1"}
+    engine.on("POST", path, lambda sent: plan if is_dry_run(sent.body) else (409, "the request arrived"))
 
     def asked_and_sent(typed: str, *more: str, terminal: bool = True) -> tuple[bool, bool]:
         monkeypatch.setattr("sys.stdin", io.StringIO(typed))

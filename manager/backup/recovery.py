@@ -1,0 +1,84 @@
+"""This tells how far a service has got after a restore, by the readiness that deployments go by. Pure."""
+
+from enum import StrEnum
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster.objects import DataMove, Node, Service, Task
+from cluster.states import NodeState, TaskState
+from manager.orchestrator.jobs.job import is_job, never_ran
+from manager.orchestrator.readiness import Readiness, failure_text, readiness
+from manager.orchestrator.snapshot import update_paused
+from manager.store import View
+from manager.store.tables import stack_of
+
+
+class Phase(StrEnum):
+    """A restored service is in one of these phases."""
+
+    READY = "ready"
+    STARTING = "starting"
+    FOLLOWING = "following"
+    """It waits for the services that it depends on."""
+    BLOCKED = "blocked"
+    """It waits for a node or for data."""
+    FAILED = "failed"
+
+
+class Recovery(msgspec.Struct, frozen=True, kw_only=True):
+    """A service has `ready_tasks`, and a slot that has had `crashes` in a row. `text` gives the cause."""
+
+    service: str
+    phase: Phase
+    stack: str = ""
+    text: str = ""
+    ready_tasks: int = 0
+    crashes: int = 0
+    is_job: bool = False
+
+
+def recovery_of(view: View, service: Service, now: int) -> Recovery:
+    """Return how far a service is."""
+    # An update that has ended did not watch the tasks on the restored data, so they are on probation.
+    judged = service if service.updating else replace(service, update_status=None)
+    state = readiness(view, judged, now=now)
+    phase, text = _phase(view, service, state)
+    return Recovery(
+        service=service.spec.name,
+        phase=phase,
+        stack=stack_of(service),
+        text=text,
+        ready_tasks=state.reached,
+        crashes=state.crashes,
+        is_job=is_job(service),
+    )
+
+
+def _phase(view: View, service: Service, state: Readiness) -> tuple[Phase, str]:
+    if state.failed:
+        return Phase.FAILED, failure_text(view, service, state)
+    tasks = [each for each in view.tasks_of_service(service.id) if not each.desired_state.stops]
+    # Restored managers remember tasks as running until their nodes report, or count as down.
+    for node in (view.get(Node, task.node_id) for task in tasks if task.running):
+        if node is not None and node.status.state not in (NodeState.READY, NodeState.DOWN):
+            return Phase.BLOCKED, f"no answer from {node.display_name}"
+    if state.met or state.canary or never_ran(service):
+        return Phase.READY, ""
+    if state.task is None:
+        if update_paused(service) and not state.until:
+            return Phase.BLOCKED, f"{state.text}, and its update is paused"
+        return Phase.STARTING, state.text
+    if state.task.held:
+        return Phase.FOLLOWING, state.text
+    return Phase.BLOCKED if _is_blocked(view, state.task) else Phase.STARTING, state.text
+
+
+def _is_blocked(view: View, task: Task) -> bool:
+    if task.status.state.terminal:
+        return False
+    if task.status.state <= TaskState.PENDING:
+        moves = (each for each in view.all(DataMove) if (task.service_name, task.slot) in each.slots)
+        return bool(task.status.error) and all(each.obstacle or each.error for each in moves)
+    node = view.get(Node, task.node_id)
+    return task.lacks_data or node is None or node.status.state is not NodeState.READY

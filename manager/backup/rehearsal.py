@@ -1,0 +1,159 @@
+"""Before a restore stops anything, the leader tries it on a copy of the state. Pure."""
+
+import hashlib
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+
+import msgspec
+
+from cluster.api.deployments import Refusal, WantedStack
+from cluster.errors import ShoalError
+from cluster.objects import ClusterImage, Node, Secret, Service, Task
+from cluster.objects.restore import Restore, StepKind
+from cluster.spec import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec
+from cluster.spec.payload import payload_bytes
+from cluster.states import NodeState
+from cluster.validation.handover import claims
+from manager.admission.networks import add_network
+from manager.admission.payloads import add_payload
+from manager.backup.holds import follow_claims
+from manager.store import Transaction, View
+from manager.store.tables import stack_of
+
+
+class Definitions(msgspec.Struct, frozen=True, kw_only=True):
+    """A stack is `wanted` back. Its restore first creates the other objects, which are given by id."""
+
+    stack: str
+    wanted: WantedStack
+    networks: dict[str, NetworkSpec] = {}
+    secrets: dict[str, SecretSpec] = {}
+    configs: dict[str, ConfigSpec] = {}
+    images: list[ClusterImage] = []
+
+
+class Rehearsal(msgspec.Struct, frozen=True, kw_only=True):
+    """A restore is to be tried. Its steps have the ids of the nodes that would get the local volumes.
+
+    `settings` has the backup's `settings_of` for each service that may depend on the restored data.
+    """
+
+    restore: Restore
+    definitions: Definitions | None = None
+    settings: dict[str, dict[str, str]] = {}
+
+
+class VolumeCopy(msgspec.Struct, frozen=True):
+    """A node that is up has files in a local volume, which a task has last used at this time (ns)."""
+
+    volume: str
+    hostname: str
+    used_at: int
+
+
+class Findings(msgspec.Struct, kw_only=True):
+    """A rehearsal has found these facts. The dictionaries are by service name."""
+
+    lines: list[str] = []
+    """These say how the stack's definitions would change."""
+    refusals: list[str] = []
+    rewritten: list[str] = []
+    """These services would get another spec."""
+    without_node: dict[str, str] = {}
+    without_image: dict[str, str] = {}
+    changed_settings: dict[str, list[str]] = {}
+    copies: list[VolumeCopy] = []
+
+
+def with_objects(view: View, definitions: Definitions, now: int) -> tuple[View, list[str]]:
+    """Return the state with the objects that a stack's restore creates first, and why any is refused."""
+    writes: dict[str, Callable[[Transaction], object]] = {}
+    for id, network in definitions.networks.items():
+        writes[f"network {network.name}"] = partial(add_network, spec=network, id=id, now=now)
+    for id, secret in definitions.secrets.items():
+        writes[f"secret {secret.name}"] = partial(add_payload, spec=secret, id=id)
+    for id, config in definitions.configs.items():
+        writes[f"config {config.name}"] = partial(add_payload, spec=config, id=id)
+    for image in definitions.images:
+        if view.get(ClusterImage, image.id) is None:
+            writes[f"image {image.id}"] = partial(_add_image, image=image)
+    refusals = []
+    for subject, write in writes.items():
+        tx = Transaction(view)
+        try:
+            write(tx)
+        except ShoalError as error:
+            refusals.append(f"{subject}: {error}")
+        else:
+            view, _ = tx.commit(view.index + 1, now)
+    return view, refusals
+
+
+def _add_image(tx: Transaction, image: ClusterImage) -> None:
+    tx.create(image)
+
+
+def after_stop(view: View, restore: Restore, now: int) -> View:
+    """Return the state in which the held services have no tasks, and claim the restored volumes."""
+    tx = Transaction(view)
+    for service in filter(None, (view.by_name(Service, name) for name in restore.held)):
+        for task in view.tasks_of_service(service.id):
+            if task.job_iteration is None:
+                tx.delete(Task, task.id)
+    follow_claims(tx, None, restore)
+    return tx.commit(view.index + 1, now)[0] if tx.touched else view
+
+
+def with_advice(view: View, definitions: Definitions, refusals: Iterable[Refusal]) -> Iterator[str]:
+    """Yield admission's refusals. Nobody can edit a backup, so the advice is about today's services."""
+    wanted = {each.spec.name: claims(each.spec) for each in definitions.wanted.services}
+    others = [each for each in view.all(Service) if each.spec.name not in wanted]
+    for refusal in refusals:
+        sentences = [f"{refusal.kind} {refusal.name}: {refusal.message}"]
+        for other in others:
+            if not (taken := ", ".join(sorted(claims(other.spec) & wanted.get(refusal.name, set())))):
+                continue
+            name = other.spec.name
+            if stack_of(other) == definitions.stack:
+                sentences.append(
+                    f"Service {name} is not in the backup, and has {taken} now. If {refusal.name} is to take "
+                    f"its place, first run `shoal service rm {name}`"
+                )
+            else:
+                sentences.append(f"First take {taken} from service {name}, which is not of this stack")
+        yield ". ".join(sentences)
+
+
+def settings_of(view: View, service: Service) -> dict[str, str]:
+    """Return a digest of each variable and secret of a service, under a name for people."""
+    container = service.spec.task_template.container_spec or ContainerSpec()
+    values = {f"variable {each.partition('=')[0]}": each.encode() for each in container.env or ()}
+    for reference in container.secrets or ():
+        if (secret := view.get(Secret, reference.secret_id)) is not None:
+            # A rotation may put a secret of another name in the same place.
+            place = reference.file.name if reference.file else reference.secret_name
+            values[f"secret {place}"] = payload_bytes(secret.spec.data)
+    return {name: hashlib.sha256(value).hexdigest() for name, value in values.items()}
+
+
+def changed_settings(view: View, saved: dict[str, dict[str, str]]) -> dict[str, list[str]]:
+    """Return the variables and secrets that have other values than the `saved` ones, by service name."""
+    changed = {}
+    for name, then in saved.items():
+        service = view.by_name(Service, name)
+        now = settings_of(view, service) if service else {}
+        if differing := sorted(each for each in then.keys() & now.keys() if then[each] != now[each]):
+            changed[name] = differing
+    return changed
+
+
+def copies_of(view: View, restore: Restore, now: int) -> list[VolumeCopy]:
+    """Return the copies of the local volumes that a restore replaces. A claimed one counts as in use now."""
+    names = {step.name for step in restore.steps if step.kind is StepKind.VOLUME and not step.target}
+    copies = []
+    for node in (each for each in view.all(Node) if each.status.state is NodeState.READY):
+        for name in sorted(names & node.description.local_volumes.keys()):
+            is_claimed = any(claim.node_id == node.id for claim in view.claims_on(name))
+            used_at = now if is_claimed else node.description.used_volumes.get(name, 0)
+            copies.append(VolumeCopy(name, node.display_name, used_at))
+    return copies

@@ -1,0 +1,108 @@
+"""A restore has succeeded only when its services are ready.
+
+The wait comes after the restore's record has ended, so it holds up neither backups nor another restore.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable, Collection, Sequence
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster.errors import ShoalError, Unavailable
+from cluster.seams import SECOND
+from manager.backup.recovery import Phase, Recovery
+from manager.deployments.judging.deadlines import MAX_CRASHES, TIMEOUT
+from manager.planning.comparison import listed
+from shoal.backup.node import Manager
+
+POLL_SECONDS = 0.25
+BLOCKED_SECONDS = 10.0
+"""Nodes have this long to reconnect and to report their data, before a wait for them counts as lasting."""
+_RECOVERIES = "/shoal/backup/restore/recoveries"
+
+
+class Verdict(NamedTuple):
+    """These services have `failed`, and those are `waiting` for a node or for data."""
+
+    failed: Sequence[Recovery] = ()
+    waiting: Sequence[Recovery] = ()
+
+
+class Judge:
+    """A judge follows the services' recoveries, and says when the wait is over. Times are in seconds. Pure.
+
+    Without a `timeout`, the wait may go as long without a further ready task as a deployment's.
+    """
+
+    def __init__(self, now: float, timeout: float) -> None:
+        self._timeout = timeout
+        self._progressed_at = self._active_at = now
+        self._ready_tasks = 0
+        self._first: dict[str, Recovery] = {}
+
+    def is_late(self, now: float) -> bool:
+        """Return whether the time is up."""
+        return now - self._progressed_at >= (self._timeout or TIMEOUT / SECOND)
+
+    def verdict(self, recoveries: Sequence[Recovery], now: float) -> Verdict | None:
+        """Return the end of the wait, or None while it is worth going on."""
+        ready_tasks = sum(each.ready_tasks for each in recoveries)
+        if ready_tasks > self._ready_tasks and not self._timeout:
+            self._ready_tasks, self._progressed_at = ready_tasks, now
+        behind = [each for each in map(self._since_restore, recoveries) if each.phase is not Phase.READY]
+        # A service may crash or stay unready only because another one of its stack is blocked.
+        blocked = {each.stack or each.service for each in behind if each.phase is Phase.BLOCKED}
+        waiting = [each for each in behind if (each.stack or each.service) in blocked]
+        others = [each for each in behind if each not in waiting]
+        starting = [each for each in others if each.phase is Phase.STARTING and each.crashes < MAX_CRASHES]
+        if not waiting:
+            self._active_at = now
+        may_follow = bool(others) and all(each.phase is Phase.FOLLOWING for each in others)
+        may_unblock = bool(waiting) and now - self._active_at < BLOCKED_SECONDS
+        if (starting or may_follow or may_unblock) and not self.is_late(now):
+            return None
+        return Verdict(others, waiting)
+
+    def _since_restore(self, recovery: Recovery) -> Recovery:
+        """Leave out the crashes, and a job's failure, from before the restore."""
+        first = self._first.setdefault(recovery.service, recovery)
+        if recovery.is_job and first.phase is recovery.phase is Phase.FAILED:
+            return replace(recovery, phase=Phase.READY)
+        earlier = first.crashes if recovery.crashes >= first.crashes else 0
+        return replace(recovery, crashes=recovery.crashes - earlier)
+
+
+async def await_services(
+    proxy: Manager, names: Collection[str], timeout_seconds: float, report: Callable[[str], None]
+) -> Verdict:
+    """Wait until these services are ready, or won't be without a person. Raises ShoalError."""
+    if not names:
+        return Verdict()
+    report(f"waiting for {listed(sorted(names))} to be ready")
+    judge = Judge(time.monotonic(), timeout_seconds)
+    while True:
+        try:
+            recoveries = msgspec.convert(await proxy.call("POST", _RECOVERIES, sorted(names)), list[Recovery])
+        except ShoalError as error:
+            is_temporary = error.status == Unavailable.status  # as while the leader changes
+            if not is_temporary or judge.is_late(time.monotonic()):
+                raise
+        else:
+            if (verdict := judge.verdict(recoveries, time.monotonic())) is not None:
+                return verdict
+        await asyncio.sleep(POLL_SECONDS)
+
+
+def described(recovery: Recovery) -> str:
+    """Say why a service is not ready, and what to do next."""
+    name = recovery.service
+    if recovery.phase is Phase.FAILED:
+        advice = f"See `shoal service logs {name}`; `shoal service update --force {name}` runs it again"
+    elif recovery.crashes:
+        advice = f"See `shoal service logs {name}`"
+    else:
+        advice = f"See `shoal service explain {name}`"
+    return f"service {name} is not ready: {recovery.text}. {advice}"

@@ -1,0 +1,203 @@
+"""These checks complete the proposal of a restore in a working cluster. They change nothing."""
+
+from collections.abc import Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster.api.restore import StackRequest
+from cluster.engine_json import Json
+from cluster.errors import Conflict, NotFound, ShoalError
+from cluster.objects import Service
+from cluster.objects.restore import Restore, RestoreStep, StepKind
+from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource
+from cluster.volumes.replicated import DRIVER
+from manager.backup.rehearsal import Definitions, Findings, Rehearsal, settings_of
+from manager.planning.comparison import listed
+from manager.store.tables import stack_of
+from shoal.backup.node import ThisNode
+from shoal.backup.restoring import nodes
+from shoal.backup.restoring.proposal import Proposal
+from shoal.backup.restoring.run import read_restore, ready_nodes
+from shoal.backup.restoring.source import Source
+from shoal.backup.restoring.stack import PLAN_SECONDS, is_unsupported
+from shoal.backup.volumes import claimed_data, list_volumes
+
+_REHEARSAL = "/shoal/backup/restore/rehearsal"
+
+
+class Preflight:
+    """A preflight chooses a restore's nodes, and adds all that it finds to the proposal."""
+
+    def __init__(self, swarm: ThisNode, source: Source, proposal: Proposal, asked: StackRequest) -> None:
+        self._swarm, self._source, self._proposal, self._asked = swarm, source, proposal, asked
+        self._present: Sequence[VolumeSource] = ()
+        self._claimed: Sequence[ClaimedData] = ()
+        self._up: dict[str, Json] = {}
+
+    @property
+    def _restore(self) -> Restore:
+        return self._proposal.restore
+
+    async def check(self, definitions: Definitions | None = None) -> None:
+        """Run all checks. `definitions` are those of a stack that gets them back. Raises ShoalError."""
+        self._present, self._claimed = await list_volumes(self._swarm), await claimed_data(self._swarm)
+        self._up = await ready_nodes(self._swarm.proxy)
+        await self._check_unfinished()
+        self._check_parts()
+        await self._check_drivers()
+        places: dict[tuple[str, str], str] = {}
+        with self._proposal.gathering():
+            places = await self._choose_nodes()
+        placed = [self._with_node(step, places) for step in self._restore.steps]
+        findings = await self._rehearse(replace(self._restore, steps=tuple(placed)), definitions)
+        self._check_services(findings)
+        await self._describe_volumes(places, findings)
+        await self._describe_services(placed, findings, definitions)
+
+    def _with_node(self, step: RestoreStep, places: dict[tuple[str, str], str]) -> RestoreStep:
+        hostname = places.get((step.name, step.host))
+        return replace(step, node_id=self._up[hostname]["ID"]) if hostname else step
+
+    async def _check_unfinished(self) -> None:
+        """A restore may take the place of a failed one if it brings all data that services wait for."""
+        if (unfinished := await read_restore(self._swarm.proxy)) is None:
+            return
+        left = {(step.kind, step.name, step.host, step.target) for step in unfinished.steps if not step.done}
+        coming = {(step.kind, step.name, step.host, step.target) for step in self._restore.steps}
+        if unfinished.waits and unfinished.subject == self._restore.subject and left <= coming:
+            self._proposal.replaces_run = unfinished.run
+            self._proposal.lines.append(f"this replaces the failed restore from backup {unfinished.backup}")
+        else:
+            advice = f"run `{unfinished.resume_command}` or `shoal restore abort`"
+            self._refuse(Conflict(f"the restore of {unfinished.subject} is not finished: {advice}"))
+
+    def _check_parts(self) -> None:
+        backup, steps = self._restore.backup, self._restore.steps
+        if lacking := [step.name for step in steps if not step.backup]:
+            others = (step.name for step in steps if step.kind is StepKind.VOLUME and step.backup)
+            lines = [
+                *(f"volume {name} failed in backup {backup}, and no earlier one has it" for name in lacking),
+                *(f"`shoal restore volume {name} --backup {backup}` restores {name}" for name in others),
+            ]
+            self._refuse(NotFound("\n".join(lines)))
+
+    async def _check_drivers(self) -> None:
+        replaced = {s.name for s in self._restore.steps if s.kind is StepKind.VOLUME and not s.target}
+        local = {step.name for step in await self._source.local_steps(self._restore)}
+        for volume in (each for each in self._present if each.driver == DRIVER and each.name in replaced):
+            name = volume.name
+            if name in local:
+                message = (
+                    f"volume {name} is replicated now, and its services would not get the backup's local "
+                    "one: choose a later backup, or restore it beside that with "
+                    f"`shoal restore volume {name} --as {name}-restored --backup {self._restore.backup}`"
+                )
+                self._refuse(Conflict(message))
+            elif volume.problem == NODE_DOWN and not self._asked.force:
+                message = (
+                    f"volume {name} is on {volume.hostname}, which is down and may still write to it. Bring "
+                    "that node back, or make sure that its machine is off"
+                )
+                self._refuse(Conflict(message).unless("--force"))
+
+    async def _choose_nodes(self) -> dict[tuple[str, str], str]:
+        """Return the hostname that gets each local volume, by its name and former host. Raises ShoalError."""
+        choice, local = self._asked.nodes, await self._source.local_steps(self._restore)
+        self._proposal.warnings += nodes.maybe_cut_off(local, self._present)
+        replaced = nodes.without_their_data(local, self._present, choice, self._up)
+        up = {hostname: node for hostname, node in self._up.items() if hostname not in replaced}
+        plan = replace(self._restore, steps=nodes.following(self._restore.steps, self._present, choice, up))
+        moved = {step.name for step in plan.steps if step.destination}
+        also = {each.hostname for each in self._present if each.claimed and each.name in moved}
+        local = await self._source.local_steps(plan)
+        hosts = nodes.settled(local, choice, up, also)
+        self._proposal.restore = replace(plan, hosts=hosts)
+        return {(step.name, step.host): nodes.destination_of(step, hosts, up) for step in local}
+
+    async def _rehearse(self, placed: Restore, definitions: Definitions | None) -> Findings:
+        rehearsal = Rehearsal(restore=placed, definitions=definitions, settings=await self._saved_settings())
+        try:
+            body = msgspec.to_builtins(rehearsal)
+            findings = await self._swarm.proxy.call("POST", _REHEARSAL, body, timeout=PLAN_SECONDS)
+        except ShoalError as error:
+            if not is_unsupported(error):
+                raise
+            self._proposal.warnings.append(f"the leader can't check ports, images and placement: {error}")
+            return Findings()
+        return msgspec.convert(findings, Findings)
+
+    async def _saved_settings(self) -> dict[str, dict[str, str]]:
+        """Return the settings of the data's services and their stacks, as clients have its passwords too."""
+        data = (step for step in self._restore.steps if step.kind in (StepKind.VOLUME, StepKind.EMPTY))
+        users = {name for step in data for name in step.services}
+        state = await self._source.readable_state(await self._source.manifest(self._restore.backup))
+        if state is None:
+            return {}
+        stacks = {stack_of(each) for each in state.all(Service) if each.spec.name in users} - {""}
+        services = (
+            each for each in state.all(Service) if each.spec.name in users or stack_of(each) in stacks
+        )
+        return {each.spec.name: settings_of(state, each) for each in services}
+
+    def _check_services(self, findings: Findings) -> None:
+        for refusal in findings.refusals:
+            self._refuse(Conflict(refusal))
+        # The rehearsal brings no lost data back, so it can't place the services that wait for some.
+        lost = {each.name for each in self._present if each.problem}
+        waiting = {name for step in self._restore.steps if step.name in lost for name in step.services}
+        waiting |= {each.service for each in self._claimed if each.lost}
+        without_node = [
+            (name, f"a task would find no node: {reason}. Add a node that fits, or change one")
+            for name, reason in findings.without_node.items()
+            if name not in waiting
+        ]
+        for name, reason in sorted([*findings.without_image.items(), *without_node]):
+            text = f"service {name} could not start, as {reason}"
+            # A service that keeps its spec is no worse off for the restore.
+            if name in findings.rewritten and not self._asked.allow_unready:
+                self._refuse(Conflict(text).unless("--allow-unready"))
+            else:
+                self._proposal.warnings.append(text)
+
+    async def _describe_volumes(self, places: dict[tuple[str, str], str], findings: Findings) -> None:
+        filled = {(each.volume, each.hostname) for each in findings.copies}
+        filled |= {(e.name, "" if e.driver == DRIVER else e.hostname) for e in self._present if not e.problem}
+        local = await self._source.local_steps(self._restore)
+        for step in (each for each in self._restore.steps if each.kind is StepKind.VOLUME and each.backup):
+            name, hostname = step.target or step.name, places.get((step.name, step.host), "")
+            if step in local and not hostname:  # an obstacle says why
+                continue
+            subject = f"volume {name} on {hostname}" if hostname else f"volume {name}"
+            self._proposal.lines.append(
+                f"~ {subject}: replaced. Its present data, with all newer writes, is set aside"
+                if (name, hostname) in filled
+                else f"+ {subject}"
+            )
+            saved_at = (await self._source.volume(step)).time
+            targets = {there for (volume, _), there in places.items() if volume == name}
+            self._proposal.warnings += [
+                f"{copy.hostname} still has volume {name} with newer data than the backup's. That copy stays "
+                "there, but the restored volume lacks its writes"
+                for copy in findings.copies
+                if copy.volume == name and copy.hostname not in targets and copy.used_at > saved_at
+            ]
+
+    async def _describe_services(
+        self, placed: Sequence[RestoreStep], findings: Findings, definitions: Definitions | None
+    ) -> None:
+        proposal, services = self._proposal, await self._swarm.proxy.call("GET", "/services")
+        proposal.lines += findings.lines
+        if stopping := sorted(self._restore.held & {each["Spec"]["Name"] for each in services}):
+            proposal.lines.append(f"these services stop until the data is back: {', '.join(stopping)}")
+        kept = [each for each in services if each["Spec"]["Name"] not in findings.rewritten]
+        proposal.warnings += nodes.warnings(placed, list(self._up.values()), kept)
+        when = " before the next deployment" if definitions else ""
+        proposal.warnings += [
+            f"{listed(changed)} of service {name} changed since the backup. If the restored data has an "
+            f"earlier password, set the present one in the database{when}, or deploy the earlier value"
+            for name, changed in sorted(findings.changed_settings.items())
+        ]
+
+    def _refuse(self, obstacle: ShoalError) -> None:
+        self._proposal.obstacles.append(obstacle)

@@ -1,0 +1,38 @@
+"""A restore is first proposed: what it would replace, what deserves a warning, and what is in its way."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
+from cluster.objects.restore import Restore
+
+
+@dataclass
+class Proposal:
+    """Checks add to a proposal. One with `obstacles` must change nothing."""
+
+    restore: Restore
+    lines: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    obstacles: list[ShoalError] = field(default_factory=list)
+    replaces_run: str = ""
+    """The restore takes the place of this run, which has failed."""
+
+    @contextmanager
+    def gathering(self) -> Iterator[None]:
+        """Note the refusal that the block raises, and go on after the block."""
+        try:
+            yield
+        except (Conflict, InvalidArgument, NotFound) as error:
+            self.obstacles.append(error)
+
+    def check(self) -> None:
+        """Raise one ShoalError that names all obstacles, if there are any."""
+        if not self.obstacles:
+            return
+        flags = tuple(dict.fromkeys(flag for each in self.obstacles for flag in each.overrides))
+        texts = [text for each in self.obstacles for text in each.obstacles or [(str(each), "")]]
+        refusal = self.obstacles[0].listing(texts)
+        refusal.overrides = flags  # a choice of nodes is one obstacle with several flags
+        raise refusal

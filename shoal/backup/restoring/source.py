@@ -1,0 +1,193 @@
+"""A restore finds and reads its backups here."""
+
+import asyncio
+import contextlib
+import io
+import time
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+
+from cluster.api.restore import (
+    ResumeRequest,
+    StackRequest,
+)
+from cluster.errors import InvalidArgument, NotFound, ShoalError
+from cluster.objects.restore import Restore, RestoreStep, StepKind
+from cluster.volumes.replicated import DRIVER
+from manager.backup.file import read_backup
+from manager.deployments.releases import services_of
+from manager.store import View
+from shoal.backup.manifest import (
+    Manifest,
+    Missing,
+    VolumePart,
+    find_manifest,
+    manifest_snapshots,
+    read_manifest,
+    stand_in,
+    tag_of,
+)
+from shoal.backup.node import ThisNode
+from shoal.backup.restic import Repository
+from shoal.backup.restoring import plan as restore_plan
+from shoal.backup.restoring.parts import volume_of
+from shoal.backup.settings import open_own, open_store, read_record
+
+
+class Source:
+    """A source is the repository of one request, and reads each backup once. Methods raise ShoalError."""
+
+    def __init__(self, swarm: ThisNode, report: Callable[[str], None]) -> None:
+        self._swarm, self._proxy, self._report = swarm, swarm.proxy, report
+        self._manifests: dict[str, Manifest] = {}
+        self._states: dict[str, View] = {}
+        self.repository: Repository
+        self.passphrase = ""
+
+    async def open(self, asked: ResumeRequest) -> None:
+        """Open the repository that a request names, or else the cluster's own."""
+        root, membership = self._swarm.engine.data_root, self._swarm.membership()
+        if asked.store is not None:
+            opened, self.passphrase = await open_store(asked.store.store(), root), asked.store.passphrase
+        else:
+            opened = await open_own(self._proxy, membership.node_id if membership else "", root)
+            record = await read_record(self._proxy)
+            self.passphrase = record.settings.store.passphrase if record else ""
+        self.repository = opened.repository
+
+    async def backups(
+        self, asked: StackRequest, concerns: Callable[[Missing], bool], stack: str = ""
+    ) -> list[Manifest]:
+        """Return the chosen backup, then as many earlier ones as its failed parts need.
+
+        What it lacks is reported, as far as that `concerns` the restore, or the `stack` if one is given.
+        """
+        snapshots = await manifest_snapshots(self.repository, asked.backup or "")
+        membership = self._swarm.membership()
+        if not asked.backup:
+            own = [
+                each for each in snapshots if membership and tag_of(each, "cluster") == membership.cluster_id
+            ]
+            snapshots = own or snapshots
+            if len({tag_of(each, "cluster") for each in snapshots}) > 1:
+                newest = {tag_of(each, "cluster"): tag_of(each, "backup") for each in snapshots}
+                choices = (f"`--backup {id}` for cluster {cluster}" for cluster, id in newest.items())
+                raise InvalidArgument(
+                    f"the repository has backups of several clusters: add {', or '.join(choices)}"
+                )
+        manifests: list[Manifest] = []
+        lacking: set[str] = set()
+        for snapshot in reversed(snapshots):
+            if manifests and not lacking:
+                break
+            name, wanted = (
+                ("cluster", manifests[0].cluster_id) if manifests else ("backup", asked.backup or "")
+            )
+            if wanted in ("", tag_of(snapshot, name)) and (
+                each := await read_manifest(self.repository, snapshot.id)
+            ):
+                keys = {part.key for part in each.images} | {part.key for part in each.dumps}
+                failed = (manifests[0] if manifests else each).failed
+                keys |= {missing.key for missing in failed if stand_in(missing, each.volumes)}
+                lacking = lacking - keys if manifests else {part.key for part in failed}
+                manifests.append(each)
+                self._manifests[each.id] = each
+        if not manifests:
+            which = f" {asked.backup}: leave out --backup for the newest" if asked.backup else ""
+            raise NotFound(f"the repository has no backup{which}")
+        chosen = manifests[0]
+        self._report(f"restoring from backup {chosen.id}, {restore_plan.age(chosen.time, time.time_ns())}")
+        if stack:
+            concerns = partial(restore_plan.concerns_stack, state=await self.state(chosen), stack=stack)
+        for missing in filter(concerns, chosen.failed):
+            if any(part.key == missing.key for part in chosen.volumes):
+                instead = "that of another node with this hostname stands for it"
+                self._report(f"{missing.what} failed in this backup, and {instead}")
+            elif missing.key in lacking:
+                self._report(f"{missing.what} failed in this backup, and no backup has it")
+        for missing in filter(concerns, chosen.left_out):
+            self._report(f"{missing.what} is not in the backup: {missing.reason}")
+        return manifests
+
+    async def manifest(self, backup: str) -> Manifest:
+        """Return the manifest of the backup with this id."""
+        if backup not in self._manifests:
+            self._manifests[backup] = await find_manifest(self.repository, backup)
+        return self._manifests[backup]
+
+    async def sealed(self, manifest: Manifest) -> bytes:
+        """Return a backup's state file."""
+        return b"".join([piece async for piece in self.repository.verified(manifest.state)])
+
+    async def state(self, manifest: Manifest) -> View:
+        """Return the managers' state in a backup."""
+        if manifest.id not in self._states:
+            source = io.BytesIO(await self.sealed(manifest))
+            contents = await asyncio.to_thread(read_backup, source.read, self.passphrase)
+            self._states[manifest.id] = contents.view
+        return self._states[manifest.id]
+
+    async def readable_state(self, manifest: Manifest) -> View | None:
+        """Return a backup's state, or None if it is damaged. A volume can be restored without it."""
+        with contextlib.suppress(ShoalError):
+            return await self.state(manifest)
+        return None
+
+    async def volume(self, step: RestoreStep) -> VolumePart:
+        """Return the part that a volume's step restores."""
+        return volume_of(step, await self.manifest(step.backup))
+
+    async def local_steps(self, restore: Restore) -> list[RestoreStep]:
+        """Return the steps that write local volumes."""
+        steps = (step for step in restore.steps if step.kind is StepKind.VOLUME and step.backup)
+        return [step for step in steps if (await self.volume(step)).driver != DRIVER]
+
+    async def with_volume(self, chosen: Manifest, name: str, host: str | None = None) -> Manifest | None:
+        """Return the newest other backup that has a volume, of any node or of `host`."""
+        async for other in other_backups(self.repository, chosen):
+            if any(each.name == name and host in (None, "", each.node) for each in other.volumes):
+                return other
+        return None
+
+    async def with_stack(self, chosen: Manifest, name: str) -> Manifest | None:
+        """Return the newest other backup that has a stack's services. Its volumes may outlive those."""
+        async for other in other_backups(self.repository, chosen):
+            state = await self.readable_state(other)
+            self._states.pop(other.id, None)  # the states of all backups may not fit into memory
+            if state is not None and services_of(state, name):
+                return other
+        return None
+
+    async def elsewhere(self, chosen: Manifest, volume: str, host: str | None = None) -> str:
+        """Return the end of a sentence that names the newest other backup with a volume, or ""."""
+        other = await self.with_volume(chosen, volume, host)
+        return f". {_has_it(other)}: run `shoal restore volume {volume} --backup {other.id}`" if other else ""
+
+
+async def other_backups(repository: Repository, chosen: Manifest) -> AsyncIterator[Manifest]:
+    """Yield the other backups of the same cluster, newest first."""
+    for snapshot in reversed(await manifest_snapshots(repository)):
+        is_other = (
+            tag_of(snapshot, "cluster") == chosen.cluster_id and tag_of(snapshot, "backup") != chosen.id
+        )
+        if is_other and (other := await read_manifest(repository, snapshot.id)):
+            yield other
+
+
+async def no_dump(repository: Repository, chosen: Manifest, service: str) -> NotFound:
+    """Return the error for a backup without a service's dump. It names the newest one that has it."""
+    advice = ", nor has any other"
+    async for other in other_backups(repository, chosen):
+        if any(each.service == service for each in other.dumps):
+            advice = f". {_has_it(other)}: run `shoal backup dump {other.id} {service} {service}.dump`"
+            break
+    return NotFound(f"backup {chosen.id} has no dump of {service}{advice}")
+
+
+def with_other_backup(error: NotFound, other: Manifest | None) -> NotFound:
+    """Advise a flag, not a new command: one without the user's --as would replace live data."""
+    return NotFound(f"{error}. {_has_it(other)}").unless(f"--backup={other.id}") if other else error
+
+
+def _has_it(backup: Manifest) -> str:
+    return f"Backup {backup.id}, {restore_plan.age(backup.time, time.time_ns())}, has it"
