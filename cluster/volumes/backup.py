@@ -2,6 +2,8 @@
 
 import msgspec
 
+from cluster.objects.data_claim import DataMark
+
 NODE_DOWN = "its node is down"
 DATA_MISSING = "its data is missing there: put it back, restore it, or give it up by `shoal volume abandon`"
 
@@ -42,6 +44,34 @@ class VolumeTarget(msgspec.Struct, frozen=True, kw_only=True):
     options: dict[str, str] = {}
     labels: dict[str, str] = {}
     force: bool = False
+    origin: str = ""
+    """The backup read a local volume on the node with this hostname."""
+
+
+class Room(msgspec.Struct, frozen=True):
+    """A local volume's place has so many `free` bytes, unless an `obstacle` keeps it from being written.
+
+    A node's volumes with the same `disk` share that room.
+    """
+
+    free: int = 0
+    disk: int = 0
+    obstacle: str = ""
+
+
+class RestoredCopy(msgspec.Struct, frozen=True):
+    """A restore writes this volume on the node `node_id`. The backup read it on the host `origin`."""
+
+    name: str
+    node_id: str
+    origin: str = ""
+
+
+class CopyMarks(msgspec.Struct, frozen=True):
+    """A restored copy gets the `new` mark, if it is guarded data. Its node has last `reported` the other."""
+
+    new: DataMark | None = None
+    reported: DataMark | None = None
 
 
 class Host(msgspec.Struct, frozen=True):
@@ -97,3 +127,5 @@ class Held(msgspec.Struct, frozen=True):
     used: frozenset[str] = frozenset()
     others: tuple[OtherData, ...] | None = None
     of_containers: frozenset[str] = frozenset()
+    devices: dict[str, dict[str, str]] = {}
+    """Guarded tasks keep data in these volumes, whose options mount a folder or a disk of the node."""

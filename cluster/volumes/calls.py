@@ -70,6 +70,7 @@ LEFTOVERS = Call("/leftovers", catalog.Leftovers, catalog.Doomed)
 
 # For a user.
 STATUS = Call("/status", replicated.Named, replicated.Status)
+COPY_MARKS = Call("/copy-marks", backup.RestoredCopy, backup.CopyMarks)
 SURVEY = Call("/survey", replicated.Named, backup.Survey)
 LOCATE = Call("/locate", replicated.Locate, replicated.Located)
 REPLACE = Call("/replace", replicated.Replace, replicated.Replaced)

@@ -4,6 +4,8 @@ from enum import StrEnum
 
 import msgspec
 
+from cluster.objects.data_claim import DataMark
+
 
 class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A node describes one of its local volumes. Nodes up to 0.2.0 give only `name` and `stack`.
@@ -85,14 +87,15 @@ class Catalog(msgspec.Struct, frozen=True, rename="pascal"):
     warnings: tuple[str, ...] = ()
 
 
-class LocalChange(msgspec.Struct, frozen=True, kw_only=True):
-    """A user removes a node's local volume, or else imports it. `used_at` is that of the `Permit`."""
+class LocalChange(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A user removes a node's local volume, or else imports it. `used_at` and `mark` are the `Permit`'s."""
 
     name: str
     node_id: str
     remove: bool = False
     force: bool = False
     used_at: int = 0
+    mark: DataMark | None = None
 
 
 class Removed(msgspec.Struct, frozen=True):
@@ -133,3 +136,7 @@ class Permit(msgspec.Struct, frozen=True):
 
     labels: dict[str, str] = {}
     used_at: int = 0
+    mark: DataMark | None = None
+    """The imported copy of guarded data gets this mark."""
+    options: dict[str, str] = {}
+    """A new volume gets the device that its services' mounts name."""

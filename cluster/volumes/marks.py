@@ -20,6 +20,7 @@ class Verdict(StrEnum):
     UNMOUNTED = "is empty, as its disk is not mounted"
     BLANK = "is empty, as its disk or folder was replaced"
     OLDER = "is an older copy than the one that was used last"
+    RESTORING = "is being restored"
     OTHER = "holds other data than the service has used"
 
 

@@ -113,6 +113,11 @@ def has_partner(labels: Labels, data: Data, partner: str) -> bool:
     return mount is not None and any(f"{each}:{mount.source}" in shares for each in (partner, ANY_PARTNER))
 
 
+def is_system_path(path: str) -> bool:
+    """Return whether a path of the host belongs to its system, and so is no service's data."""
+    return _OF_SYSTEM.fullmatch(posixpath.normpath(path)) is not None
+
+
 def mount_key(mount: Mount) -> str:
     """Return the key under which the services are found that may mount the same data."""
     source = mount.source.partition("{{")[0]

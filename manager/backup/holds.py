@@ -5,14 +5,15 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from cluster.objects import DataClaim, Node, Service, Task
-from cluster.objects.data_claim import slot_name
+from cluster.objects.data_claim import DataMark, next_generation, slot_name
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.spec import RestartPolicy
 from cluster.states import NodeState, RestartCondition, TaskState
 from cluster.volumes.local_data import local_names
 from manager.data import host_names
-from manager.data.claims import abandon, relocate
+from manager.data.claims import abandon, installed, relocate
 from manager.data.copies import Copies
+from manager.data.marks import keeps_marks, known_marks, mark_on, new_identity, successor_mark
 from manager.store import Transaction, View
 
 
@@ -88,6 +89,36 @@ def follow_claims(tx: Transaction, before: Restore | None, after: Restore | None
                 relocate(tx, name, old, node.id)
         for claim in (*claims, *step.claims):
             _point(tx, claim, node)
+        installed(tx, name, node.id, mark_on(node, name))  # a step ends only once its copy is reported
+
+
+def restored_mark(view: View, name: str, node_id: str, origin: str, now: int) -> DataMark | None:
+    """Return the mark for the volume that a restore is about to write; None if it is no guarded data.
+
+    `origin` is the host on which the backup read it, which tells the copies of several replicas apart.
+    """
+    restore = cluster.restore if (cluster := view.cluster()) else None
+    if restore is None or not keeps_marks(view.get(Node, node_id)):
+        return None
+    twins = [
+        step for step in restore.steps if step.kind is StepKind.VOLUME and (step.target or step.name) == name
+    ]
+    alone = len(twins) == 1
+    claims = [
+        claim
+        for step in twins
+        if alone or step.host == origin
+        for claim in (*_claims_for(view, step, restore, alone=alone), *step.claims)
+        if claim.source == name  # a copy under another name is other data
+    ]
+    claimed, known = [claim.mark for claim in claims if claim.mark], known_marks(view, name)
+    if not claims and not known:
+        return None
+    if alone and not claimed:
+        return successor_mark(view, name, node_id, now)
+    generation = next_generation([*claimed, *known], now)
+    identity = claimed[0].identity if claimed else new_identity(name, f"{node_id}:{generation}")
+    return DataMark(identity=identity, generation=generation, used_at=generation)
 
 
 def follow_host_names(tx: Transaction, before: Restore | None, after: Restore | None) -> None:

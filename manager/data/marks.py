@@ -21,6 +21,11 @@ def mark_on(node: Node | None, source: str) -> DataMark | None:
     return (node.description.data_marks or {}).get(source) if node is not None else None
 
 
+def keeps_marks(node: Node | None) -> bool:
+    """Return whether a node marks its data. Those of 0.3.0 and earlier don't."""
+    return node is not None and node.description.data_marks is not None
+
+
 def known_copies(view: View, source: str, identity: str = "") -> list[Copy]:
     """Return the copies under a name or path, the newest first. With `identity`, only those of that data."""
     copies = [

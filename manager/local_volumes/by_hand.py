@@ -1,15 +1,20 @@
 """A user may import or remove a local volume that no task needs, and the claims follow. Pure."""
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
 from cluster.errors import Conflict
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import DataClaim, Node, Service, Task
 from cluster.objects.data_move import DataMove, MovePhase
+from cluster.spec import Mount
 from cluster.volumes.catalog import LocalChange, Permit
 from cluster.volumes.local_data import last_use
-from manager.data.claims import abandon, is_used, relocate
+from cluster.volumes.local_options import is_local_device, local_settings
+from manager.data.claims import abandon, installed, is_used, relocate
 from manager.data.location import holds, is_replicated, location_of
+from manager.data.marks import keeps_marks, known_marks, mark_on, successor_mark
 from manager.local_volumes.catalog import Uses, mount_labels
 from manager.replicated_volumes.nodes import host, reached
 from manager.store import Transaction, View
@@ -46,7 +51,19 @@ def permit(view: View, change: LocalChange, now: int) -> Permit:
     if (old := _replaced_node(uses, change)) is None or reached(view.by_id(Node), old):
         _check_none_waits(view, name, sorted(uses.mounts[name]) if old else services)
     labels = max(map(mount_labels, uses.mounts[name].values()), key=len, default={})
-    return Permit(labels, max([now, *(last_use(node, [name]) + 1 for node in view.all(Node))]))
+    used_at = max([now, *(last_use(node, [name]) + 1 for node in view.all(Node))])
+    mark = None
+    if (view.claims_on(name) or known_marks(view, name)) and keeps_marks(view.get(Node, change.node_id)):
+        mark = successor_mark(view, name, change.node_id if old is None else old, now)
+    return Permit(labels, used_at, mark, _device_options(uses.mounts[name].values()))
+
+
+def _device_options(mounts: Iterable[Mount]) -> dict[str, str]:
+    """Return the options by which mounts put their volume on a folder or a disk of the node, if any."""
+    for settings in filter(None, map(local_settings, mounts)):
+        if is_local_device(settings.options) and not any("{{" in each for each in settings.options.values()):
+            return settings.options
+    return {}
 
 
 def _in_use(view: View, name: str, task: Task) -> Conflict:
@@ -118,6 +135,10 @@ def is_reported(view: View, change: LocalChange) -> bool:
         return True
     if change.remove:
         return change.name not in node.description.local_volumes
+    if change.mark is not None:
+        return change.mark.is_of_same_copy(mark_on(node, change.name))
+    if change.name in node.description.host_volumes:  # nodes report no use of a device
+        return True
     return last_use(node, [change.name]) >= change.used_at
 
 
@@ -129,6 +150,7 @@ def follow(tx: Transaction, change: LocalChange) -> None:
             abandon(tx, name, old, change.node_id)
         elif old is not None:
             relocate(tx, name, "", change.node_id)
+        installed(tx, name, change.node_id, change.mark)
         return
     if not uses.tasks_at(name, change.node_id):  # else one has come since, and made the volume anew
         release_claims(tx, name, change.node_id)

@@ -42,9 +42,13 @@ def volumes_of(survey: Survey, held: Mapping[str, Held]) -> list[VolumeSource]:
                 stack = (named.stack or each.stack) if left_out else ""
                 source = replace(source, stack=stack, left_out=left_out, left_behind=True)
             elif named is not None:
-                stack, left_out = named.stack or each.stack, named.left_out or each.left_out
+                device = answer.devices.get(each.name, {})
+                stack, left_out = (
+                    named.stack or each.stack,
+                    named.left_out or ("" if device else each.left_out),
+                )
                 source = replace(
-                    named, stack=stack, left_out=left_out, labels=each.labels, options=each.options
+                    named, stack=stack, left_out=left_out, labels=each.labels, options=device or each.options
                 )
             elif each.name not in answer.used:
                 source = replace(source, left_out=UNUSED)

@@ -7,9 +7,19 @@ from contextlib import asynccontextmanager, suppress
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, NotFound, ShoalError, Unavailable
+from cluster.objects.data_claim import DataMark
 from cluster.volumes import calls
-from cluster.volumes.backup import ClaimedData, Held, Host, Survey, VolumeSource, VolumeTarget
-from cluster.volumes.replicated import DRIVER, Locate, Located, Named
+from cluster.volumes.backup import (
+    ClaimedData,
+    Held,
+    Host,
+    RestoredCopy,
+    Room,
+    Survey,
+    VolumeSource,
+    VolumeTarget,
+)
+from cluster.volumes.replicated import DRIVER, Locate, Located, Named, OlderManagers
 from shoal.backup.coverage import UNUSED, volumes_of
 from shoal.backup.node import ThisNode
 from worker.api.caller import ASKS
@@ -23,11 +33,13 @@ __all__ = [
     "held_volumes",
     "list_volumes",
     "read_volume",
+    "room_for",
     "write_volume",
 ]
 
 _NODES_AT_ONCE = 8
 _HELLO_SECONDS = 30.0
+_REPORT_SECONDS, _POLL_SECONDS = 60.0, 0.25
 _LIST = Order("list-local")
 
 
@@ -90,6 +102,9 @@ async def write_volume(node: ThisNode, target: VolumeTarget, chunks: AsyncIterat
         order = replace(order, action="import")
     else:
         there = _named(await _survey(node), target)
+        with suppress(OlderManagers):
+            copy = RestoredCopy(target.name, there.node_id, target.origin)
+            order = replace(order, mark=(await calls.COPY_MARKS(node.volumes.managers, copy)).new)
     async with _ordered(node, there, target.name, order) as link:
         await link.hear(Done)
         async for chunk in chunks:
@@ -103,7 +118,31 @@ async def write_volume(node: ThisNode, target: VolumeTarget, chunks: AsyncIterat
             await link.end()
         done = await link.hear(Done)
         await link.ended()
+    if order.mark is not None:
+        await _await_report(node, there, target.name, order.mark)
     return done
+
+
+async def _await_report(node: ThisNode, there: Located, name: str, mark: DataMark) -> None:
+    """Wait until the managers know of a restored copy, as its claims get the mark that its node reports."""
+    copy = RestoredCopy(name, there.node_id)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_REPORT_SECONDS):
+            while True:
+                reported = (await calls.COPY_MARKS(node.volumes.managers, copy)).reported
+                if reported is not None and reported.generation >= mark.generation:
+                    return
+                await asyncio.sleep(_POLL_SECONDS)
+    raise Unavailable(f"{there.hostname} has written the volume, but has not reported it to the managers")
+
+
+async def room_for(node: ThisNode, target: VolumeTarget) -> Room | None:
+    """Return the room at a local volume's place; None if its node does not say, as one of 0.3.0 can't."""
+    order = Order("room-local", options=target.options, labels=target.labels)
+    with suppress(ShoalError):
+        async with _ordered(node, _named(await _survey(node), target), target.name, order) as link:
+            return await link.hear(Room)
+    return None
 
 
 async def _survey(node: ThisNode) -> Survey:

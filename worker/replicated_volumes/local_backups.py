@@ -2,18 +2,28 @@
 
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from cluster.cancellation import race
-from cluster.errors import Conflict, NotFound
+from cluster.errors import Conflict, NotFound, ShoalError
+from cluster.objects.data_claim import DataMark
 from cluster.seams import Clock
-from worker.replicated_volumes import archive
+from cluster.values.stack_label import STACK
+from cluster.volumes.backup import Room
+from cluster.volumes.marks import Verdict
+from cluster.volumes.task_data import is_system_path
+from worker.replicated_volumes import archive, disk
 from worker.replicated_volumes.contents import Contents, new_set_aside
 from worker.replicated_volumes.copying.link import BROKEN, Done, Link, LinkBroken, Order
 from worker.replicated_volumes.copying.pipes import CopyFailed
 from worker.replicated_volumes.local import LocalVolumes, blocking, minding_room
+from worker.replicated_volumes.own_disks import restore as own_disk
 from worker.replicated_volumes.point_in_time import PointInTimeViews
 from worker.runtime.rootfs import remove_tree
 from worker.syscalls import exchange, sync_file_system
+from worker.volumes import claimed, mark_attributes, marks, refill
 from worker.volumes.held import held
+from worker.volumes.places import Place, place_of
 from worker.volumes.store import Volume, check_name
 
 
@@ -26,7 +36,34 @@ class LocalBackups:
     async def list_(self, link: Link, name: str, order: Order) -> Done:
         """Send the list of all data that is in no replicated volume."""
         containers = [config for config, _ in self._local.runtime.list()]
-        await link.send_message(held(self._store.all(), containers))
+        volumes = self._store.all()
+        devices = {each.name: each.options for each in volumes if self._is_guarded_device(each)}
+        await link.send_message(replace(held(volumes, containers), devices=devices))
+        return Done()
+
+    def _is_guarded_device(self, volume: Volume) -> bool:
+        """Return whether a volume mounts a folder or disk of this node on which a guarded task keeps data."""
+        place = place_of(self._store, volume.name)
+        if place is None or not place.device or not volume.used_at:
+            return False
+        is_the_hosts = is_system_path(place.device) or self._store.root.is_relative_to(place.device)
+        return (place.is_block_device or not is_the_hosts) and marks.record_of(self._store, place) is not None
+
+    async def room(self, link: Link, name: str, order: Order) -> Done:
+        """Send the room at the place to which `write` would unpack an archive."""
+        check_name(name)
+        store = self._store
+        try:
+            place = self._place(name, order)
+            if own_disk.is_on_own_disk(store, place):
+                labels = store.get(name).labels if self._local.driver(name) else order.labels
+                async with own_disk.files_of(store, place) as folder:
+                    room = await blocking(own_disk.room_at, store, place, folder, labels.get(STACK, ""))
+            else:
+                room = Room(max(0, disk.spare(store.root)), store.root.stat().st_dev)
+        except ShoalError as error:
+            room = Room(obstacle=str(error))
+        await link.send_message(room)
         return Done()
 
     async def read(self, link: Link, name: str, order: Order) -> Done:
@@ -36,13 +73,18 @@ class LocalBackups:
         return Done()
 
     async def _read(self, link: Link, name: str) -> None:
-        volume = self._plain(name)
+        volume, place = self._store.get(name), self._place(name)
+        await blocking(refill.make_whole, self._store, name)
         if self._local.running(name):
             async with self._moments.at_leisure(name, Contents(volume.path)) as folder:
                 await archive.write(folder, link)
             return
         writers = self._local.writers(name)
-        await archive.write(volume.path, link)
+        verdict = await blocking(claimed.check, self._store, place)
+        if verdict in (Verdict.UNMOUNTED, Verdict.BLANK):  # an empty archive would become the latest backup
+            raise CopyFailed(f"volume {name} {verdict}")
+        async with own_disk.files_of(self._store, place) as folder:
+            await archive.write(folder, link)
         await writers.check()
         if self._store.get(name) != volume:  # a task has come and gone
             raise CopyFailed("a container began to use it while it was copied")
@@ -51,42 +93,71 @@ class LocalBackups:
         """Put the files of a tar in a volume's place. What was there becomes a volume of its own."""
         check_name(name)
         async with self._local.lock(name):
+            self._store.refresh(name)
+            place, now = self._place(name, order), self._clock.now()
             await self._check_idle(name)
-            home = self._store.staging()
+            aside = Volume(name=f"{name[:200]}-before-{new_set_aside('restore', now).id}", created_at=now)
+            if not own_disk.is_on_own_disk(self._store, place):
+                return await self._exchange(link, place, order, aside.name)
+            self._store.refilling.add(name)
             try:
-                (staged := home / "_data").mkdir(mode=0o755)
-                link.watch = minding_room(Contents(staged))
-                await link.send_message(Done())  # only now is the archive sent
-                warnings = await archive.read(link, staged)
-                await blocking(sync_file_system, str(staged))
-                await self._check_idle(name)
-                # Nothing is awaited from here to the exchange, so no container starts in between.
-                self._store.refresh(name)
-                volume, kept = self._store.create(name, labels=order.labels), ""
-                if Contents(volume.path).is_empty():
-                    exchange(str(staged), str(volume.path))
-                else:
-                    kept = f"{name[:200]}-before-{new_set_aside('restore', self._clock.now()).id}"
-                    aside = self._store.create(kept)
-                    staged.rename(aside.path)
-                    exchange(str(aside.path), str(volume.path))
+                await self._check_idle(name)  # a start may have passed the gate just before
+                done = await own_disk.write(self._local, link, place, order, aside)
                 self._store.note_use(name, order.used_at or self._clock.now())
-                await blocking(sync_file_system, str(volume.path))
             finally:
-                await blocking(remove_tree, home)
-        return Done(kept, warnings)
+                self._store.refilling.discard(name)
+        return done
 
-    def _plain(self, name: str) -> Volume:
-        volume = self._store.get(name)
-        if volume.driver != "local" or volume.mount_options:
+    async def _exchange(self, link: Link, place: Place, order: Order, aside_name: str) -> Done:
+        """Unpack a tar beside a plain volume, and exchange the two folders at one moment."""
+        name, home = place.source, self._store.staging()
+        try:
+            (staged := home / "_data").mkdir(mode=0o755)
+            link.watch = minding_room(Contents(staged))
+            await link.send_message(Done())  # only now is the archive sent
+            warnings = await archive.read(link, staged)
+            if order.mark is not None:
+                await blocking(mark_attributes.attach, staged, order.mark)
+            await blocking(sync_file_system, str(staged))
+            await self._check_idle(name)
+            # Nothing is awaited from here to the exchange, so no container starts in between.
+            self._store.refresh(name)
+            if self._place(name) != place:
+                raise Conflict(f"volume {name} of this node is not a plain local volume")
+            volume, aside = self._store.create(name, labels=order.labels), None
+            old_mark = marks.present_mark(self._store, place, volume.path)
+            if not Contents(volume.path).is_empty():
+                aside = self._store.create(aside_name)
+                staged = staged.rename(aside.path)
+            exchange(str(staged), str(volume.path))
+            self._store.note_use(name, order.used_at or self._clock.now())
+            await blocking(sync_file_system, str(volume.path))
+            await blocking(self._install, place, order.mark)
+            if aside is not None and old_mark is not None:
+                await blocking(self._install, Place(aside.name, aside.path, {}), old_mark)
+        finally:
+            await blocking(remove_tree, home)
+        return Done(aside.name if aside else "", warnings)
+
+    def _install(self, place: Place, mark: DataMark | None) -> None:
+        with self._store.mark_lock(place.source):
+            marks.install(self._store, place, place.path, mark)
+
+    def _place(self, name: str, order: Order | None = None) -> Place:
+        """Return where a volume's files are. Only a new volume gets the device that an order names."""
+        driver = self._local.driver(name)
+        if driver and self._store.get(name).unusable:
+            raise Conflict(self._store.get(name).damage)
+        options = order.options if order and not driver and order.options.get("device") else None
+        if (place := place_of(self._store, name, options)) is None:
             raise Conflict(f"volume {name} of this node is not a plain local volume")
-        return volume
+        return place
 
     async def _check_idle(self, name: str) -> None:
         for id in sorted(self._store.users(name)):
             with suppress(NotFound):
                 await self._local.runtime.settled(id)
-        if self._local.driver(name) and self._plain(name) and (running := self._local.running(name)):
+        if running := self._local.running(name):
             raise Conflict(
                 f"volume {name} is in use by container {running[0][:12]}: stop it, or scale its service to 0"
             )

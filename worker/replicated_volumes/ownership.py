@@ -28,6 +28,7 @@ from worker.replicated_volumes.contents import Contents
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.managers import Managers
+from worker.volumes import refill
 from worker.volumes.store import check_name
 
 log = logging.getLogger("shoal.volumes")
@@ -187,6 +188,9 @@ class Ownership:
     async def starting(self, names: Iterable[str], own: Collection[str] = ()) -> AsyncIterator[None]:
         """Let a container with these volumes start, or raise ShoalError. `own`: those that its task has just
         taken over."""
+        names, store = set(names), self._local.store
+        for name in names & (store.refilling | store.unsettled):
+            await blocking(refill.make_whole, store, name)
         async with AsyncExitStack() as stack:
             for name in sorted({name for name in names if self._local.driver(name) == DRIVER}):
                 if name not in own:

@@ -47,6 +47,8 @@ class PointInTimeViews:
         """Tell whether a point-in-time view costs the containers no more than a short freeze."""
         if contents.storage == IMAGE or not self._local.running(name):
             return True
+        if contents.data.stat().st_dev != contents.data.parent.stat().st_dev:
+            return False  # a reflink does not reach another disk
         return await asyncio.to_thread(snapshot.possible, contents.data.parent)
 
     async def live(self, contents: Contents) -> PointInTime:

@@ -383,12 +383,13 @@ class ReplicatedVolumes:
             "remove-local": catalog.remove,
             "read-local": backups.read,
             "write-local": backups.write,
+            "room-local": backups.room,
         }
         try:
             done = await orders[order.action](link, name, order)
         finally:
             self.changed()
-        if order.action not in ("export", "list-local", "read-local"):
+        if order.action not in ("export", "list-local", "read-local", "room-local"):
             with suppress(ShoalError):
                 await self._fetch()  # the managers list what was set aside before the user looks
             await link.send_message(done)

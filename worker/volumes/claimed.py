@@ -15,7 +15,7 @@ from cluster.volumes.local_options import local_settings
 from cluster.volumes.marks import Verdict, judge
 from cluster.volumes.task_data import data_of
 from worker.runtime.mounts.filesystems import VolumeUnavailable
-from worker.volumes import marks
+from worker.volumes import marks, refill
 from worker.volumes.foreign import probed
 from worker.volumes.places import Place, drop_stale_mount, opened, place_of
 from worker.volumes.store import VolumeStore
@@ -35,6 +35,9 @@ def check(store: VolumeStore, place: Place, wanted: DataMark | None = None) -> V
     """Judge what is in a place now. Blocks."""
     try:
         with store.mark_lock(place.source), opened(store, place) as folder:
+            if place.source in store.refilling:
+                return Verdict.RESTORING
+            refill.settle(store, place, folder)
             drop_stale_mount(place, folder)
             return judge(marks.examine(store, place, folder), wanted)
     except (VolumeUnavailable, OSError):

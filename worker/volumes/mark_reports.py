@@ -7,16 +7,15 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from cluster.errors import ShoalError
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Task, TaskStatus
 from cluster.objects.data_claim import DataMark
 from cluster.seams import SECOND, Clock
 from cluster.states import TaskState
 from cluster.volumes.local_data import MAX_REPORTED, SET_ASIDE
-from cluster.volumes.marks import reported
 from cluster.volumes.task_data import data_of
-from worker.runtime.mounts.filesystems import VolumeUnavailable
-from worker.volumes import claimed, marks
+from worker.volumes import claimed, marks, refill
 from worker.volumes.foreign import probed
 from worker.volumes.places import opened, place_of
 from worker.volumes.store import VolumeStore
@@ -74,14 +73,18 @@ class MarkReports:
                     lock.release()
 
     def _look_at(self, source: str) -> None:
+        if source in self._store.refilling:
+            self._pending.add(source)
+            return
         place = place_of(self._store, source)
         if place is None or marks.record_of(self._store, place) is None:
             self._found.pop(source, None)
             return
         try:
             with opened(self._store, place) as folder:
-                self._found[source] = reported(marks.examine(self._store, place, folder))
-        except (VolumeUnavailable, OSError):
+                refill.settle(self._store, place, folder)
+                self._found[source] = marks.present_mark(self._store, place, folder)
+        except (ShoalError, OSError):
             self._found[source] = None
 
     async def _mark_running(self, tasks: Iterable[tuple[Task, TaskStatus]]) -> None:

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from cluster.errors import NotFound
 from cluster.objects.data_claim import DataMark
 from cluster.system.state_files import json_of, make_folder, read_or_report, write_durably
-from cluster.volumes.marks import Copy, renewed
+from cluster.volumes.marks import Copy, renewed, reported
 from worker.volumes import mark_attributes
 from worker.volumes.places import Place, is_blank
 from worker.volumes.store import MARK_RECORD, VolumeStore
@@ -87,6 +87,11 @@ def _examine(store: VolumeStore, place: Place, folder: Path) -> Copy:
         unmounted=bool(record.mount_point) and not os.path.ismount(record.mount_point),
         changed=changed_at > record.changed_at,
     )
+
+
+def present_mark(store: VolumeStore, place: Place, folder: Path) -> DataMark | None:
+    """Return the mark of the copy at `folder`, if that is the data which the node marked there last."""
+    return reported(examine(store, place, folder))
 
 
 def note_start(store: VolumeStore, place: Place, folder: Path, given: DataMark | None) -> None:

@@ -43,6 +43,8 @@ _RECORD, _TIE = "volume.json", "tied"
 """While a volume has the `tied` file, it is removed with its owner, even after a daemon was killed."""
 _USED = "used"
 MARK_RECORD = "mark.json"
+REFILLS = ".refills"
+"""This folder has the journals of `worker.volumes.refill`, under their volumes' names."""
 DEVICE_MOUNT = ".device-"
 """The node mounts a volume's block device on such a folder while it reads or restores the files."""
 _TEMPORARY = (".new-", ".staged-", ".removed-", DEVICE_MOUNT)
@@ -134,6 +136,10 @@ class VolumeStore:
         self.marks_changed: set[str] = set()
         """The marks of these volumes and bound paths must be read again for the node's next report."""
         private_directory(root)
+        self.refilling: set[str] = set()
+        """A restore or an import is writing into these volumes, so no container may start on them."""
+        self.unsettled = {journal.name for journal in (root / REFILLS).glob("*")}
+        """These volumes have the journal of a refill."""
         for left_mounted in root.glob(f"{DEVICE_MOUNT}*"):
             with suppress(OSError):  # it is logged below
                 unmount(left_mounted)

@@ -6,7 +6,7 @@ from cluster.errors import Conflict, Forbidden
 from cluster.objects import DataClaim, Node, ReplicatedVolume
 from cluster.objects.formats import REPLICATED_VOLUMES, VOLUME_IMAGES
 from cluster.volumes import calls
-from cluster.volumes.backup import Survey
+from cluster.volumes.backup import CopyMarks, RestoredCopy, Survey
 from cluster.volumes.calls import Recorded
 from cluster.volumes.catalog import Claimed, Removed
 from cluster.volumes.replicated import (
@@ -24,6 +24,8 @@ from cluster.volumes.replicated import (
 )
 from cluster.volumes.sync import Refill, Refilling
 from manager.api.access import Access
+from manager.backup.holds import restored_mark
+from manager.data.marks import mark_on
 from manager.local_volumes import by_hand
 from manager.replicated_volumes import operations
 from manager.replicated_volumes.drbd.refill import refilled
@@ -95,6 +97,16 @@ async def surveyed(access: Access, node_id: str, asked: Named) -> Survey:
     if not operations.is_manager(view, node_id):
         raise Forbidden("this node is not a manager: type the command on one")
     return survey(view)
+
+
+@serves(calls.COPY_MARKS)
+async def copy_marks(access: Access, node_id: str, asked: RestoredCopy) -> CopyMarks:
+    """Tell a manager which mark a restored local volume gets, and which its node has reported."""
+    view = await access.confirmed()
+    if not operations.is_manager(view, node_id):
+        raise Forbidden("this node is not a manager: type the command on one")
+    new = restored_mark(view, asked.name, asked.node_id, asked.origin, access.clock.now())
+    return CopyMarks(new, mark_on(view.get(Node, asked.node_id), asked.name))
 
 
 @serves(calls.REPLACE)

@@ -70,7 +70,9 @@ async def restore_volume(
         name=name,
         driver=part.driver,
         hostname=hostname,
-        options=part.options,
+        # Nor does it get the device of a local volume, on which the original lies.
+        options={} if local and name != part.name else part.options,
+        origin=part.node,
         labels=labels,
         force=force,
     )

@@ -108,9 +108,11 @@ class _Handlers:
         change = LocalChange(name=request.match_info["name"], node_id=there.node_id, force=force)
         permit = await self._local.permit(change)
         labels = {STACK: stack, **permit.labels} if stack else permit.labels
-        order = Order("write-local", labels=labels, used_at=permit.used_at)
+        order = Order(
+            "write-local", labels=labels, options=permit.options, used_at=permit.used_at, mark=permit.mark
+        )
         done, _ = await self._imported(request, order, there)
-        await whole(self._local.follow(replace(change, used_at=permit.used_at)))
+        await whole(self._local.follow(replace(change, used_at=permit.used_at, mark=permit.mark)))
         return _answer(replace(done, set_aside=""), there, SetAsideVolume=done.set_aside)
 
     async def _imported(

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.errors import ShoalError
-from cluster.volumes.backup import Host, Survey, VolumeSource, VolumeTarget
+from cluster.volumes.backup import CopyMarks, Host, Survey, VolumeSource, VolumeTarget
 from shoal.backup.volumes import list_volumes, read_volume, write_volume
 from tests.host.replicated_volumes.nodes import fill, tree
 from worker.replicated_volumes.copying import patching, rsync, sparse, stamps
@@ -23,6 +23,8 @@ def a(node):
     survey, ask = Survey((Host("a", "a"),), (known,)), made.ask
 
     async def surveying(path, *rest, **named):
+        if path == "/copy-marks":
+            return CopyMarks()
         return survey if path == "/survey" else await ask(path, *rest, **named)
 
     made.ask, made.parts = surveying, SimpleNamespace(volumes=made.volumes)

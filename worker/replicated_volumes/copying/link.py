@@ -13,6 +13,7 @@ import msgspec
 
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
+from cluster.objects.data_claim import DataMark
 from cluster.rbac import SHOAL, Caller
 from worker.replicated_volumes.copying.pipes import CopyFailed, Stream
 
@@ -34,6 +35,7 @@ Action = Literal[
     "list-local",
     "read-local",
     "write-local",
+    "room-local",
     "remove-local",
 ]
 Purpose = Literal["renew", "prepare", "last"]
@@ -62,6 +64,8 @@ class Order(msgspec.Struct, frozen=True):
     """With this, `list-local` is answered by a `Listing`, whose sizes may take so long (ns)."""
     used_at: int = 0
     """`write-local` counts as a task's use at this time."""
+    mark: DataMark | None = None
+    """`write-local` gives the data this mark."""
 
 
 class Offer(msgspec.Struct, frozen=True):

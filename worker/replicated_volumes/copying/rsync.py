@@ -87,6 +87,12 @@ async def mirror(source: Path, target: Path, *, changing: bool) -> None:
         await run((*command, f"{source}/", f"{target}/"), (0, _PARTIAL, _VANISHED) if changing else (0,))
 
 
+async def copy_without(source: Path, target: Path, skipped: str) -> None:
+    """Copy a local folder with its Btrfs subvolumes, except one entry. Raises CopyFailed, OSError."""
+    options = [each for each in _OPTIONS if each != "--one-file-system"]
+    await run((find_program("rsync"), *options, f"--exclude=/{skipped}", f"{source}/", f"{target}/"), (0,))
+
+
 def _literal(path: bytes) -> bytes:
     """Return the pattern for one path. A backslash escapes only in a pattern that has a wildcard."""
     return re.sub(rb"[*?[\\]", rb"\\\g<0>", path) if re.search(rb"[*?[]", path) else path
