@@ -29,7 +29,7 @@ def read(folder: Path) -> tuple[DataMark, ...]:
     """Return the marks that a folder carries."""
     marks = []
     for name in _names(folder):
-        with suppress(OSError, msgspec.DecodeError):  # a damaged mark vouches for nothing
+        with suppress(OSError, msgspec.DecodeError):  # a damaged mark counts as none
             marks.append(msgspec.json.decode(os.getxattr(folder, name), type=DataMark))
     return tuple(marks)
 

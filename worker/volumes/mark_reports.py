@@ -22,7 +22,7 @@ from worker.volumes.store import VolumeStore
 
 _FULL_LOOK_INTERVAL = 30 * SECOND
 """So often the node looks for disks that a person has mounted or taken away."""
-_PATIENCE_SECONDS = 2.0
+_TIMEOUT_SECONDS = 10.0
 
 
 class MarkReports:
@@ -112,5 +112,5 @@ def _importance(entry: tuple[str, DataMark]) -> tuple[bool, int]:
 async def _briefly(work: Callable[[], None]) -> None:
     """Run work in a thread, which goes on alone if a disk is slow to answer."""
     with suppress(TimeoutError):
-        async with asyncio.timeout(_PATIENCE_SECONDS):
+        async with asyncio.timeout(_TIMEOUT_SECONDS):
             await probed(work)
