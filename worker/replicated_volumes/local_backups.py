@@ -96,16 +96,28 @@ class LocalBackups:
             self._store.refresh(name)
             place, now = self._place(name, order), self._clock.now()
             await self._check_idle(name)
+            verdict = await blocking(claimed.check, self._store, place)
             aside = Volume(name=f"{name[:200]}-before-{new_set_aside('restore', now).id}", created_at=now)
-            if not own_disk.is_on_own_disk(self._store, place):
-                return await self._exchange(link, place, order, aside.name)
-            self._store.refilling.add(name)
-            try:
-                await self._check_idle(name)  # a start may have passed the gate just before
-                done = await own_disk.write(self._local, link, place, order, aside)
-                self._store.note_use(name, order.used_at or self._clock.now())
-            finally:
-                self._store.refilling.discard(name)
+            if own_disk.is_on_own_disk(self._store, place):
+                done = await self._refill(link, place, order, aside)
+            else:
+                done = await self._exchange(link, place, order, aside.name)
+        if verdict is Verdict.UNMOUNTED:
+            warning = (
+                f"the disk of volume {name} is not mounted, so the files now lie beneath its mount point"
+            )
+            return replace(done, warnings=(*done.warnings, warning))
+        return done
+
+    async def _refill(self, link: Link, place: Place, order: Order, aside: Volume) -> Done:
+        """Unpack a tar on a volume's own disk, and let no container start on the volume meanwhile."""
+        self._store.refilling.add(place.source)
+        try:
+            await self._check_idle(place.source)  # a start may have passed the gate just before
+            done = await own_disk.write(self._local, link, place, order, aside)
+            self._store.note_use(place.source, order.used_at or self._clock.now())
+        finally:
+            self._store.refilling.discard(place.source)
         return done
 
     async def _exchange(self, link: Link, place: Place, order: Order, aside_name: str) -> Done:

@@ -1,16 +1,25 @@
 """A backup reads and restores local volumes with every file, and deletes none."""
 
+import asyncio
 import os
+import re
+import subprocess
 from types import SimpleNamespace
 
 import pytest
 
 from cluster.errors import ShoalError
+from cluster.objects import Task
+from cluster.objects.data_claim import DataMark
+from cluster.values.stack_label import STACK
 from cluster.volumes.backup import CopyMarks, Host, Survey, VolumeSource, VolumeTarget
-from shoal.backup.volumes import list_volumes, read_volume, write_volume
+from shoal.backup.volumes import list_volumes, read_volume, room_for, write_volume
 from tests.host.replicated_volumes.nodes import fill, tree
 from worker.replicated_volumes.copying import patching, rsync, sparse, stamps
 from worker.replicated_volumes.copying.link import Done
+from worker.syscalls import mount
+from worker.volumes import claimed, mark_attributes
+from worker.volumes.places import opened, place_of
 
 pytestmark = pytest.mark.host
 TARGET = VolumeTarget(name="db", hostname="a")
@@ -58,6 +67,71 @@ async def test_a_stream_that_fails_at_its_end_replaces_nothing(a):
     with pytest.raises(ShoalError, match="wrong checksum"):
         await write_volume(a.parts, TARGET, failing())
     assert [each.name for each in (a.root / "volumes").iterdir()] == ["db"]
+
+
+OWN = VolumeTarget(name="own", hostname="a")
+MARK = DataMark(identity="shop", generation=1, used_at=1)
+
+
+def archive_of(a, name):
+    return read_volume(a.parts, VolumeSource(name=name, node_id="a"))
+
+
+@pytest.fixture(params=["mount point", "folder", "block device"])
+def own(request, a, tmp_path):
+    """Yield the place of a volume on its own disk."""
+    disk, options = tmp_path / "disk", {}
+    if request.param == "folder":
+        disk.mkdir()
+        options = {"type": "none", "o": "bind", "device": str(disk)}
+    else:
+        subprocess.run(("mkfs.ext4", "-q", disk, "64M"), check=True)
+        loop = subprocess.check_output(("losetup", "--find", "--show", disk), text=True).strip()
+        options = {"type": "ext4", "device": loop} if request.param == "block device" else {}
+    volume = a.store.create("own", options=options)
+    if not options:
+        mount(loop, str(volume.path), "ext4", 0)
+    yield place_of(a.store, "own")
+    if request.param != "folder":
+        subprocess.run(("losetup", "--detach", loop), check=True)
+
+
+async def test_a_volume_is_restored_on_its_own_disk(a, own):
+    for place in (own, place_of(a.store, "db")):
+        claimed.mark(a.store, place, Task(id="t", data_marks={place.source: MARK}))
+    with opened(a.store, own) as folder:
+        (folder / "old").write_text("old")
+    os.chown(a.store.get("db").path, 7, 8)
+    done = await write_volume(a.parts, OWN, archive_of(a, "db"))
+    aside = a.store.get(done.set_aside).path
+    assert set(os.listdir(aside)) - {"lost+found"} == {"old"}
+    assert mark_attributes.read(aside) == (MARK,)
+    await write_volume(a.parts, VolumeTarget(name="read", hostname="a"), archive_of(a, "own"))
+    read = a.store.get("read").path
+    assert set(os.listdir(read)) - {"lost+found"} == set(os.listdir(a.store.get("db").path))
+    assert read.stat().st_uid == 7
+    with opened(a.store, own) as folder:
+        assert mark_attributes.read(folder) == ()
+
+
+async def test_the_advice_for_a_disk_that_cannot_be_written_works(a, tmp_path):
+    disk = tmp_path / "my disk"
+    options = {"type": "none", "o": "bind", "device": str(disk)}
+    target = VolumeTarget(name="own", hostname="a", options=options, labels={STACK: "shop"})
+
+    async def follow_advice():
+        command = re.search("`sudo (.*)`", (await room_for(a.parts, target)).obstacle)[1]
+        await (await asyncio.create_subprocess_shell(command)).wait()
+
+    await follow_advice()
+    (disk / "inner").mkdir()
+    mount("inner", str(disk / "inner"), "tmpfs", 0)
+    await follow_advice()
+    await write_volume(a.parts, target, archive_of(a, "db"))
+    assert a.store.get("own").options == options
+    staging = VolumeTarget(name="twin", hostname="a", options=options, labels={STACK: "staging"})
+    with pytest.raises(ShoalError, match="volume own of stack shop"):
+        await write_volume(a.parts, staging, archive_of(a, "db"))
 
 
 HOLES = 1 << 42

@@ -4,6 +4,7 @@ import hashlib
 import os
 import random
 import shutil
+from contextlib import suppress
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -14,7 +15,7 @@ from cluster.objects.data_claim import DataMark
 from cluster.seams import SECOND
 from cluster.volumes.marks import Copy, Verdict, judge
 from tests.fakes.clock import ManualClock
-from worker.volumes import claimed, mark_attributes, marks
+from worker.volumes import claimed, mark_attributes, marks, refill
 from worker.volumes.mark_reports import MarkReports
 from worker.volumes.places import place_of
 from worker.volumes.store import VolumeStore
@@ -104,6 +105,25 @@ async def test_a_node_reports_only_what_it_holds(store, data) -> None:
     clock.monotonic = lambda: 30 * SECOND
     assert await reports.refresh()
     assert reports.marks == {}
+
+
+@pytest.mark.parametrize("syncs", range(5))
+def test_an_interrupted_refill_leaves_all_old_files_or_all_new_ones(store, monkeypatch, syncs: int) -> None:
+    place = place_of(store, "data")
+    start(store, "data")
+    (place.path / "old").touch()
+    unpacked = refill.begin(store, place, place.path, 1)
+    (unpacked / "new").touch()
+    monkeypatch.setattr(
+        refill, "sync_file_system", Mock(side_effect=[*[None] * syncs, OSError("power loss")])
+    )
+    with suppress(OSError):
+        refill.commit(store, place, unpacked, LATER)
+        refill.settle(store, place, place.path)
+    monkeypatch.setattr(refill, "sync_file_system", Mock())
+    restarted = VolumeStore(store.root, ManualClock(), random.Random(1))
+    assert verdict(restarted, "data", LATER if syncs else MARK) is Verdict.USABLE
+    assert os.listdir(place.path) == ["new" if syncs else "old"]
 
 
 def test_two_owners_may_bind_one_folder(store, tmp_path) -> None:
