@@ -167,7 +167,7 @@ def _returning(view: View, service: Service) -> Iterator[str]:
         if other is None or other.stopped:
             continue
         if dependency.condition == COMPLETED:
-            if is_repeated(other) and not any(standing(view, other, COMPLETED)):  # neither met nor failed
+            if is_repeated(other) and _will_complete(view, other):
                 yield f"{other.spec.name} {_VERBS[COMPLETED]}"
             continue
         both_started = service.started_version and other.started_version
@@ -176,6 +176,19 @@ def _returning(view: View, service: Service) -> Iterator[str]:
             continue
         if dependency.required or not state.failed:
             yield f"{other.spec.name} {_VERBS[dependency.condition]}"
+
+
+def _will_complete(view: View, job: Service) -> bool:
+    """Return whether a job has yet to complete, and neither it nor anything that it needs has failed."""
+    if standing(view, job, COMPLETED).met:
+        return False
+    needed = [(job, COMPLETED)]
+    for service, _ in needed:  # the list grows
+        for dependency in depends_on(service.spec.labels):
+            other = view.by_name(Service, whole_name(service.spec, dependency.name))
+            if other is not None and dependency.required and (other, dependency.condition) not in needed:
+                needed.append((other, dependency.condition))
+    return not any(standing(view, service, condition).failed for service, condition in needed)
 
 
 def waits_for(view: View, service: Service) -> Iterator[str]:

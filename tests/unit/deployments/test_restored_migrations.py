@@ -116,6 +116,8 @@ async def test_a_migration_that_fails_is_an_error_and_a_deployment_mends_it(live
     await live.deploy(*shop("v1"))
     live.amend = lambda _, s: replace(s, state=TaskState.FAILED) if s.state is TaskState.COMPLETE else s
     assert "shop_schema has failed" in (await carry_out(live, plan)).errors[0]
+    await live.run(2)
+    assert "web" in live.images(), "it must not wait for a run that can't begin"
     live.amend = usual
     assert (await live.deploy(*shop("v1")))["Status"] == "deployed"
     assert not any(task.held for task in live.view.all(Task))
