@@ -38,6 +38,7 @@ from manager.admission.unset_variables import keep_unreported
 from manager.admission.writers import check_one_server, check_writers
 from manager.allocator import check_conflicts, check_routes
 from manager.allocator.network_policy import check_enforced, wall_warnings
+from manager.data.gathering import check_together
 from manager.data.inner_volumes import inner_volumes
 from manager.orchestrator.jobs.job import executed
 from manager.orchestrator.jobs.job_outcome import with_problems
@@ -158,6 +159,8 @@ def admit(
     if changed := new is not old:
         _validate(tx, old, new, origin, gathers=with_stack)
     if changed and origin in _MANUAL:
+        if old is None and spec.task_template.mounts[1:]:
+            check_together(unscoped(tx), new)
         warnings += check_writers(tx, old, new, with_stack=with_stack)
         warnings += (". ".join(each) for each in inner_volumes(tx, new))
         if not (with_stack or planned):

@@ -10,8 +10,8 @@ from cluster.objects import DataClaim, Node, ReplicatedVolume, Service, Task
 from cluster.objects.data_claim import DataMark, claim_id
 from cluster.objects.formats import DATA_GUARD, Format
 from cluster.seams import SECOND
-from cluster.spec import Mount
-from cluster.states import NodeState, TaskState
+from cluster.spec import Mount, RestartPolicy
+from cluster.states import NodeState, RestartCondition, TaskState
 from cluster.volumes.local_data import MAX_REPORTED
 from cluster.volumes.task_data import Data, data_of, data_of_spec, mount_key
 from manager.controller.base import Controller
@@ -212,6 +212,17 @@ class _Reassign(Change):
         if task is not None and _is_released(tx, task) and not assign(tx, task):
             why = data_rule(tx, task).refusal(task.node_id)
             tx.update(replace(task, desired_state=TaskState.SHUTDOWN, stopped_because=why))
+
+
+def recall_tasks(tx: Transaction, node_id: str) -> None:
+    """Have those tasks replaced that a recovered state would start on a copy which may be stale by now."""
+    for task in tx.tasks_on_node(node_id):
+        is_to_start = task.status.state < TaskState.STARTING and not task.desired_state.stops
+        if is_to_start and task.data_marks and (why := data_rule(tx, task).refusal(node_id)):
+            # A slot whose task is never restarted is filled again only if it has no tasks at all.
+            restarts = (task.spec.restart_policy or RestartPolicy()).condition != RestartCondition.NONE
+            end = TaskState.SHUTDOWN if restarts else TaskState.REMOVE
+            tx.update(replace(task, desired_state=end, stopped_because=why))
 
 
 def _is_released(view: View, task: Task) -> bool:

@@ -12,7 +12,7 @@ from cluster.volumes.local_data import last_use
 from cluster.volumes.task_data import Data, DataKind, data_of
 from manager.constraint.enforcer import available, unfit
 from manager.data.marks import is_newest, known_copies, mark_on, newest_copy
-from manager.data.newest import holder, recoveries
+from manager.data.newest import holder, recoveries, was_chosen_again
 from manager.data.writers import labels_of, stack_in
 from manager.store import View
 
@@ -168,7 +168,7 @@ def _ruled_out(view: View, data: Data) -> set[str]:
     """Return the nodes whose volume of this name another slot writes, or was given up."""
     claims = view.claims_on(data.source)
     written = {each.node_id for each in claims if holds(view, each) and not each.read_only}
-    return written.union(*(each.abandoned for each in claims))
+    return written | {id for each in claims for id in each.abandoned if not was_chosen_again(view, each, id)}
 
 
 def _inherited(view: View, task: Task, data: Data, claims: list[DataClaim]) -> Iterator[DataClaim]:

@@ -63,6 +63,12 @@ def _outranks(view: View, copy: Copy, claim: DataClaim) -> bool:
     return claim.mark is not None and copy.mark.generation > claim.mark.generation and not given_up
 
 
+def was_chosen_again(view: View, claim: DataClaim, node_id: str) -> bool:
+    """Return whether the data has returned, after the managers' backup, to a node that a claim has left."""
+    copies = known_copies(view, claim.source, claim.mark.identity) if claim.mark is not None else []
+    return any(copy.node.id == node_id and _outranks(view, copy, claim) for copy in copies)
+
+
 def _marked_since(view: View, claim: DataClaim) -> Copy | None:
     """Return where a volume went that had no mark at the time of the backup, and has left its node since."""
     node = view.get(Node, claim.node_id)

@@ -18,6 +18,7 @@ from cluster.states import NodeState
 from cluster.values.addresses import is_ip, within
 from manager.ca.root import signing_roots
 from manager.data.choices import note_forgotten_node
+from manager.data.claims import recall_tasks
 from manager.dispatcher.channel import PeerIdentity
 from manager.store import OVERTAKEN, Store, Transaction
 
@@ -70,6 +71,8 @@ def register(tx: Transaction, peer: PeerIdentity, hello: Hello) -> Node | None:
     )
     if seen != node:
         tx.update(seen)
+    if not node.status.reported:
+        recall_tasks(tx, node.id)
     return seen
 
 

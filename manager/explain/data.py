@@ -8,27 +8,31 @@ from typing import NamedTuple
 from cluster.extensions.autoscaling import replicas
 from cluster.extensions.failover import AFTER
 from cluster.extensions.storage.data import GUARD, SHARED, is_guarded
-from cluster.objects import Node, Service, Task
+from cluster.objects import DataClaim, Node, Service, Task
 from cluster.states import Availability, NodeState
 from cluster.volumes.databases import database_in, undeclared_data
 from cluster.volumes.task_data import Data, DataKind, data_of, mount_key
 from manager.constraint.enforcer import available, unfit
 from manager.data.databases import one_replica_advice, sharing_advice
-from manager.data.location import Location, is_bound, locations
+from manager.data.gathering import gathering_moves
+from manager.data.location import Location, is_bound, local_data, locations
 from manager.data.moving import move_of
+from manager.data.newest import awaited_nodes, divergence
 from manager.data.placement import ABANDON, data_rule
 from manager.data.writers import is_twin, other_writers, stack_in, writes
+from manager.explain.data_copies import claiming_nodes, divergence_advice, replacement_advice, silence_advice
 from manager.explain.formatting import host, place
 from manager.orchestrator.snapshot import age
 from manager.store import View
 
 
 class DataFault(StrEnum):
-    """These go wrong with local data that has no guard."""
+    """These go wrong with local data, mostly for lack of the guard."""
 
     LEFT = "data"
     WRITERS = "writers"
     INNER = "inner-volume"
+    DIVERGED = "diverged"
 
 
 class LeftData(NamedTuple):
@@ -56,17 +60,30 @@ def abandon_advice(located: Sequence[Location]) -> str:
     )
 
 
-def advice_for(view: View, task: Task) -> str:
+def advice_for(view: View, task: Task, now: int) -> str:
     """Say what a user can do for a guarded task that can't get to its data; "" for any other task."""
-    located = locations(view, task) if is_bound(view, task) else []
+    if not is_bound(view, task):
+        return ""
+    located = locations(view, task)
+    is_lost = any(each.node is None or each.node.status.state is NodeState.DOWN for each in located)
+    silent = awaited_nodes(view, [each.source for each in local_data(view, task)])
+    if silent and not is_lost:
+        return silence_advice(view, silent)
+    for each in located:
+        if found := divergence(view, each.data.source, each.node_id):
+            return divergence_advice(view, found)
     move = move_of(view, task, located) if located else None
     if not located or (move is not None and not move.error and not move.obstacle):
         return ""
     node, name = located[0].node, located[0].hostname
     there = [each for each in located if each.node_id == located[0].node_id]
     if node is None or node.status.state is not NodeState.READY:
-        restores = _restores(view, there, _successor(view, task, there))
-        first = f"Bring node {name} back" + (f", or run {restores}." if restores else ".")
+        back = (
+            f"Bring node {name} back." if node else f"Let {name} join the cluster again, if it has the data."
+        )
+        if others := sorted(each.display_name for each in silent if each is not node):
+            back += f" A newer copy may be on {', '.join(others)}, from which the managers have yet to hear."
+        first = " ".join([back, *replacement_advice(view, there, _successor(view, task, there), now)])
     elif node.spec.availability is not Availability.ACTIVE:
         first = f"`shoal node update --availability active {name}` lets it start there."
     elif len(there) < len(located):
@@ -78,6 +95,8 @@ def advice_for(view: View, task: Task) -> str:
 
 def _gathering_advice(view: View, task: Task, located: Sequence[Location]) -> str:
     """Say how a task's data gets to one node. A bound folder can't be exported, so its node is chosen."""
+    if moves := gathering_moves(view, task, located):
+        return f"Bring its data to one node, with {moves}."
     home = max(located, key=lambda each: each.data.kind is DataKind.FOLDER)
     service, name = view.get(Service, task.service_id), task.service_name
     steps = [f"run `shoal service scale {name}=0`"]
@@ -93,29 +112,11 @@ def _gathering_advice(view: View, task: Task, located: Sequence[Location]) -> st
     return f"Bring its data to node {home.hostname}: {', then '.join(steps)}."
 
 
-def missing_data_advice(view: View, task: Task) -> str:
+def missing_data_advice(view: View, task: Task, now: int) -> str:
     """Say what a user can do for a task whose node lacks its data."""
     there = [each for each in locations(view, task) if each.data.source in task.status.missing_data]
-    restores = _restores(view, there)
-    first = "Put the data back or mount its disk" + (f", or run {restores}." if restores else ".")
-    first = " ".join([*_other_copies(view, there), first])
+    first = " ".join(["Put the data back or mount its disk.", *replacement_advice(view, there, "", now)])
     return f"{first} {abandon_advice(there)}" if there else first
-
-
-def _restores(view: View, located: Sequence[Location], successor: str = "") -> str:
-    """Return the commands that restore the volumes among this data; backups have no folders."""
-    commands = []
-    for each in located:
-        if each.data.kind is not DataKind.FOLDER:
-            is_ambiguous = _claiming_nodes(view, each) - {each.node_id}
-            origin = f" --from-node {each.hostname}" if is_ambiguous else ""
-            target = f" --node {successor}" if successor else ""
-            commands.append(f"`shoal restore volume {each.data.source}{origin}{target}`")
-    return " and ".join(commands)
-
-
-def _claiming_nodes(view: View, location: Location) -> set[str]:
-    return {claim.node_id for claim in view.claims_on(location.data.source) if claim.node_id}
 
 
 def _successor(view: View, task: Task, lost: Sequence[Location]) -> str:
@@ -123,22 +124,18 @@ def _successor(view: View, task: Task, lost: Sequence[Location]) -> str:
 
     A node on which the task may run comes first.
     """
-    taken = {node_id for each in lost for node_id in _claiming_nodes(view, each)}
+    taken = {node_id for each in lost for node_id in claiming_nodes(view, each)}
     free = [node for node in view.all(Node) if available(node) and node.id not in taken]
     fitting = [node for node in free if not unfit(task.spec, node)]
     return min((node.description.hostname for node in fitting or free), default="")
 
 
-def _other_copies(view: View, missing: Sequence[Location]) -> Iterator[str]:
-    """Name the nodes that have all these volumes, as after a move that restored managers don't know of."""
-    names = [each.data.source for each in missing]
-    for node in view.all(Node) if missing else ():
-        has_all = all(name in node.description.local_volumes for name in names)
-        if has_all and node.id != missing[0].node_id and node.status.state is NodeState.READY:
-            yield (
-                f"Node {node.display_name} has {', '.join(names)}, too. If that is the right data, run "
-                f"`{ABANDON} --node {missing[0].hostname} --to {node.display_name} {shlex.join(names)}`."
-            )
+def diverged_data(view: View, service: Service) -> Iterator[LeftData]:
+    """Yield the service's data of which two copies have writes of their own."""
+    claims = view.claims_of(service.spec.name) if view.count(DataClaim) else ()
+    for source, node_id in sorted({(claim.source, claim.node_id) for claim in claims}):
+        if found := divergence(view, source, node_id):
+            yield LeftData(str(found), divergence_advice(view, found), DataFault.DIVERGED)
 
 
 def writer_advice(view: View, task: Task) -> str:

@@ -13,7 +13,7 @@ from manager.constraint.enforcer import available, unfit
 from manager.data.inner_volumes import inner_volumes
 from manager.data.placement import ABANDON
 from manager.data.writers import labels_of
-from manager.explain.data import DataFault, LeftData, advice_for, two_servers, unguarded_faults
+from manager.explain.data import DataFault, LeftData, advice_for, diverged_data, two_servers, unguarded_faults
 from manager.explain.formatting import host, place, span
 from manager.failover.awaited import Waiting
 from manager.failover.data_node import LocalData, keeps_to_data
@@ -39,7 +39,7 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
     if node is None or node.status.state is not NodeState.DOWN:
         return None
     name, delay = host(view, node.id), Waiting(service.spec, view.by_id(Node)).delay(node.id)
-    guarded = advice_for(view, task)
+    guarded = advice_for(view, task, now)
     has_data = bool(guarded) or has_local_volumes(task) or follows_task(task)
     waits = f"node {name} is down{' and has its data' if has_data else ''}: the task waits for it"
     drain = guarded or (
@@ -93,6 +93,7 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
 def left_data(view: View, service: Service) -> Iterator[LeftData]:
     """Yield a description for each running task of the service whose earlier data lies on another node,
     or whose data has a second writer, or misses its mount."""
+    yield from diverged_data(view, service)
     yield from two_servers(view, service)
     yield from unguarded_faults(view, service)
     yield from (LeftData(why, advice, DataFault.INNER) for why, advice in inner_volumes(view, service))

@@ -100,7 +100,7 @@ def _wanted(
         elif not _node_awaited(report, view, snapshot, task):
             report.why.append(at_home)
             report.next.append("it gets that node as soon as it fits there")
-            report.advice += filter(None, [writer_advice(view, task) or advice_for(view, task)])
+            report.advice += filter(None, [writer_advice(view, task) or advice_for(view, task, now)])
     elif snapshot is not None and snapshot.waiting.awaited(task) and not is_global_job(snapshot.service):
         _node_awaited(report, view, snapshot, task)
     elif node is not None and node.status.state != NodeState.READY:
@@ -117,7 +117,7 @@ def _wanted(
     elif task.lacks_data:
         report.why.append(status.error)
         report.next.append("it starts when that data is back, or was given up")
-        report.advice.append(missing_data_advice(view, task))
+        report.advice.append(missing_data_advice(view, task, now))
     elif status.state == TaskState.RUNNING:
         _running(report, snapshot, now)
         if snapshot is not None and (left := left_data_of(view, snapshot.data, task)) is not None:

@@ -55,6 +55,13 @@ _KINDS = {
         cure="Stop one, or list the mount in `shoal.data.shared`. The data guard prevents this.",
         ended="Service {subject} no longer writes its data beside another task. Check that data.",
     ),
+    DataFault.DIVERGED: _kind(
+        "data-diverged",
+        meaning="A task has used an older copy of its data, so two copies have writes of their own. No new task "
+        "starts on either.",
+        cure="Choose one with `shoal volume abandon --node OTHER --to CHOSEN NAME`, which deletes nothing.",
+        ended="Service {subject} goes on with one copy of its data.",
+    ),
     DataFault.INNER: _kind(
         "data-misses-volume",
         level=Level.WARNING,

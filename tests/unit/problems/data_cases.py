@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from cluster.api.backup import RunResult
 from cluster.objects import ClusterImage, DataMove, ReplicatedVolume, Service, Task, TaskStatus, VolumeCopy
 from cluster.objects.backup import BACKUP, CHECK, BackupRun, Backups
+from cluster.objects.data_claim import DataClaim, DataMark
 from cluster.objects.data_move import MovePhase
 from cluster.objects.replicated_volume import Failover, Mirror, SetAside, Verification
 from cluster.objects.restore import Restore, RestoreStep, StepKind
@@ -144,6 +145,18 @@ async def _(scene):
     await scene.change(Task, "t1", data_node="n2", data_history=("n2",))
     yield
     await scene.describe("n2", local_volumes={})
+
+
+@case("data-diverged", "one copy")
+async def _(scene):
+    older, newer = DataMark(identity="a", generation=1, used_at=3), DataMark(identity="a", generation=2)
+    await scene.describe("n1", data_marks={"files": older})
+    await scene.describe("n2", data_marks={"files": newer})
+    await scene.api.put(
+        DataClaim(id="c", service_name="web", slot=1, source="files", node_id="n2", mark=newer)
+    )
+    yield
+    await scene.change(DataClaim, "c", mark=replace(newer, generation=4))
 
 
 @case("data-two-writers", "no longer writes")

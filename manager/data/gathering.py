@@ -1,0 +1,66 @@
+"""A task can't start while its volumes are on different nodes. Moving another task gathers them. Pure."""
+
+from collections.abc import Sequence
+
+from cluster.errors import Conflict
+from cluster.objects import Node, Service, Task
+from manager.constraint.enforcer import available, unfit
+from manager.data.bundles import Bundle, bundles, cause, immovable, wanted_tasks
+from manager.data.location import Location, is_bound, locations
+from manager.data.writers import stack_in
+from manager.store import View
+
+
+def check_together(view: View, service: Service) -> None:
+    """Raise Conflict if a new service's task would wait for volumes that `shoal task move` can gather."""
+    spec, cluster = service.spec, view.cluster()
+    if spec.mode.global_ is not None or spec.mode.global_job is not None or (cluster and cluster.restore):
+        return
+    task = Task(
+        id="",
+        service_id=service.id,
+        service_name=spec.name,
+        service_labels=spec.labels or {},
+        slot=1,
+        spec=spec.task_template,
+    )
+    located = locations(view, task) if is_bound(view, task) else []
+    if commands := gathering_moves(view, task, located):
+        raise Conflict(
+            f"service {spec.name} could not start: {', and '.join(map(str, located))}. First bring the data to "
+            f"one node, with {commands}, and repeat this command when it has arrived"
+        )
+
+
+def gathering_moves(view: View, task: Task, located: Sequence[Location]) -> str:
+    """Return the commands that bring a task's data to one of its nodes; "" if there are none, or no need."""
+    nodes = {each.node_id: each.node for each in located}
+    for home in nodes.values() if len(nodes) > 1 else ():
+        if home is None or not available(home) or unfit(task.spec, home):
+            continue
+        carriers = {_carrier(view, task, each, home) for each in located if each.node_id != home.id}
+        if all(carriers):
+            return " and ".join(f"`shoal task move {each} {home.display_name}`" for each in sorted(carriers))
+    return ""
+
+
+def _carrier(view: View, task: Task, location: Location, home: Node) -> str:
+    """Return a running task, as SERVICE.SLOT, whose move takes this data to `home`; or ""."""
+    bundle = next(
+        (each for each in bundles(view, location.node_id) if location.data.source in each.sources), None
+    )
+    if bundle is None or location.node is None or not _needs_asking(view, bundle, location.node, home):
+        return ""
+    for name, slot in sorted(bundle.slots):
+        for other in wanted_tasks(view, name, slot):
+            # A service of another stack is not named, as a team may not know of it.
+            is_known = stack_in(task.service_labels) in ("", stack_in(other.service_labels))
+            if is_known and other.running and other.job_iteration is None:
+                return f"{name}.{slot}"
+    return ""
+
+
+def _needs_asking(view: View, bundle: Bundle, node: Node, home: Node) -> bool:
+    """Return whether a bundle could move to `home`, and does not leave its node anyway."""
+    fits = not any(unfit(service.spec.task_template, home) for service in bundle.services.values())
+    return fits and not immovable(node, bundle) and not cause(view, node, bundle)

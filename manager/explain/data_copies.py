@@ -1,0 +1,152 @@
+"""These sentences name the copies of a task's data, and the commands with which a person chooses one."""
+
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from cluster.extensions.autoscaling import replicas
+from cluster.objects import Node, Service
+from cluster.seams import SECOND
+from cluster.states import NodeState
+from cluster.volumes.local_data import last_use
+from cluster.volumes.task_data import DataKind, data_of
+from manager.data.copies import last_backup_of
+from manager.data.location import Location
+from manager.data.marks import Copy, mark_on
+from manager.data.newest import Divergence
+from manager.data.placement import ABANDON
+from manager.data.writers import writes
+from manager.explain.formatting import span
+from manager.store import View
+
+_MAX_NAMED = 3
+"""So many replacements are named for one volume or folder."""
+
+
+class _Replacement(NamedTuple):
+    """This advice brings back lost data as it was at this time (ns), or later. 0: the time is not known."""
+
+    time: int
+    advice: str
+
+
+def silence_advice(view: View, silent: Sequence[Node]) -> str:
+    """Say how the wait ends for nodes that have not reported since a recovery."""
+    awaited = [node for node in silent if not node.status.presumed_lost]
+    if not awaited:
+        return "Wait a few seconds, until the former managers have reported or count as down."
+    names = ", ".join(sorted(node.display_name for node in awaited))
+    arguments = " ".join(sorted(_argument(view, node) for node in awaited))
+    return (
+        f"Bring {names} back; a node that can't find this manager must leave the swarm and join again. If a "
+        f"node is gone for good, remove it, as by `shoal node rm --force {arguments}`: tasks then start on the "
+        "newest copies that the other nodes have."
+    )
+
+
+def divergence_advice(view: View, found: Divergence) -> str:
+    """Say how a person chooses one of two copies that each have writes of their own."""
+    return (
+        f"Each has writes that the other lacks, and choosing deletes neither. "
+        f"{_choice(view, found.newer, found.older)} {_choice(view, found.older, found.newer)}"
+    )
+
+
+def _choice(view: View, kept: Copy, left: Copy) -> str:
+    users = {
+        task.service_id
+        for task in view.tasks_on_node(left.node.id)
+        if writes(task) and not task.lacks_data and any(each.source == left.source for each in data_of(task))
+    }
+    specs = [service.spec for id in sorted(users) if (service := view.get(Service, id))]
+    nodes = f"--node {_argument(view, left.node)} --to {_argument(view, kept.node)}"
+    steps = [f"`{ABANDON} {nodes} {shlex.quote(left.source)}`"]
+    if specs:
+        stopped = " ".join(f"{spec.name}=0" for spec in specs)
+        started = " ".join(f"{spec.name}={replicas(spec)}" for spec in specs)
+        steps = [f"`shoal service scale {stopped}`", *steps, f"`shoal service scale {started}`"]
+    back = "" if kept.node.status.state is NodeState.READY else "bring that node back and "
+    return f"To go on with the copy on {kept.node.display_name}, {back}run {', then '.join(steps)}."
+
+
+def replacement_advice(view: View, lost: Sequence[Location], successor: str, now: int) -> list[str]:
+    """Name the backups and other copies that could replace lost data, the most recent first.
+
+    `successor` is the hostname of the node that gets the data, if its own node is gone.
+    """
+    sentences = []
+    for location in lost:
+        copies = sorted([*_other_copies(view, location, now), *_moved_copies(view, location, successor, now)])
+        replacements = [*copies[-_MAX_NAMED:], *_backup(view, location, successor, now)]
+        sentences += [each.advice for each in sorted(replacements, reverse=True)]
+    return sentences
+
+
+def claiming_nodes(view: View, location: Location) -> set[str]:
+    """Return the ids of the nodes on which a slot has claimed this name or path."""
+    return {claim.node_id for claim in view.claims_on(location.data.source) if claim.node_id}
+
+
+def _backup(view: View, lost: Location, successor: str, now: int) -> Iterator[_Replacement]:
+    if lost.data.kind is DataKind.FOLDER:  # backups have no folders
+        return
+    name = lost.data.source
+    origin = f" --from-node {lost.hostname}" if claiming_nodes(view, lost) - {lost.node_id} else ""
+    target = f" --node {successor}" if successor else ""
+    time = last_backup_of(view, name, lost.node_id, lost.hostname) or 0
+    backup = f"For the backup of {span(now - time)} ago" if time else "If it has a backup"
+    yield _Replacement(time, f"{backup}, run `shoal restore volume {name}{origin}{target}`.")
+
+
+def _other_copies(view: View, lost: Location, now: int) -> Iterator[_Replacement]:
+    """Yield what other nodes have under the same name, unless it is another slot's."""
+    source, taken = lost.data.source, claiming_nodes(view, lost) | {lost.node_id}
+    for node in _ready_nodes(view):
+        mark = mark_on(node, source)
+        has_copy = source in node.description.local_volumes or (mark and lost.data.kind is DataKind.FOLDER)
+        if has_copy and node.id not in taken:
+            time = max(mark.used_at, mark.generation) if mark else last_use(node, [source])
+            yield _Replacement(
+                time,
+                f"Node {node.display_name} has another copy of {source}, last taken into use "
+                f"{span(now - time)} ago: to go on with that, run "
+                f"`{ABANDON} --node {lost.hostname} --to {_argument(view, node)} {shlex.quote(source)}`.",
+            )
+
+
+def _moved_copies(view: View, lost: Location, successor: str, now: int) -> Iterator[_Replacement]:
+    """Yield the copies that moves of this volume have left behind."""
+    source = lost.data.source
+    is_up = lost.node is not None and lost.node.status.state is NodeState.READY
+    for node in _ready_nodes(view):
+        here = _argument(view, node)
+        target = f"--node {lost.hostname}" if is_up else f"--node {successor or here} --force"
+        for name in node.description.local_volumes:
+            if time := _time_of_move(source, name):
+                yield _Replacement(
+                    time,
+                    f"A move left a copy on node {node.display_name} {span(now - time)} ago: to go on with "
+                    f"that, run `shoal volume export {name} --node {here} | shoal volume import {source} "
+                    f"{target}`.",
+                )
+
+
+def _time_of_move(source: str, name: str) -> int:
+    """Return the time (ns) in a name such as SOURCE-moved-TIME; 0 for any other name."""
+    if name.startswith(prefix := f"{source}-moved-"):
+        with suppress(ValueError):
+            moment = datetime.strptime(name.removeprefix(prefix), "%Y%m%d-%H%M%S-%f").replace(tzinfo=UTC)
+            return int(moment.timestamp() * SECOND)
+    return 0
+
+
+def _ready_nodes(view: View) -> list[Node]:
+    return [node for node in view.all(Node) if node.status.state is NodeState.READY]
+
+
+def _argument(view: View, node: Node) -> str:
+    """Return what names a node in a command. A machine that has joined anew shares its hostname."""
+    namesakes = sum(each.display_name == node.display_name for each in view.all(Node))
+    return node.id if namesakes > 1 else node.display_name

@@ -1,0 +1,187 @@
+"""Tasks start on the newest reported copy of their data, and each wait ends when its advice is followed."""
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.objects import DataClaim, Node, Task
+from cluster.objects.data_claim import DataMark
+from cluster.protocol.messages import Hello
+from cluster.states import NodeState, Role, TaskState
+from manager.ca.roles import leave_behind
+from manager.dispatcher.channel import PeerIdentity
+from manager.dispatcher.registration import register
+from tests.support.advice import advised_command, advised_commands
+from tests.unit.advice.shop import (
+    DB,
+    add_node,
+    deployed,
+    describe,
+    fill,
+    nodes,
+    refused,
+    set_state,
+    succeeds,
+    write,
+)
+from tests.unit.advice.test_node_advice import by_hand
+from tests.unit.deployments.command_line import Shell
+
+STOP, START, EXPLAIN = "service scale -d shop_db=0", "service scale -d shop_db=1", "service explain shop_db"
+READER = DB.replace(":/d", ":/d:ro")
+
+
+def claimed_marks(shoal: Shell) -> dict[str, DataMark]:
+    return {claim.source: claim.mark for claim in shoal.live.view.all(DataClaim)}
+
+
+def later(marks: dict[str, DataMark], by: int = 1) -> dict[str, DataMark]:
+    return {source: replace(mark, generation=mark.used_at + by) for source, mark in marks.items()}
+
+
+async def connect(shoal: Shell, name: str, marks: dict[str, DataMark], node_id: str = "") -> None:
+    model = shoal.live.view.get(Node, "host1").description
+    volumes = {source: 1 for source in marks if not source.startswith("/")}
+    hello = Hello(description=replace(model, hostname=name, data_marks=marks, local_volumes=volumes))
+    peer = PeerIdentity(node_id or name, Role.WORKER, f"192.0.2.1{name[-1]}")
+    await shoal.live.store.update(lambda tx: register(tx, peer, hello))
+    await shoal.live.run(2)
+
+
+async def recover(shoal: Shell) -> None:
+    for name in ("host1", "host2"):
+        await describe(shoal, name, data_marks={})
+    await shoal.live.store.update(lambda tx: leave_behind(tx, tx.by_id(Node).keys(), 1))
+
+
+async def stopped_and_recovered(shoal: Shell) -> dict[str, DataMark]:
+    """Return the marks that host1 has reported since the recovery. Host2 is silent."""
+    await deployed(shoal, DB)
+    await succeeds(shoal, STOP)
+    await recover(shoal)
+    await connect(shoal, "host1", marks := claimed_marks(shoal))
+    return marks
+
+
+@pytest.mark.parametrize("reports", [True, False])
+async def test_a_node_that_is_silent_after_a_recovery(shoal: Shell, reports: bool) -> None:
+    marks = await stopped_and_recovered(shoal)
+    await succeeds(shoal, START)
+    assert not nodes(shoal)
+    if reports:
+        await connect(shoal, "host2", later(marks))
+    else:
+        await shoal.follow(await shoal(EXPLAIN), "node rm")
+        await shoal.live.run(2)
+    assert nodes(shoal) == ["host2" if reports else "host1"]
+
+
+async def test_a_drain_does_not_make_a_stale_copy_the_newest(shoal: Shell) -> None:
+    marks = await stopped_and_recovered(shoal)
+    await succeeds(shoal, "node update --availability drain host1")
+    await shoal.live.run(6)
+    assert claimed_marks(shoal) == marks
+
+
+async def test_a_task_that_the_backup_was_about_to_start_waits_too(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    await succeeds(shoal, STOP)
+    shoal.live.silent.add("host1")
+    await succeeds(shoal, START)
+    assert any(task.status.state is TaskState.ASSIGNED for task in shoal.live.view.all(Task))
+    await recover(shoal)
+    await connect(shoal, "host1", marks := claimed_marks(shoal))
+    shoal.live.silent.clear()
+    await shoal.live.run(2)
+    assert not nodes(shoal)
+    await connect(shoal, "host2", later(marks))
+    assert nodes(shoal) == ["host2"]
+
+
+async def test_the_newest_copy_on_a_node_that_joined_after_the_backup(shoal: Shell) -> None:
+    marks = later(await stopped_and_recovered(shoal))
+    await connect(shoal, "host3", marks, "forgotten")
+    await connect(shoal, "host2", {})
+    await succeeds(shoal, START)
+    assert "Let host3 join the cluster again" in (await shoal(EXPLAIN)).out
+    await shoal.live.api.put(Node(id="host3"))
+    await connect(shoal, "host3", marks)
+    assert nodes(shoal) == ["host3"]
+
+
+@pytest.mark.parametrize("kept", ["host1", "host2"])
+async def test_copies_that_have_diverged(shoal: Shell, kept: str) -> None:
+    await deployed(shoal, DB)
+    await recover(shoal)
+    await connect(shoal, "host1", marks := claimed_marks(shoal))
+    await connect(shoal, "host2", later(marks))
+    choice = (await shoal(EXPLAIN)).out.split(f"To go on with the copy on {kept}")[1].split("`.")[0]
+    for command in advised_commands(f"{choice}`"):
+        await succeeds(shoal, command.removeprefix("shoal "))
+    assert nodes(shoal) == [kept]
+    assert "diverged" not in (await shoal(EXPLAIN)).out
+
+
+async def test_a_copy_that_was_given_up_loses_whatever_the_clocks_said(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    marks = claimed_marks(shoal)
+    await set_state(shoal, "host1", NodeState.DOWN)
+    await succeeds(shoal, "volume abandon shop_data", STOP, START)
+    await connect(shoal, "host1", later(marks, 10**15))
+    await succeeds(shoal, STOP, START)
+    assert nodes(shoal) == ["host2"]
+
+
+@pytest.mark.parametrize("source", ["shop_data", "/srv/db"])
+async def test_a_redeployment_finds_data_that_is_younger_than_the_backup(shoal: Shell, source: str) -> None:
+    await recover(shoal)
+    await connect(shoal, "host1", marks := {source: DataMark(identity="a", generation=1, used_at=1)})
+    await connect(shoal, "host2", later(marks))
+    await deployed(shoal, DB.replace("data", source.removeprefix("shop_")))
+    assert nodes(shoal) == ["host2"]
+    assert claimed_marks(shoal)[source].is_of_same_copy(later(marks)[source])
+
+
+async def test_a_rejoined_machine_gets_all_its_claims(shoal: Shell) -> None:
+    await deployed(shoal, DB.replace("]", ", '/srv/db:/f']"))
+    await succeeds(shoal, STOP)
+    await set_state(shoal, "host1", NodeState.DOWN)
+    await add_node(shoal, "anew")
+    await connect(shoal, "host1", {"/srv/db": claimed_marks(shoal)["/srv/db"]}, "anew")
+    assert [claim.node_id for claim in shoal.live.view.all(DataClaim)] == ["anew", "anew"]
+    await succeeds(shoal, "node rm host1")
+
+
+async def test_a_copy_that_a_move_has_left(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    await fill(shoal, "host2", "shop_data-moved-20200101-000000-0000")
+    await set_state(shoal, "host1", NodeState.DOWN)
+    assert not (await by_hand(shoal, advised_command((await shoal(EXPLAIN)).out, "-moved-"))).err
+    await shoal.live.run(10)
+    assert nodes(shoal) == ["host2"]
+
+
+async def test_a_volume_that_is_only_read_holds_its_node_and_moves(shoal: Shell) -> None:
+    await deployed(shoal, READER)
+    await set_state(shoal, "host1", NodeState.DOWN)
+    refusal = await refused(shoal, "node rm host1")
+    await set_state(shoal, "host1", NodeState.READY)
+    await shoal.follow(refusal, "drain")
+    await shoal.live.run(10)
+    assert nodes(shoal) == ["host2"]
+
+
+async def test_readers_keep_a_copy_each(shoal: Shell) -> None:
+    await deployed(shoal, READER.replace("}", ", deploy: {replicas: 2}}"))
+    for name in ("host1", "host2"):
+        await fill(shoal, name, "shop_data")
+    await succeeds(shoal, STOP, "service scale -d shop_db=2")
+    assert sorted(nodes(shoal)) == ["host1", "host2"]
+
+
+async def test_a_new_service_with_volumes_of_two_nodes(shoal: Shell) -> None:
+    apart = f"{DB}, kv: {{image: v2:1, volumes: ['new:/n']}}"
+    await deployed(shoal, apart)
+    write(f"{apart}, both: {{image: v3:1, volumes: ['data:/d:ro', 'new:/n:ro']}}")
+    await shoal.follow(await refused(shoal, code=2), "task move")
+    await shoal.live.run(10)
+    assert (await deployed(shoal)).keys() == {"db", "kv", "both"}
