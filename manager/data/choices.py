@@ -5,9 +5,9 @@ from msgspec.structs import replace
 from cluster.objects import DataClaim, Node, NodeDescription, Task
 from cluster.objects.data_claim import DataMark, claim_id, next_generation
 from cluster.volumes.task_data import Data
-from manager.data.location import holds, location_of
+from manager.data.location import holds, is_bound, local_data, location_of
 from manager.data.marks import is_newest, known_marks, mark_on, new_identity, recency
-from manager.data.newest import holder, is_current, later_copy, recoveries
+from manager.data.newest import doubt, has_data_of, holder, is_current, later_copy, recoveries
 from manager.store import Transaction, View
 
 MAX_KEPT = 8
@@ -78,11 +78,40 @@ def note_forgotten_node(tx: Transaction, node_id: str, address: str, description
 def mark_for(view: View, task: Task, data: Data) -> DataMark:
     """Return the mark that a task's data has once the task has started on its node."""
     now = max(task.created_at, task.status.timestamp)
-    mark = present_mark(view, data.source, task.node_id) or _mark_of_new_copy(view, task, data.source, now)
+    mark = _present_mark(view, data.source, task.node_id) or _mark_of_new_copy(view, task, data.source, now)
     return replace(mark, used_at=max(now, mark.used_at, mark.generation)) if data.written else mark
 
 
-def present_mark(view: View, source: str, node_id: str) -> DataMark | None:
+def unmarked_data(view: View, task: Task) -> list[Data]:
+    """Return the claimed data of a running task that began without a mark for it.
+
+    That is so after an upgrade, and for an image's volumes, which the managers learn of only after the start.
+    """
+    node = view.get(Node, task.node_id)
+    if not task.running or node is None or node.description.data_marks is None or not is_bound(view, task):
+        return []
+    sources = [
+        claim.source
+        for claim in view.claims_of(task.service_name, task.slot)
+        if claim.source not in task.data_marks and location_of(view, claim).node_id == node.id
+        if claim.is_folder or has_data_of(node, claim)  # a restored state may be wrong about the task
+    ]
+    if not sources or doubt(view, sources, node.id):
+        return []
+    return [data for data in local_data(view, task) if data.source in sources]
+
+
+def mark_running(tx: Transaction, task: Task) -> None:
+    """Give a running task the marks for its `unmarked_data`. Its node sets them without a restart."""
+    marks = {data.source: mark_for(tx, task, data) for data in unmarked_data(tx, task)}
+    for claim in tx.claims_of(task.service_name, task.slot):
+        if claim.source in marks:
+            put(tx, replace(claim, mark=marks[claim.source]))
+    if marks:
+        tx.update(replace(task, data_marks=task.data_marks | marks))
+
+
+def _present_mark(view: View, source: str, node_id: str) -> DataMark | None:
     """Return the mark of a node's copy, if that copy is the live one of its data."""
     claims = (each for each in view.claims_on(source) if holds(view, each))
     here = (following_reports(view, each) for each in claims if location_of(view, each).node_id == node_id)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from cluster.errors import FailedPrecondition
-from cluster.objects import DataClaim, Node, ReplicatedVolume, Service, Task
+from cluster.objects import Cluster, DataClaim, Node, ReplicatedVolume, Service, Task
 from cluster.objects.data_claim import DataMark, claim_id
 from cluster.objects.formats import DATA_GUARD, Format
 from cluster.seams import SECOND
@@ -25,7 +25,9 @@ from manager.data.choices import (
     following_reports,
     given_up,
     mark_for,
+    mark_running,
     put,
+    unmarked_data,
 )
 from manager.data.location import holds, is_bound, is_replicated, local_data, location_of, locations
 from manager.data.marks import mark_on
@@ -186,6 +188,18 @@ class _Follow(Change):
 
 
 @dataclass(frozen=True)
+class _Mark(Change):
+    """This change gives a running task the marks that it lacks."""
+
+    task_id: str
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the task and its claims."""
+        if (task := tx.get(Task, self.task_id)) is not None:
+            mark_running(tx, task)
+
+
+@dataclass(frozen=True)
 class _Write(Change):
     """This change puts `new` in the place of `old`; None is no claim."""
 
@@ -265,6 +279,8 @@ def settle(view: View, service_name: str, now: int) -> Plan:
     for task in tasks:
         if _is_released(view, task):
             plan.do(_Reassign(task.id))
+        elif unmarked_data(view, task):
+            plan.do(_Mark(task.id))
     latest = {task.slot: task for task in tasks if task.running}
     for claim in view.claims_of(service_name):
         observed = _with_served(claim, latest.get(claim.slot))
@@ -355,7 +371,7 @@ class ClaimController(Controller):
     """The controller's subjects are the names of services."""
 
     name = "claims"
-    watches = (Service, Task, Node, DataClaim, ReplicatedVolume)
+    watches = (Service, Task, Node, DataClaim, ReplicatedVolume, Cluster)
 
     def subjects(self, view: View) -> set[str]:
         """Return the services that have claims, or a task that should."""
@@ -384,6 +400,10 @@ class ClaimController(Controller):
             case DataClaim() as claim:
                 users = view.services_using(mount_key(Mount(source=claim.source)))
                 return {claim.service_name, *(each.spec.name for each in users)}
+            case Cluster() as cluster if (
+                isinstance(event.old, Cluster) and event.old.format != cluster.format
+            ):
+                return self.subjects(view)  # running readers get their claims now
             case ReplicatedVolume() as volume:
                 return {claim.service_name for claim in view.claims_on(volume.id)}
         return set()

@@ -72,7 +72,11 @@ def was_chosen_again(view: View, claim: DataClaim, node_id: str) -> bool:
 def _marked_since(view: View, claim: DataClaim) -> Copy | None:
     """Return where a volume went that had no mark at the time of the backup, and has left its node since."""
     node = view.get(Node, claim.node_id)
-    if claim.is_folder or is_current(view, claim) or (node and node.status.reported and _has(node, claim)):
+    if (
+        claim.is_folder
+        or is_current(view, claim)
+        or (node and node.status.reported and has_data_of(node, claim))
+    ):
         return None
     copies = known_copies(view, claim.source)
     others = {each.node_id for each in view.claims_on(claim.source)} - {claim.node_id}
@@ -88,12 +92,12 @@ def _rejoined(view: View, claim: DataClaim) -> Node | None:
     for node in view.all(Node):
         is_same = claim.hostname == node.display_name or claim.address == node.status.address != ""
         is_up = node.status.state is NodeState.READY
-        if is_same and is_up and any(_has(node, each) for each in view.claims_at(claim.node_id)):
+        if is_same and is_up and any(has_data_of(node, each) for each in view.claims_at(claim.node_id)):
             return node
     return None
 
 
-def _has(node: Node, claim: DataClaim) -> bool:
+def has_data_of(node: Node, claim: DataClaim) -> bool:
     """Return whether a node reports a claim's data. Without marks, the name has to do."""
     if mark := mark_on(node, claim.source):
         return claim.mark is None or claim.mark.identity == mark.identity

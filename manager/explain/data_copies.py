@@ -41,8 +41,8 @@ def silence_advice(view: View, silent: Sequence[Node]) -> str:
     arguments = " ".join(sorted(_argument(view, node) for node in awaited))
     return (
         f"Bring {names} back; a node that can't find this manager must leave the swarm and join again. If a "
-        f"node is gone for good, remove it, as by `shoal node rm --force {arguments}`: tasks then start on the "
-        "newest copies that the other nodes have."
+        f"node is gone for good, remove it, as by `shoal node rm --force {arguments}`: tasks then start on "
+        "the newest copies that the other nodes have."
     )
 
 

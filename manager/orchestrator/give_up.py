@@ -14,7 +14,7 @@ from cluster.states import Availability, NodeState, TaskState
 from cluster.volumes.local_data import has_local_volumes, started
 from cluster.volumes.replicated import follows_task, volumes_of
 from manager.controller.plan import Change, Plan
-from manager.data.location import is_bound, local_data
+from manager.data.location import is_bound, local_data, locations
 from manager.failover.awaited import Waiting, on_down_node
 from manager.orchestrator.snapshot import age
 from manager.scheduler.filters import Requirements
@@ -102,6 +102,9 @@ def _pointless(view: View, task: Task, node: Node, slot: Sequence[Task]) -> bool
         return True
     if not task.slot:
         return False
+    located = locations(view, task) if is_bound(view, task) else []
+    if located and all(each.node_id != node.id for each in located):
+        return True  # another node has reported newer copies
     has_data = (has_local_volumes(task) or (is_bound(view, task) and local_data(view, task))) and (
         started(task) or task.data_node == node.id
     )

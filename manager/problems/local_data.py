@@ -57,8 +57,8 @@ _KINDS = {
     ),
     DataFault.DIVERGED: _kind(
         "data-diverged",
-        meaning="A task has used an older copy of its data, so two copies have writes of their own. No new task "
-        "starts on either.",
+        meaning="A task has used an older copy of its data, so two copies have writes of their own. No new "
+        "task starts on either.",
         cure="Choose one with `shoal volume abandon --node OTHER --to CHOSEN NAME`, which deletes nothing.",
         ended="Service {subject} goes on with one copy of its data.",
     ),

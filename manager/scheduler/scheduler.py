@@ -120,8 +120,11 @@ class Scheduler(ControlLoop):
         gone = event.new is None
         if isinstance(obj, Task):
             self._note_removed(obj) if gone else self._note_task(obj, event.old)
+        elif isinstance(obj, Node) and gone:
+            self._table.drop_node(obj.id)
+            self._something_changed()  # tasks may have waited for its report
         elif isinstance(obj, Node):
-            self._table.drop_node(obj.id) if gone else self._note_node(obj, event.old)
+            self._note_node(obj, event.old)
         elif isinstance(obj, Service):
             changed = self._table.drop_service(obj.id) if gone else self._table.put_service(obj)
             if changed or (event.old is not None and obj.spec.task_template.mounts):

@@ -1,12 +1,16 @@
 """Tasks start on the newest reported copy of their data, and each wait ends when its advice is followed."""
 
+from unittest.mock import Mock
+
 import pytest
 from msgspec.structs import replace
 
 from cluster.objects import DataClaim, Node, Task
 from cluster.objects.data_claim import DataMark
+from cluster.objects.restore import Restore
 from cluster.protocol.messages import Hello
 from cluster.states import NodeState, Role, TaskState
+from manager.backup.new_machines import on_new_machines
 from manager.ca.roles import leave_behind
 from manager.dispatcher.channel import PeerIdentity
 from manager.dispatcher.registration import register
@@ -50,7 +54,7 @@ async def connect(shoal: Shell, name: str, marks: dict[str, DataMark], node_id: 
 async def recover(shoal: Shell) -> None:
     for name in ("host1", "host2"):
         await describe(shoal, name, data_marks={})
-    await shoal.live.store.update(lambda tx: leave_behind(tx, tx.by_id(Node).keys(), 1))
+    await shoal.live.store.update(lambda tx: leave_behind(tx, [node.id for node in tx.all(Node)], 1))
 
 
 async def stopped_and_recovered(shoal: Shell) -> dict[str, DataMark]:
@@ -73,6 +77,25 @@ async def test_a_node_that_is_silent_after_a_recovery(shoal: Shell, reports: boo
         await shoal.follow(await shoal(EXPLAIN), "node rm")
         await shoal.live.run(2)
     assert nodes(shoal) == ["host2" if reports else "host1"]
+
+
+async def test_a_task_does_not_wait_for_a_lost_node_that_its_data_had_left(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    await connect(shoal, "host2", later(claimed_marks(shoal)))
+    await set_state(shoal, "host1", NodeState.DOWN)
+    await shoal.live.run(6)
+    assert nodes(shoal) == ["host2"]
+
+
+async def test_a_task_of_an_earlier_release_gets_marks_while_it_runs(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    (claim,) = shoal.live.view.all(DataClaim)
+    (task,) = (each for each in shoal.live.view.all(Task) if each.running)
+    await shoal.live.store.update(lambda tx: tx.update(replace(claim, mark=None)))
+    await shoal.live.store.update(lambda tx: tx.update(replace(task, data_marks={})))
+    await describe(shoal, "host1", data_marks={}, local_volumes={"shop_data": 1})
+    await shoal.live.run(1)
+    assert shoal.live.view.get(Task, task.id).data_marks == claimed_marks(shoal)
 
 
 async def test_a_drain_does_not_make_a_stale_copy_the_newest(shoal: Shell) -> None:
@@ -114,7 +137,8 @@ async def test_copies_that_have_diverged(shoal: Shell, kept: str) -> None:
     await recover(shoal)
     await connect(shoal, "host1", marks := claimed_marks(shoal))
     await connect(shoal, "host2", later(marks))
-    choice = (await shoal(EXPLAIN)).out.split(f"To go on with the copy on {kept}")[1].split("`.")[0]
+    advice = " ".join((await shoal(EXPLAIN)).out.split())
+    choice = advice.split(f"To go on with the copy on {kept}")[1].split("`.")[0]
     for command in advised_commands(f"{choice}`"):
         await succeeds(shoal, command.removeprefix("shoal "))
     assert nodes(shoal) == [kept]
@@ -148,7 +172,7 @@ async def test_a_rejoined_machine_gets_all_its_claims(shoal: Shell) -> None:
     await add_node(shoal, "anew")
     await connect(shoal, "host1", {"/srv/db": claimed_marks(shoal)["/srv/db"]}, "anew")
     assert [claim.node_id for claim in shoal.live.view.all(DataClaim)] == ["anew", "anew"]
-    await succeeds(shoal, "node rm host1")
+    await shoal.live.api.ok("DELETE", "/nodes/host1")
 
 
 async def test_a_copy_that_a_move_has_left(shoal: Shell) -> None:
@@ -170,8 +194,16 @@ async def test_a_volume_that_is_only_read_holds_its_node_and_moves(shoal: Shell)
     assert nodes(shoal) == ["host2"]
 
 
+async def test_a_restored_cluster_waits_for_no_excluded_volume(shoal: Shell) -> None:
+    await deployed(shoal, DB.replace("]", ", 'new:/cache'], x-shoal: {backup.exclude: [/cache]}"))
+    contents = Mock(view=shoal.live.view, cluster=shoal.live.view.cluster(), _replace=lambda view: view)
+    restored = on_new_machines(contents, Restore(), 0)
+    assert [claim.source for claim in restored.all(DataClaim)] == ["shop_data"]
+
+
 async def test_readers_keep_a_copy_each(shoal: Shell) -> None:
-    await deployed(shoal, READER.replace("}", ", deploy: {replicas: 2}}"))
+    options = "--name shop_db --data-guard --replicas 2 --mount src=shop_data,dst=/d,readonly"
+    await succeeds(shoal, f"service create -d --no-resolve-image {options} v1:1")
     for name in ("host1", "host2"):
         await fill(shoal, name, "shop_data")
     await succeeds(shoal, STOP, "service scale -d shop_db=2")
