@@ -94,6 +94,16 @@ class CSIDriver(Record, frozen=True):
         return place.items() <= self.topology.items()
 
 
+class FilelessVolume(Record, frozen=True):
+    """A node has found no file in a volume of an image. Its last task was created at `used_at`."""
+
+    used_at: int = 0
+    settled: bool = False
+    """That task has had the time to write its first files."""
+    idle: bool = False
+    """No container ran on the volume, so the finding holds until the next task starts."""
+
+
 class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     """A node reports this description of itself to the managers."""
 
@@ -141,6 +151,8 @@ class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     """The node is stopping, and nothing writes to its replicated volumes any more."""
     data_marks: dict[str, DataMark] | None = None
     """The marks on the node's data, by volume name or bound path; None: its version of Shoal keeps none."""
+    fileless_volumes: dict[str, FilelessVolume] = {}
+    """These volumes of images have nothing but empty folders and mount points."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """Return the node's CSI driver of that name, or None."""

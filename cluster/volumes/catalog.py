@@ -51,6 +51,8 @@ class Standing(StrEnum):
     GIVEN_UP = "given up"
     SET_ASIDE = "set aside"
     MISSING = "missing"
+    NEWEST = "newest"
+    DIVERGED = "diverged"
 
 
 class LocalVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -81,7 +83,7 @@ class LocalVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class Catalog(msgspec.Struct, frozen=True, rename="pascal"):
-    """`Warnings` name the nodes whose volumes may not all be listed."""
+    """`Warnings` name the nodes whose volumes may not all be listed, and data that prevents a failover."""
 
     volumes: tuple[LocalVolume, ...] = ()
     warnings: tuple[str, ...] = ()
@@ -129,6 +131,8 @@ class Claimed(msgspec.Struct, frozen=True):
     hostname: str = ""
     given_up: tuple[str, ...] = ()
     """Services went on without what the node has under these names, so it exists nowhere else."""
+    prunable: tuple[str, ...] | None = None
+    """Of the node's copies of guarded data, a prune may delete only these. Managers of 0.3.0 don't say."""
 
 
 class Permit(msgspec.Struct, frozen=True):

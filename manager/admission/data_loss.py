@@ -27,7 +27,9 @@ from cluster.volumes.task_data import data_of
 from manager.admission.data_advice import copy_command, how_to_keep_name, how_to_name, while_stopped
 from manager.admission.data_nodes import MAX_TOLD, DataNodes, how_to_convert, is_local
 from manager.admission.predecessors import is_copy, predecessor
+from manager.data.last_writes import is_older
 from manager.data.location import holds
+from manager.data.upgrades import is_back
 from manager.data.writers import stack_in
 from manager.stacks.records import is_safe
 from manager.store import View
@@ -38,7 +40,7 @@ class Level(IntEnum):
     """Without the data guard, a loss is refused by those who refused it in 0.2.0."""
 
     NOTED = -1
-    """Other data takes the place, or files join others that hide it. Not even the guard refuses that."""
+    """Newer data takes the place, or files join others that hide it. Not even the guard refuses that."""
     WARNED = 0
     DEPLOY = 1
     """`shoal deploy` refuses it."""
@@ -158,6 +160,7 @@ class _Paths:
     def __init__(self, view: View, nodes: DataNodes, old: Service, new: Service) -> None:
         self._nodes, self._old, self._new, self._name = nodes, old.spec, new.spec, new.spec.name
         self._view, self._is_removed = view, view.get(Service, old.id) is None
+        self._service, self._is_rollback = old, is_back(new)
         self._before, self._after = _by_path(old.spec), _by_path(new.spec)
         self._sources: dict[str, list[str]] = {}
         for name, mount in (*nodes.before.items(), *nodes.after.items()):
@@ -260,16 +263,16 @@ class _Paths:
                 how = "" if is_folder else how_to_name(self._new, now, mount.source)
                 text = f"its data is in {data}. Keep that name{how}, or fill the new volume first"
                 if not is_folder and is_local(now):
-                    holder = nodes.where(name).split(", ")[0]
-                    copy = copy_command(name, empty, now, holder, is_replicated=bool(nodes.owner(name)))
-                    text += f": {while_stopped(self._view, self._old, mount, copy)}"
+                    text += f": {self._how_to_copy(mount, now, self._copies(mount, now) or [(name, empty)])}"
                 start = f"service {self._name} would start on an empty volume {empty} at {now.target}"
                 yield Loss(level, f"{start}: {text}")
             elif not self._is_filled(now) and is_guarded(self._new.labels):
                 text = f"that is in {data}, and {now.source} is not known to have it. Copy the data first"
                 yield self._without(Level.WARNED, f"at {path}: {text}")
+            elif self._is_filled(now) and (stale := self._stale(mount, now)):
+                yield stale
             elif is_guarded(self._new.labels):
-                text = f"that stays in {data}, and it gets what {shown(now)} has, which may be older"
+                text = f"that stays in {data}, and it gets what {shown(now)} has"
                 yield self._without(Level.NOTED, f"at {path}: {text}")
         elif empty_at := path if now and now.type == "tmpfs" else self._first_empty(nested):
             text = f"at {path}: that is in {data}, and the new mount at {empty_at} does not have it"
@@ -278,6 +281,44 @@ class _Paths:
             kept = f"the label {GUARD.label}" if now and now.type == "volume" else "the mount"
             text = f"which it would no longer mount. Keep {kept}"
             yield self._without(level, f"at {path}: that is in {data}, {text}")
+
+    def _copies(self, old: Mount, new: Mount) -> list[tuple[str, str]]:
+        """Return each replica's present data with its new volume, where that is empty or older."""
+        nodes = self._nodes
+        return [
+            (present, other)
+            for present, other in zip(self._names(old), self._names(new), strict=False)
+            if present in nodes.used or nodes.owner(present)
+            if not nodes.has_content(other) or is_older(self._view, self._service, present, other)
+        ]
+
+    def _stale(self, old: Mount, new: Mount) -> Loss | None:
+        """Return the loss if a filled volume takes the place of data that the service has written since."""
+        copies = [] if old.read_only else self._copies(old, new)
+        if not copies:
+            return None
+        present, other = copies[0]
+        if not _is_volume(old):
+            advice = "Keep the mount, or stop the service and import the folder's files again"
+        elif self._is_rollback and not stack_in(self._new.labels):  # scaling would replace the previous spec
+            advice = "Keep the mount, and take the other changes back by an update"
+        elif is_local(new):
+            keep = f"Keep the present volume{how_to_name(self._new, new, old.source)}"
+            advice = f"{keep}, or copy the present data first: {self._how_to_copy(old, new, copies)}"
+        else:  # the managers keep no time of an import into a replicated volume that exists
+            advice = "Keep the mount, or stop the service, copy the present data, and then allow this change"
+        return Loss(
+            Level.WARNED,
+            f"service {self._name} would start on older data at {new.target}: volume {other} lacks what the "
+            f"service has written since to {present} on {self._nodes.where(present)}. {advice}",
+        )
+
+    def _how_to_copy(self, old: Mount, new: Mount, copies: Sequence[tuple[str, str]]) -> str:
+        commands = []
+        for present, other in copies:
+            holder, is_replicated = self._nodes.live_host(present), bool(self._nodes.owner(present))
+            commands.append(copy_command(present, other, new, holder, is_replicated=is_replicated))
+        return while_stopped(self._view, self._old, old, " and ".join(commands))
 
     def _is_new(self, mount: Mount) -> bool:
         return not any(self._is_same(mount, each) for each in self._before.values())

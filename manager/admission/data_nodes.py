@@ -74,6 +74,12 @@ class DataNodes:
             sorted(hostname(self._view, id) for id in ids or list(self.used.get(name, ())))[:MAX_TOLD]
         )
 
+    def live_host(self, name: str) -> str:
+        """Return the node to copy a volume from. Others may have copies of it that were given up."""
+        if not self.owner(name) and name in self.used:
+            return hostname(self._view, min(self.used[name]))
+        return self.where(name).split(", ")[0]
+
     def paths_in(self, name: str, path: str = ".") -> frozenset[DataPath]:
         """Return a path in a local volume or folder, on each node that may have data in that."""
         node_ids = {*self.used.get(name, ()), *(node.id for node in self._holders.get(name, ()))}

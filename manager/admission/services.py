@@ -40,6 +40,7 @@ from manager.allocator import check_conflicts, check_routes
 from manager.allocator.network_policy import check_enforced, wall_warnings
 from manager.data.gathering import check_together
 from manager.data.inner_volumes import inner_volumes
+from manager.data.pinning import pinning
 from manager.orchestrator.jobs.job import executed
 from manager.orchestrator.jobs.job_outcome import with_problems
 from manager.orchestrator.rollout import ended, slot_count
@@ -163,6 +164,8 @@ def admit(
             check_together(unscoped(tx), new)
         warnings += check_writers(tx, old, new, with_stack=with_stack)
         warnings += (". ".join(each) for each in inner_volumes(tx, new))
+        if new.spec.task_template.mounts and (pinned := pinning(unscoped(tx), new, planned=True)):
+            warnings.append(str(pinned))
         if not (with_stack or planned):
             warnings += check_data(
                 unscoped(tx), old, new, allow=allow_empty_volumes, refuse=refuse_empty_volumes, vacant=vacant

@@ -11,6 +11,7 @@ from cluster.states import Availability, NodeState, TaskState
 from cluster.volumes.local_data import last_use
 from cluster.volumes.task_data import Data, DataKind, data_of
 from manager.constraint.enforcer import available, unfit
+from manager.data.fileless import is_dispensable
 from manager.data.marks import is_newest, known_copies, mark_on, newest_copy
 from manager.data.newest import holder, recoveries, was_chosen_again
 from manager.data.writers import labels_of, stack_in
@@ -214,6 +215,8 @@ def location_of(view: View, claim: DataClaim, data: Data | None = None) -> Locat
 def _may_go_without(view: View, task: Task, location: Location) -> bool:
     """Return whether a person has agreed beforehand: by a failover delay, or with a new constraint."""
     service, node = view.get(Service, task.service_id), location.node
+    if is_dispensable(view, node, location.data.source):  # nothing is lost, so nobody has to agree
+        return True
     if service is None:
         return False
     if node is not None and node.status.state is not NodeState.DOWN:

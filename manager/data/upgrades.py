@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from cluster.extensions.readiness import readiness, ready_ports
+from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Deployment, DeploymentStep, Node, Service, Task
 from cluster.objects.deployment import RouteDoubt, StepAction, StepKind, StepState
 from cluster.spec import ServiceMode, ServiceSpec
@@ -98,6 +99,25 @@ def old_image(step: DeploymentStep) -> str:
 def has_new_image(step: DeploymentStep) -> bool:
     """Return whether a step gives a service another image than it had."""
     return step.service is not None and old_image(step) not in ("", new_image(step))
+
+
+def replaced_volumes(view: View, step: DeploymentStep) -> list[str]:
+    """Return the volumes that a step has put in the place of guarded data, and on which a task has run."""
+    if step.before is None or step.service is None or not step.since or not is_guarded(step.service.labels):
+        return []
+    earlier = data_of_spec(step.object_id, step.before.spec)
+    sources = {each.mount.target: each.mount.source for each in earlier if each.mount and each.written}
+    tasks = view.tasks_of_service(step.object_id) if sources else ()
+    ran = (task for task in tasks if task.running_at and task.created_version > step.created_version)
+    return sorted(
+        {
+            data.source
+            for task in ran
+            for data in data_of(task)
+            if data.written and data.mount and data.mount.target in sources
+            if data.mount.source != sources[data.mount.target]
+        }
+    )
 
 
 def is_built(step: DeploymentStep) -> bool:

@@ -81,7 +81,7 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
             why, then, until = f"{waits} without a limit, as volume {owned[0]} has no copy", "", 0
             drain = f"If node {name} is gone for good, use `shoal volume import --force {owned[0]}`."
         if guarded:
-            drain += f" The task also has local data there. {guarded}"
+            drain += f" That alone does not start the task, which also has local data there. {guarded}"
     elif then and has_local_volumes(task):
         then += ", without the data of its local volumes"
         why += ", and then starts elsewhere without that data"

@@ -7,21 +7,32 @@ from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
+from cluster.volumes.image_volumes import is_marked
 from cluster.volumes.local_data import local_volumes
 from cluster.volumes.replicated import is_sync, mounts
 from cluster.volumes.task_data import data_of_spec
 from manager.constraint.enforcer import unfit
+from manager.data.fileless import is_fileless_mount
 
 LOCAL_VOLUME_DELAY, REPLICATED_VOLUME_DELAY = 60 * SECOND, 300 * SECOND
 
 
-def default_delay(spec: ServiceSpec) -> int:
-    """Return the delay that a service's volumes call for, in ns; 0 if a failover loses no data."""
-    if is_guarded(spec.labels) and any(each.is_local for each in data_of_spec("", spec)):
-        return NEVER
+def default_delay(spec: ServiceSpec, node: Node | None = None) -> int:
+    """Return the delay that a service's volumes call for, in ns; 0 if a failover loses no data.
+
+    A guarded service's image volumes don't count if its `node` has found no files in them.
+    """
+    local = list(local_volumes(spec.task_template.container_spec))
+    if is_guarded(spec.labels):
+        fileless = [mount for mount in local if node is not None and is_fileless_mount(node, mount)]
+        if any(each.is_local and each.mount not in fileless for each in data_of_spec("", spec)):
+            return NEVER
+        # Without a replicated volume, such a volume is where the program's first data would go.
+        if any(mounts(spec.task_template.container_spec)):
+            local = [mount for mount in local if mount not in fileless]
     if not all(map(is_sync, mounts(spec.task_template.container_spec))):
         return REPLICATED_VOLUME_DELAY
-    return LOCAL_VOLUME_DELAY if any(local_volumes(spec.task_template.container_spec)) else 0
+    return LOCAL_VOLUME_DELAY if local else 0
 
 
 def failover_delay(spec: ServiceSpec, node_id: str, nodes: Iterable[tuple[str, Node]]) -> int:
@@ -29,7 +40,11 @@ def failover_delay(spec: ServiceSpec, node_id: str, nodes: Iterable[tuple[str, N
     configured = AFTER.get(spec.labels)
     if configured is not None:
         return configured
-    delay, mode = default_delay(spec), spec.mode
+    node = None
+    if any(map(is_marked, spec.task_template.mounts)):
+        by_id = dict(nodes)
+        node, nodes = by_id.get(node_id), by_id.items()
+    delay, mode = default_delay(spec, node), spec.mode
     if mode.global_ is not None or mode.global_job is not None:
         return NEVER if delay else 0
     return NEVER if pinned(spec, node_id, nodes) else delay

@@ -9,13 +9,14 @@ from cluster.extensions.storage.data import is_guarded
 from cluster.objects import DataClaim, Node, Service, Task
 from cluster.objects.data_move import DataMove, MovePhase
 from cluster.spec import Mount
-from cluster.volumes.catalog import LocalChange, Permit
+from cluster.volumes.catalog import Claimed, LocalChange, Permit
 from cluster.volumes.local_data import last_use
 from cluster.volumes.local_options import is_local_device, local_settings
 from manager.data.claims import abandon, installed, is_used, relocate
 from manager.data.location import holds, is_replicated, location_of
 from manager.data.marks import keeps_marks, known_marks, mark_on, successor_mark
 from manager.local_volumes.catalog import Uses, mount_labels
+from manager.local_volumes.retention import prunable
 from manager.replicated_volumes.nodes import host, reached
 from manager.store import Transaction, View
 
@@ -121,6 +122,17 @@ def claimants(view: View, node_id: str) -> dict[str, str]:
                 if (service := view.by_name(Service, name)) is not None and is_guarded(service.spec.labels):
                     names.setdefault(claim.source, name)
     return names
+
+
+def claimed(view: View, node_id: str) -> Claimed:
+    """Return what a node must know before it removes or prunes volumes for a user of Docker's API."""
+    node = view.get(Node, node_id)
+    return Claimed(
+        services=claimants(view, node_id),
+        hostname=node.display_name if node else node_id,
+        given_up=tuple(sorted({each.source for each in view.all(DataClaim) if node_id in each.abandoned})),
+        prunable=tuple(sorted(prunable(view, node))) if node else (),
+    )
 
 
 def drop_claims(tx: Transaction, node_id: str, names: tuple[str, ...]) -> None:

@@ -14,8 +14,10 @@ from cluster.volumes.task_data import data_of
 from manager.data.claims import is_used
 from manager.data.copies import last_backup_of
 from manager.data.location import holds, location_of
+from manager.data.pinning import pinning
 from manager.data.writers import stack_in, writes
 from manager.deployments.own_volumes import Ownership
+from manager.local_volumes.retention import idle_standing
 from manager.replicated_volumes.users import volume_names
 from manager.store import View
 
@@ -107,6 +109,9 @@ def catalog(view: View, listings: Listings, stacks: tuple[str, ...] = ()) -> Cat
         for id, answer in listings.answers.items()
         if not answer.detailed and id in hostnames
     ]
+    for service in () if listings.name else view.all(Service):
+        if (not stacks or stack_in(service.spec.labels) in stacks) and (pinned := pinning(view, service)):
+            warnings.append(str(pinned))
     return Catalog(tuple(sorted(rows, key=lambda row: (row.name, row.node))), tuple(sorted(warnings)))
 
 
@@ -159,10 +164,8 @@ def _row(
         status = Standing.MISSING
     elif services or volume.containers:
         status = Standing.USED
-    elif uses.is_given_up(name, node_id):
-        status = Standing.GIVEN_UP
     else:
-        status = Standing.SET_ASIDE if origin else Standing.UNUSED
+        status = idle_standing(view, name, node_id, given_up=uses.is_given_up(name, node_id))
     labelled = listed.stack if listed else _likely_label(claims, uses.mounts[name].values())
     stack, mounted_by = uses.ownership.stack_of(name, labelled), set(uses.mounts[name])
     if stacks:

@@ -11,9 +11,10 @@ from cluster.extensions.failover import NEVER
 from cluster.objects import Node, ReplicatedVolume, Service, Task
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskState
-from cluster.volumes.local_data import has_local_volumes, started
+from cluster.volumes.local_data import has_local_volumes, local_names, started
 from cluster.volumes.replicated import follows_task, volumes_of
 from manager.controller.plan import Change, Plan
+from manager.data.fileless import is_dispensable
 from manager.data.location import is_bound, local_data, locations
 from manager.failover.awaited import Waiting, on_down_node
 from manager.orchestrator.snapshot import age
@@ -105,12 +106,18 @@ def _pointless(view: View, task: Task, node: Node, slot: Sequence[Task]) -> bool
     located = locations(view, task) if is_bound(view, task) else []
     if located and all(each.node_id != node.id for each in located):
         return True  # another node has reported newer copies
-    has_data = (has_local_volumes(task) or (is_bound(view, task) and local_data(view, task))) and (
-        started(task) or task.data_node == node.id
-    )
+    has_data = _has_local_data(view, task, node) and (started(task) or task.data_node == node.id)
     if not has_data and (follows_task(task) or task.desired_state < TaskState.RUNNING):
         return True
     return any(_has_taken_over(view, other, task) for other in slot if other.node_id != node.id)
+
+
+def _has_local_data(view: View, task: Task, node: Node) -> bool:
+    """Tell whether a task has local data. Beside a replicated volume, a fileless one of its image is none."""
+    if not is_bound(view, task):
+        return has_local_volumes(task)
+    sources = {each.source for each in local_data(view, task)} | local_names(task, node)
+    return any(not (follows_task(task) and is_dispensable(view, node, each)) for each in sources)
 
 
 def joined_anew(view: View, node: Node) -> bool:

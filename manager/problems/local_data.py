@@ -11,6 +11,7 @@ from cluster.objects.notifications import Told
 from cluster.values.problem import Area, Level, Problem
 from cluster.volumes.databases import database_in
 from manager.data.databases import one_replica_advice, sharing_advice
+from manager.data.pinning import pinning
 from manager.deployments.releases import released_steps
 from manager.deployments.writers import declares_sharing
 from manager.explain.data import DataFault, LeftData, replicas_together
@@ -47,6 +48,13 @@ SHARED_BY_REPLICAS = _kind(
     cure="Set `deploy.replicas` in the file, list the mount in `shoal.data.shared`, or keep one replica.",
     ended="The replicas of service {subject} no longer share data without a declaration.",
 )
+PREVENTS_FAILOVER = _kind(
+    "data-prevents-failover",
+    level=Level.INFO,
+    meaning="A guarded service has a replicated volume, but also local data, for whose node it would wait.",
+    cure=f"Give each of its volumes the driver `shoal`. If the local data may be lost, set `{AFTER.label}`.",
+    ended="Local data no longer keeps service {subject} from failing over.",
+)
 _KINDS = {
     DataFault.LEFT: DATA_LEFT,
     DataFault.WRITERS: _kind(
@@ -77,6 +85,9 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
         service = standing.service
         yield from _started_empty(snapshot, standing)
         yield from _shared(snapshot, service)
+        if service.spec.task_template.mounts and (pinned := pinning(snapshot.view, service)):
+            why, advice = sentence(pinned.why), sentence(pinned.advice)
+            yield of_service(service, PREVENTS_FAILOVER, "pinned", why, advice).planned()
         faults = standing.data_faults or list(_gone_with_node(snapshot, standing))
         for fault, kind in _KINDS.items() if faults else ():
             if notes := [each for each in faults if each.fault is fault]:
@@ -154,4 +165,6 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
     return ""
 
 
-DETECTOR = Detector((*_KINDS.values(), STARTED_EMPTY, SHARED_BY_REPLICAS), _detect, _outcome)
+DETECTOR = Detector(
+    (*_KINDS.values(), STARTED_EMPTY, PREVENTS_FAILOVER, SHARED_BY_REPLICAS), _detect, _outcome
+)

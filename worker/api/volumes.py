@@ -25,6 +25,7 @@ from worker.api.http import WARNINGS, add_route, answer, long_answer
 from worker.api.shielded import while_client_waits
 from worker.engine import Engine
 from worker.replicated_volumes.volumes import ReplicatedVolumes
+from worker.volumes.pruning import NO_ANSWER, is_retained
 from worker.volumes.store import Volume, size_of
 
 log = logging.getLogger("shoal.api")
@@ -35,8 +36,6 @@ _CLUSTER_VOLUMES = (1, 42)
 _ONLY_ANONYMOUS = (1, 42)
 """Older clients expect a prune to remove named volumes, too."""
 _ASK_SECONDS = 10
-_REPLACED = re.compile(r".+-before-\d{8}-\d{6}-\d{4}")
-"""An import, a restore or a move has set such a volume aside. Its data exists nowhere else."""
 _PASSWORD = re.compile(
     r"((?:^|,)\s*(?:(?:pass|password2?|secret)=|user(?:name)?=[^,%]*%))(?:[^,]|,,)*", re.IGNORECASE
 )
@@ -90,13 +89,14 @@ class _Handlers:
         wanted = parse_filters(request, _FILTERS)
         wanted.check_patterns("name")
         dangling = wanted.boolean("dangling")
+        claimed = NO_ANSWER if dangling is None else await self._claimed()
         listed = [
             volume_json(volume)
             async for volume in Pace().each(self._volumes.all())
             if wanted.labels(volume.labels)
             and wanted.pattern("name", volume.name)
             and wanted.exact("driver", volume.driver)
-            and dangling in (None, volume.driver != DRIVER and not self._volumes.users(volume.name))
+            and (dangling is None or dangling == self._is_dangling(volume, claimed))
         ]
         damage = [volume.damage for volume in self._volumes.all() if volume.damage]
         if not self._has_cluster(request):
@@ -106,6 +106,12 @@ class _Handlers:
         except ShoalError as error:  # the node's own are told all the same
             return await long_answer({"Volumes": listed, "Warnings": [*damage, str(error)]})
         return await long_answer({"Volumes": listed + clusters["Volumes"], "Warnings": damage or None})
+
+    def _is_dangling(self, volume: Volume, claimed: Claimed) -> bool:
+        """Scripts remove what is listed as dangling, so that leaves out what a prune would keep."""
+        return not (
+            volume.driver == DRIVER or self._volumes.users(volume.name) or is_retained(volume, claimed)
+        )
 
     def _has_cluster(self, request: web.Request) -> bool:
         """Whether the client knows of the cluster's volumes, and this node's manager has them."""
@@ -197,7 +203,7 @@ class _Handlers:
             with suppress(ShoalError, TimeoutError):
                 async with asyncio.timeout(_ASK_SECONDS):
                     return await calls.CLAIMED(self._following.managers, Named(""), patient=False)
-        return Claimed()
+        return NO_ANSWER
 
     async def _report_removed(self, names: list[str]) -> None:
         """Let the next service start afresh at once. Else the managers learn it from the node's report."""
@@ -219,9 +225,7 @@ class _Handlers:
                 continue
             if not (everything or volume.anonymous) or not wanted.labels(volume.labels):
                 continue
-            if volume.damage or self._volumes.users(volume.name) or volume.name in claimed.services:
-                continue
-            if _REPLACED.fullmatch(volume.name) or volume.name in claimed.given_up:
+            if volume.damage or self._volumes.users(volume.name) or is_retained(volume, claimed):
                 continue
             size = 0 if volume.mount_options else await asyncio.to_thread(size_of, volume.path)
             try:

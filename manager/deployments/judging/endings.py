@@ -10,7 +10,7 @@ from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, Stage, StepAction, StepKind, StepState
 from cluster.seams import SECOND
 from cluster.states import UpdateState
-from manager.data.upgrades import has_data, has_new_image
+from manager.data.upgrades import has_data, has_new_image, replaced_volumes
 from manager.deployments.judging.deadlines import TIMEOUT
 from manager.deployments.judging.drains import is_moving
 from manager.deployments.judging.ports import lost_ports
@@ -177,6 +177,12 @@ def _not_undone(
             f"Release {deployment.number} may have changed the data of {_listed(names, ', ')}. Going back "
             "does not undo that: if the failed version upgrades its files, check them, or restore a backup"
         )
+    for step in survey.steps:
+        volumes = _listed(replaced_volumes(view, step), ", ")
+        if volumes and step.id in survey.kept:
+            yield f"Service {step.name} stays on {volumes}, as its earlier data lacks its latest writes"
+        elif volumes and step.state is StepState.UNDONE:
+            yield f"Service {step.name} is back on its earlier data. Its writes since are kept in {volumes}"
     if kept and deployment.restores:
         yield f"Gone back to release {deployment.restores}, and left there: {_listed(_names(kept), ', ')}"
     elif kept:

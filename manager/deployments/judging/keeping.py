@@ -1,5 +1,6 @@
 """An automatic rollback puts no old image on data that a new one runs well with. Pure.
 
+Nor does it take a working service back to the volume that it had before a rename.
 Services that got the same new image otherwise share one fate, as they are one version of one program.
 """
 
@@ -12,7 +13,16 @@ from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import StepAction, StepKind, StepState
 from cluster.values.stack_label import IMAGE
 from manager.data.shared_upgrades import may_share_database, release_decides_rollback
-from manager.data.upgrades import data_of_step, has_data, has_new_image, new_image, old_image, upgrading_task
+from manager.data.upgrades import (
+    data_of_step,
+    has_data,
+    has_new_image,
+    is_back,
+    new_image,
+    old_image,
+    replaced_volumes,
+    upgrading_task,
+)
 from manager.deployments.kinds.services import way_back
 from manager.deployments.releases import needs_of
 from manager.orchestrator.snapshot import update_paused
@@ -48,11 +58,20 @@ def keeping(view: View, deployment: Deployment, steps: Sequence[DeploymentStep])
     staying = [step for step in sound if new_image(step) in kept_images]
     staying += [step for step in sound if step.id in on_data and _owns_data(view, step, steps)]
     staying += [step for step in steps if step.id in upgrading or step.id in successors]
+    if not deployment.allow_empty_volumes:  # else the earlier volume has data that the new one lacks
+        staying += [step for step in steps if step.id not in failed and _runs_on_new_volume(view, step)]
     if not deployment.restores:  # the way back from a rollback leads to the newer image
         # What a task is upgrading is known only once it runs.
         owners = [step for step in staying if step.id in upgrading or _has_embedded_database(view, step)]
         staying += [step for step in upgraded if _is_bound_to(view, step, owners)]
     return _with_renames(view, staying, [step for step in steps if step.id not in failed], upgrading)
+
+
+def _runs_on_new_volume(view: View, step: DeploymentStep) -> bool:
+    if step.state is not StepState.APPLIED or step.one_way or not replaced_volumes(view, step):
+        return False
+    service = view.get(Service, step.object_id)
+    return service is not None and not (is_back(service) or service.last_good) and has_data(view, step)
 
 
 def _has_paused_for_release(view: View, step: DeploymentStep) -> bool:

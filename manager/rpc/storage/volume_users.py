@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, Forbidden
-from cluster.objects import DataClaim, Node, ReplicatedVolume
+from cluster.objects import ReplicatedVolume
 from cluster.objects.formats import REPLICATED_VOLUMES, VOLUME_IMAGES
 from cluster.volumes import calls
 from cluster.volumes.backup import CopyMarks, RestoredCopy, Survey
@@ -157,10 +157,7 @@ async def remove(access: Access, node_id: str, asked: Named) -> Recorded:
 @serves(calls.CLAIMED)
 async def claimed(access: Access, node_id: str, asked: Named) -> Claimed:
     """Say which of the node's local volumes guarded services have claimed."""
-    view = access.store.view()
-    node = view.get(Node, node_id)
-    given_up = tuple(sorted({each.source for each in view.all(DataClaim) if node_id in each.abandoned}))
-    return Claimed(by_hand.claimants(view, node_id), node.display_name if node else node_id, given_up)
+    return by_hand.claimed(access.store.view(), node_id)
 
 
 @serves(calls.REMOVED)

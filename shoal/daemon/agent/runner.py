@@ -43,6 +43,7 @@ from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.sync_volumes import needs
 from worker.usage import by_service, count
+from worker.volumes.fileless import FilelessVolumes
 from worker.volumes.inventory import (
     VOLUMES_INTERVAL_SECONDS,
     host_volumes,
@@ -83,6 +84,7 @@ class AgentRunner:
         self._prober = Prober(clock, lambda probe: send_probe(self._network, probe))
         self._log_limit = LogLimit(engine.runtime, store.worker)
         self.one_offs = OneOffs(engine.runtime, clock)
+        self._fileless = FilelessVolumes(engine.volumes, engine.runtime.list, clock)
         self._local_volumes: dict[str, int] = {}
         self._empty_volumes: dict[str, int] = {}
         self._used_volumes: dict[str, int] = {}
@@ -214,7 +216,8 @@ class AgentRunner:
         """Tell the managers when a local volume gets content or a new task, or is removed."""
         while True:
             await asyncio.sleep(VOLUMES_INTERVAL_SECONDS)
-            if await self._list_volumes():
+            fileless_changed = await self._fileless.refresh()
+            if await self._list_volumes() or fileless_changed:
                 await _tell(agent)
 
     async def _list_volumes(self) -> bool:
@@ -278,6 +281,8 @@ class AgentRunner:
         agent.halt()
         self._stopping = True
         await asyncio.gather(_tell_briefly(agent), agent.halted(writers=True))
+        if await self._fileless.refresh():  # a program may have written its first file as it stopped
+            await _tell_briefly(agent)
         if names := await self._volumes.closed():
             self._volumes_closed = True
             await asyncio.gather(self._volumes.last_copies(names), _tell_briefly(agent))
@@ -350,6 +355,7 @@ class AgentRunner:
             data_marks=self._mark_reports.marks,
             host_volumes=self._volume_owners[0],
             volume_stacks=self._volume_owners[1],
+            fileless_volumes=self._fileless.report,
             disk_full=self._disk_full,
             stopping=self._stopping,
             volumes_closed=self._volumes_closed,

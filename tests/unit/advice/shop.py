@@ -76,3 +76,11 @@ async def add_node(shoal: Shell, name: str) -> None:
 
 def nodes(shoal: Shell) -> list[str]:
     return [task.node_id for task in shoal.live.view.all(Task) if task.running and task.service_id]
+
+
+async def imported(shoal: Shell, name: str) -> None:
+    await shoal.live.run(2)
+    used = {"shop_data": 1, **shoal.live.view.get(Node, "host1").description.used_volumes}
+    used[name] = shoal.live.clock.now()
+    await describe(shoal, "host1", local_volumes=dict.fromkeys(used, 1), used_volumes=used)
+    await shoal.live.run(1)

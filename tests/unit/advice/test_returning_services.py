@@ -11,7 +11,7 @@ from manager.removals.nodes import forget
 from shoal.backup.coverage import mounts_left_out
 from shoal.client import Client, Conflict
 from tests.support.advice import advised_commands, write_advised_yaml
-from tests.unit.advice.shop import DB, DEPLOY, FILE, deployed, edit, fill, refused, succeeds, write
+from tests.unit.advice.shop import DB, DEPLOY, FILE, deployed, edit, fill, imported, refused, succeeds, write
 from tests.unit.deployments.command_line import Shell
 from tests.unit.deployments.other_clients import DATA, advised_label, db, script
 from tests.unit.deployments.other_clients import write as docker
@@ -89,7 +89,7 @@ async def test_all_writers_stop_before_a_copy(shoal: Shell) -> None:
     assert "volume export shop_data --node host1 |" in copy
     assert copy.endswith("volume import shop_new --node host1 --stack shop")
     await shoal.follow(refusal, "stop")
-    await fill(shoal, "host1", "shop_data", "shop_new")
+    await imported(shoal, "shop_new")
     assert (await deployed(shoal)).keys() == {"db", "tool"}
 
 

@@ -1,6 +1,7 @@
 """The managers' part of `shoal volume` for local volumes: the catalog, refusals, and claims that follow."""
 
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -17,15 +18,19 @@ from cluster.objects import (
     Task,
     TaskStatus,
 )
-from cluster.objects.data_claim import claim_id
+from cluster.objects.data_claim import DataMark, claim_id
 from cluster.objects.data_move import DataMove, MovePhase
+from cluster.objects.node import FilelessVolume
 from cluster.rbac import CALLER, STACK, Caller, UserRole
-from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec, VolumeOptions
-from cluster.states import NodeState, TaskState
+from cluster.spec import ContainerSpec, DriverConfig, Mount, ServiceSpec, TaskSpec, VolumeOptions
+from cluster.states import Availability, NodeState, TaskState
 from cluster.volumes.catalog import Listing, Listings, LocalChange, LocalVolume, NodeVolume
+from cluster.volumes.image_volumes import MARK
 from manager.data.location import locations
-from manager.local_volumes.by_hand import follow, permit
+from manager.failover.delay import REPLICATED_VOLUME_DELAY, failover_delay
+from manager.local_volumes.by_hand import claimed, follow, permit
 from manager.local_volumes.catalog import catalog
+from manager.orchestrator.give_up import give_up
 from manager.store import Transaction, View
 from tests.unit.api.manager import Api
 
@@ -243,3 +248,66 @@ async def test_a_listing_writes_nothing_and_is_cut_to_the_caller_s_stacks(api: A
     index, ann = api.index, {CALLER: Caller("ann", UserRole.VIEWER, ("shop",)).header()}
     listed = await api.ok("POST", "/shoal/local-volumes/catalog", listings, **ann)
     assert ([(each["Name"], each["Size"]) for each in listed["Volumes"]], api.index) == ([(NAME, 9)], index)
+
+
+def described(of: Node, **fields: Any) -> Node:
+    return replace(of, description=replace(of.description, **fields))
+
+
+def test_only_data_that_is_known_to_be_spare_is_unused_or_pruned() -> None:
+    mark, moved = DataMark(identity="a", generation=5, used_at=9), f"{NAME}-moved-20260102-120000-0000"
+    holder = described(node(1, NAME), data_marks={NAME: mark})
+
+    def standing(name: str, *objects: Any) -> tuple[str, bool]:
+        view = world(*objects)
+        (row,) = (each for each in rows(view, n1=[NodeVolume(name=name)]) if each.node_id == "n1")
+        return row.status, name in (claimed(view, "n1").prunable or ())
+
+    assert standing(NAME, holder) == ("newest", False)  # restored managers know no service of it
+    assert standing(NAME, holder, claim("n1", mark=mark)) == ("unused", True)  # its service was removed
+    without_mount = replace(service(), spec=ServiceSpec(name="shop_db"))
+    assert standing(NAME, holder, claim("n1", mark=mark), without_mount) == ("given up", False)
+    rival = described(node(2, NAME), data_marks={NAME: replace(mark, generation=7)})
+    assert standing(NAME, holder, rival) == ("diverged", False)
+    assert standing(moved, node(1, moved), node(2, NAME)) == ("set aside", True)
+    for lost in (node(2), node(2, NAME, state=NodeState.DOWN), described(node(2), local_volumes={NAME: 99})):
+        assert standing(moved, node(1, moved), lost) == ("newest", False)
+
+
+@pytest.mark.parametrize(
+    ("state", "found", "holds"),
+    [
+        ("down", FilelessVolume(settled=True), False),
+        ("down", None, True),
+        ("down", FilelessVolume(), True),
+        ("down", FilelessVolume(used_at=-1, settled=True, idle=True), True),  # a task has run since
+        ("shut down", FilelessVolume(settled=True), True),
+        ("shut down", FilelessVolume(settled=True, idle=True), False),
+        ("paused", FilelessVolume(settled=True), True),
+        ("paused", FilelessVolume(settled=True, idle=True), False),
+    ],
+)
+def test_an_image_s_volume_without_files(state: str, found: FilelessVolume | None, holds: bool) -> None:
+    home = node(1, NAME, state=NodeState.READY if state == "paused" else NodeState.DOWN)
+    home = described(home, fileless_volumes={NAME: found} if found else {}, stopping=state == "shut down")
+    if state == "paused":
+        home = replace(home, spec=replace(home.spec, availability=Availability.PAUSE))
+    assert places(world(home, node(2), service(), task("n1"), claim("n1", used=True))) == ["n1"] * holds
+
+
+@pytest.mark.parametrize("has_files", [False, True])
+def test_a_task_follows_its_failover_unless_its_image_s_volume_has_files(has_files: bool) -> None:
+    of_image, copied = (
+        VolumeOptions(labels={MARK: "true"}),
+        VolumeOptions(driver_config=DriverConfig(name="shoal")),
+    )
+    mounts = [
+        Mount(type="volume", source="shop_db.c.{{.Task.Slot}}", target="/c", volume_options=of_image),
+        Mount(type="volume", source=NAME, target="/d", volume_options=copied),
+    ]
+    spec = replace(service().spec, task_template=TaskSpec(container_spec=ContainerSpec(mounts=mounts)))
+    db, found = replace(service(), spec=spec), {"shop_db.c.1": FilelessVolume(settled=True)}
+    lost = described(node(1, *found, state=NodeState.DOWN), fileless_volumes={} if has_files else found)
+    assert (failover_delay(spec, "n1", [("n1", lost)]) == REPLICATED_VOLUME_DELAY) != has_files
+    view = world(lost, db, task("n1", of=db))  # the replicated volume has left the node
+    assert bool(give_up(view, db, {"n1": 0}, Mock(), 0).steps) != has_files

@@ -156,12 +156,12 @@ async def test_a_volume_that_was_never_used_has_nothing_to_hide(live: Live) -> N
     assert await update(live, db(unused, tmpfs("/d/in"))) == (200, {"Warnings": None})
 
 
-async def test_another_volume_with_data_passes_with_a_warning(live: Live) -> None:
+async def test_another_volume_with_older_data_is_refused(live: Live) -> None:
     await fill(live, "shop_restored")
     await live.deploy(db(volume()), Defaults="plain")
     status, answer = await update(live, db(volume("shop_restored")))
-    assert status == 200
-    assert "stays in volume shop_data" in answer["Warnings"][0]
+    assert status == 409
+    assert "older data at /d: volume shop_restored" in answer["message"]
 
 
 async def test_a_folder_holds_its_service_against_a_constraint(live: Live) -> None:

@@ -8,6 +8,7 @@ from cluster.volumes.catalog import Claimed, Removed
 from tests.unit.engine_api.conftest import Api, NoManagers
 from worker.images.model import Image
 from worker.images.oci.config import ImageConfig
+from worker.volumes.store import MARK_RECORD
 
 
 async def create(api: Api, name: str, **labels: str) -> None:
@@ -192,3 +193,11 @@ async def test_nothing_is_pruned_while_a_containers_mounts_are_unknown(api: Api)
     api.engine.volumes.unknown_users = lambda: {"c1": "container.json is damaged"}
     assert (await api("POST", "/volumes/prune", filters='{"all":["true"]}'))[0] == 409
     assert await names(api) == ["db"]
+
+
+async def test_without_managers_no_guarded_data_is_dangling_or_pruned(api: Api) -> None:
+    for name in ("db", "db-moved-20260101-120000-0001", "free"):
+        await create(api, name)
+    (api.engine.volumes.root / "db" / MARK_RECORD).write_text("{}")
+    assert await names(api, dangling=["true"]) == ["free"]
+    assert (await api("POST", "/volumes/prune", filters='{"all":["true"]}'))[1]["VolumesDeleted"] == ["free"]

@@ -187,6 +187,13 @@ async def _(scene):
     await scene.respecify(guard | {"shoal.data.shared": "/files"}, LOCAL, mode=two)
 
 
+@case("data-prevents-failover", "")
+async def _(scene):
+    await scene.respecify({"shoal.data.guard": "true"}, LOCAL, REPLICATED)
+    yield
+    await scene.respecify({"shoal.data.guard": "true"}, REPLICATED)
+
+
 @case("data-misses-volume", "writes into its mounts")
 async def _(scene):
     await scene.respecify({}, LOCAL)

@@ -4,6 +4,7 @@ import random
 from pathlib import Path
 
 from tests.fakes.clock import ManualClock
+from worker.volumes.fileless import may_have_files
 from worker.volumes.inventory import MAX_REPORTED, last_uses, with_content
 from worker.volumes.store import Volume, VolumeStore
 
@@ -42,3 +43,11 @@ def test_the_last_use_by_a_task_is_reported_and_outlives_the_daemon(tmp_path: Pa
         store.note_use(name, at)
     for each in (store, VolumeStore(tmp_path, ManualClock(), random.Random(1))):
         assert last_uses(each.all(), {"data": 1, "unused": 1}) == {"data": 9}
+
+
+def test_empty_folders_and_mount_points_are_no_files(tmp_path: Path) -> None:
+    (tmp_path / "18/docker").mkdir(parents=True)
+    (config := tmp_path / "18/server.conf").touch()
+    assert not may_have_files(tmp_path, {config})
+    assert may_have_files(tmp_path, ())
+    assert may_have_files(tmp_path / "unreadable", ())

@@ -1,0 +1,48 @@
+"""An image's volume without files holds no task to a node that can't run it. Pure.
+
+Only a node's own finding counts, never the lack of a report: that may be late, cut off at its limit, or from
+an earlier release. While the node takes tasks, they stay, as a program may write its first file as it stops.
+"""
+
+from cluster.objects import Node
+from cluster.spec import Mount
+from cluster.states import Availability, NodeState
+from cluster.volumes.image_volumes import is_marked
+from cluster.volumes.local_data import started
+from cluster.volumes.task_data import data_of
+from manager.data.newest import recoveries
+from manager.store import View
+
+
+def is_dispensable(view: View, node: Node | None, source: str) -> bool:
+    """Return whether a task may start elsewhere without a node's volume. A drain moves the volume instead."""
+    found = node.description.fileless_volumes.get(source) if node is not None else None
+    if node is None or found is None:
+        return False
+    if recoveries(view) and not node.status.reported:  # the finding is as old as the backup
+        return False
+    if node.status.state is NodeState.DOWN:
+        may_leave = _has_no_files(node, source)
+    else:
+        is_closed = node.spec.availability is Availability.PAUSE or node.description.stopping
+        may_leave = is_closed and found.idle
+    later = (
+        task for task in view.tasks_on_node(node.id) if task.created_at > found.used_at and started(task)
+    )
+    return may_leave and not any(data.source == source for task in later for data in data_of(task))
+
+
+def is_fileless_mount(node: Node, mount: Mount | None) -> bool:
+    """Return whether a mount is for an image's volume, and no replica has files in it on this node."""
+    if mount is None or not is_marked(mount):
+        return False
+    described, start = node.description, mount.source.partition("{{")[0]
+    reported = (*described.local_volumes, *described.empty_volumes, *described.fileless_volumes)
+    of_replicas = [name for name in reported if f"{name.rpartition('.')[0]}." == start]
+    return bool(of_replicas) and all(_has_no_files(node, name) for name in of_replicas)
+
+
+def _has_no_files(node: Node, name: str) -> bool:
+    """A machine that shuts down stops its programs, so it must have looked after they have ended."""
+    found = node.description.fileless_volumes.get(name)
+    return found is not None and (found.idle if node.description.stopping else found.settled)

@@ -1,0 +1,40 @@
+"""Of two volumes with different names, the one that was written or filled last is the newer. Pure."""
+
+import math
+
+from cluster.objects import Node, ReplicatedVolume, Service, Task
+from cluster.spec import Mount
+from cluster.volumes.local_data import last_use, started
+from cluster.volumes.task_data import data_of, mount_key
+from manager.data.writers import writes
+from manager.store import View
+
+
+def is_older(view: View, service: Service, present: str, other: str) -> bool:
+    """Return whether the service may have written to `present` since `other` was last written or filled.
+
+    So a copy that was made while the service ran is older, however recent it is.
+    """
+    writers = _writers(view, service, present)
+    # Scaling to zero deletes the tasks, and then the service's last change is when they have stopped.
+    stopped_at = max(map(_wrote_until, writers), default=service.updated_at)
+    users = view.each_service_using(mount_key(Mount(source=other)))
+    other_writes = [_wrote_until(task) for user in users for task in _writers(view, user, other)]
+    return max([_last_use(view, other), *other_writes]) < max(_last_use(view, present), stopped_at)
+
+
+def _writers(view: View, service: Service, source: str) -> list[Task]:
+    tasks = filter(started, view.tasks_of_service(service.id))
+    return [task for task in tasks if any(each.source == source and each.written for each in data_of(task))]
+
+
+def _wrote_until(task: Task) -> float:
+    return math.inf if writes(task) else task.updated_at
+
+
+def _last_use(view: View, name: str) -> int:
+    """Return when a volume was last created, imported or given to a task, as far as that is recorded."""
+    replicated = view.get(ReplicatedVolume, name)
+    if replicated is not None and not replicated.removed:
+        return replicated.created_at
+    return max((last_use(node, [name]) for node in view.all(Node)), default=0)

@@ -1,0 +1,77 @@
+"""A copy of guarded data is unused only if the managers know that nothing needs it. Pure.
+
+The lack of a claim proves nothing: managers that were restored have forgotten later moves and services.
+"""
+
+from cluster.objects import Node, Service
+from cluster.states import NodeState
+from cluster.volumes.catalog import Standing
+from cluster.volumes.local_data import SET_ASIDE, creation_time, moved_from
+from manager.data.location import is_replicated, location_of
+from manager.data.marks import is_newest, mark_on
+from manager.data.newest import divergence, is_current
+from manager.store import View
+
+
+def idle_standing(view: View, name: str, node_id: str, *, given_up: bool) -> Standing:
+    """Return the standing of a node's volume or folder that no service and no container uses."""
+    node = view.get(Node, node_id)
+    if SET_ASIDE.fullmatch(name):
+        is_last = node is not None and moved_from(name) and _is_last_of_move(view, node, name)
+        return Standing.NEWEST if is_last else Standing.SET_ASIDE
+    mark = mark_on(node, name)
+    diverged = divergence(view, name, node_id)
+    if diverged and node_id in (diverged.older.node.id, diverged.newer.node.id):
+        return Standing.DIVERGED
+    if given_up:
+        return Standing.GIVEN_UP
+    if mark is None or _is_of_removed_services(view, name, node_id):
+        return Standing.UNUSED
+    was_unmounted = any(
+        claim.node_id == node_id and view.by_name(Service, claim.service_name)
+        for claim in view.claims_on(name)
+    )
+    return Standing.NEWEST if is_newest(view, name, node_id) and not was_unmounted else Standing.GIVEN_UP
+
+
+def prunable(view: View, node: Node) -> set[str]:
+    """Return those of a node's copies of guarded data that a prune may delete, unless they are mounted."""
+    claimed = {claim.source for claim in view.claims_at(node.id) if not claim.is_folder}
+    moved = filter(moved_from, (*node.description.local_volumes, *node.description.empty_volumes))
+    return {
+        *(name for name in claimed if _is_of_removed_services(view, name, node.id)),
+        *(name for name in moved if not _is_last_of_move(view, node, name)),
+    }
+
+
+def _is_of_removed_services(view: View, name: str, node_id: str) -> bool:
+    """Return whether the managers know whose data a copy is, and all these services were removed.
+
+    A claim from before a recovery does not tell that: its service may have returned after the backup.
+    """
+    claims, mark = view.claims_on(name), mark_on(view.get(Node, node_id), name)
+    if any(view.by_name(Service, claim.service_name) for claim in claims) or divergence(view, name, node_id):
+        return False
+    return any(
+        mark is None or claim.mark is None or claim.mark.identity == mark.identity
+        for claim in claims
+        if is_current(view, claim) and location_of(view, claim).node_id == node_id
+    )
+
+
+def _is_last_of_move(view: View, node: Node, name: str) -> bool:
+    """Return whether a move's old copy has content, and no node that is up has the volume that it became.
+
+    The creation time tells that volume from one of its name on which a service has started empty.
+    """
+    origin, created_at = moved_from(name), node.description.local_volumes.get(name)
+    if created_at is None or is_replicated(view, origin):
+        return False
+    is_marked = mark_on(node, name) is not None
+    for other in view.all(Node):
+        if other.status.state is NodeState.READY and creation_time(other, origin) == created_at:
+            described = other.description
+            has_lost_disk = is_marked and described.data_marks is not None and not mark_on(other, origin)
+            if origin in described.local_volumes and not has_lost_disk:
+                return False
+    return True
