@@ -5,11 +5,14 @@ from enum import StrEnum
 import msgspec
 from msgspec.structs import replace
 
-from cluster.objects import DataMove, Node, Service, Task
+from cluster.objects import DataMove, Node, ReplicatedVolume, Service, Task
 from cluster.states import NodeState, TaskState
+from cluster.volumes.replicated import volumes_of
+from manager.images.problems import unavailable
 from manager.orchestrator.jobs.job import is_job, never_ran
 from manager.orchestrator.readiness import Readiness, failure_text, readiness
 from manager.orchestrator.snapshot import update_paused
+from manager.replicated_volumes.nodes import reached
 from manager.store import View
 from manager.store.tables import stack_of
 
@@ -36,6 +39,8 @@ class Recovery(msgspec.Struct, frozen=True, kw_only=True):
     ready_tasks: int = 0
     crashes: int = 0
     is_job: bool = False
+    lacks_image: bool = False
+    """Its cluster image was lost with a node."""
 
 
 def recovery_of(view: View, service: Service, now: int) -> Recovery:
@@ -44,6 +49,9 @@ def recovery_of(view: View, service: Service, now: int) -> Recovery:
     judged = service if service.updating else replace(service, update_status=None)
     state = readiness(view, judged, now=now)
     phase, text = _phase(view, service, state)
+    lost_images = [] if phase is Phase.READY else unavailable(view, [service.id])
+    if lost_images:
+        phase, text = Phase.BLOCKED, lost_images[0].removesuffix(".")
     return Recovery(
         service=service.spec.name,
         phase=phase,
@@ -52,6 +60,7 @@ def recovery_of(view: View, service: Service, now: int) -> Recovery:
         ready_tasks=state.reached,
         crashes=state.crashes,
         is_job=is_job(service),
+        lacks_image=bool(lost_images),
     )
 
 
@@ -78,6 +87,9 @@ def _is_blocked(view: View, task: Task) -> bool:
     if task.status.state.terminal:
         return False
     if task.status.state <= TaskState.PENDING:
+        volumes = [view.get(ReplicatedVolume, name) for name in volumes_of(task)]
+        if volumes and all(each and reached(view.by_id(Node), each.node_id) for each in volumes):
+            return False  # they may be on their way to one node
         moves = (each for each in view.all(DataMove) if (task.service_name, task.slot) in each.slots)
         return bool(task.status.error) and all(each.obstacle or each.error for each in moves)
     node = view.get(Node, task.node_id)

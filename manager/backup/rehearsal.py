@@ -1,7 +1,10 @@
 """Before a restore stops anything, the leader tries it on a copy of the state. Pure."""
 
 import hashlib
+import re
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from datetime import UTC, datetime
 from functools import partial
 
 import msgspec
@@ -10,6 +13,7 @@ from cluster.api.deployments import Refusal, WantedStack
 from cluster.errors import ShoalError
 from cluster.objects import ClusterImage, Node, Secret, Service, Task
 from cluster.objects.restore import Restore, StepKind
+from cluster.seams import SECOND
 from cluster.spec import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec
 from cluster.spec.payload import payload_bytes
 from cluster.states import NodeState
@@ -19,6 +23,8 @@ from manager.admission.payloads import add_payload
 from manager.backup.holds import follow_claims
 from manager.store import Transaction, View
 from manager.store.tables import stack_of
+
+_MOVED = re.compile(r"(?P<volume>.+)-moved-(?P<time>\d{8}-\d{6})-\d{4}")
 
 
 class Definitions(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,6 +55,8 @@ class VolumeCopy(msgspec.Struct, frozen=True):
     volume: str
     hostname: str
     used_at: int
+    kept_as: str = ""
+    """A move has left the copy behind under this name."""
 
 
 class Findings(msgspec.Struct, kw_only=True):
@@ -96,10 +104,12 @@ def _add_image(tx: Transaction, image: ClusterImage) -> None:
 def after_stop(view: View, restore: Restore, now: int) -> View:
     """Return the state in which the held services have no tasks, and claim the restored volumes."""
     tx = Transaction(view)
-    for service in filter(None, (view.by_name(Service, name) for name in restore.held)):
-        for task in view.tasks_of_service(service.id):
-            if task.job_iteration is None:
-                tx.delete(Task, task.id)
+    held = restore.held
+    for task in view.all(Task):
+        # A task that is stopping will free its ports and its data, whichever service it is of.
+        is_stopping = task.desired_state.stops and not task.status.state.terminal
+        if is_stopping or (task.service_name in held and task.job_iteration is None):
+            tx.delete(Task, task.id)
     follow_claims(tx, None, restore)
     return tx.commit(view.index + 1, now)[0] if tx.touched else view
 
@@ -156,4 +166,10 @@ def copies_of(view: View, restore: Restore, now: int) -> list[VolumeCopy]:
             is_claimed = any(claim.node_id == node.id for claim in view.claims_on(name))
             used_at = now if is_claimed else node.description.used_volumes.get(name, 0)
             copies.append(VolumeCopy(name, node.display_name, used_at))
+        for kept_as in node.description.local_volumes:
+            if (moved := _MOVED.fullmatch(kept_as)) and moved["volume"] in names:
+                with suppress(ValueError):  # a user's own name, with no real date
+                    left_at = datetime.strptime(moved["time"], "%Y%m%d-%H%M%S").replace(tzinfo=UTC)
+                    used_at = (int(left_at.timestamp()) + 1) * SECOND
+                    copies.append(VolumeCopy(moved["volume"], node.display_name, used_at, kept_as))
     return copies

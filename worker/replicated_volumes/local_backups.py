@@ -12,6 +12,7 @@ from cluster.values.stack_label import STACK
 from cluster.volumes.backup import Room
 from cluster.volumes.marks import Verdict
 from cluster.volumes.task_data import is_system_path
+from worker.model.task_ids import TASK_LABEL
 from worker.replicated_volumes import archive, disk
 from worker.replicated_volumes.contents import Contents, new_set_aside
 from worker.replicated_volumes.copying.link import BROKEN, Done, Link, LinkBroken, Order
@@ -54,6 +55,9 @@ class LocalBackups:
         check_name(name)
         store = self._store
         try:
+            for id in self._local.running(name):  # a restore stops only tasks
+                if TASK_LABEL not in self._local.runtime.get(id)[0].labels:
+                    raise Conflict(f"container {id[:12]} uses it: run `docker stop {id[:12]}` there")
             place = self._place(name, order)
             if own_disk.is_on_own_disk(store, place):
                 labels = store.get(name).labels if self._local.driver(name) else order.labels

@@ -74,7 +74,7 @@ async def _admit(request: web.Request, view: View, definitions: Definitions, fin
         return view
     findings.refusals += rehearsal.with_advice(view, definitions, [*planned.obstacles, *planned.refusals])
     changing = [step for step in planned.steps if step.changed]
-    findings.rewritten = [step.name for step in changing]
+    findings.rewritten = [step.name for step in changing] + [each.name for each in planned.refusals]
     if changing and not findings.refusals:  # a refused plan is incomplete
         findings.lines = await computed(request, planned.after, partial(plan_lines, changing))
     return planned.after

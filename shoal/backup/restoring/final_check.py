@@ -11,12 +11,16 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from cluster.engine_json import Json
 from cluster.errors import ShoalError, Unavailable
+from cluster.objects.restore import Restore
 from cluster.seams import SECOND
 from manager.backup.recovery import Phase, Recovery
 from manager.deployments.judging.deadlines import MAX_CRASHES, TIMEOUT
 from manager.planning.comparison import listed
 from shoal.backup.node import Manager
+from shoal.backup.restoring import migrations
+from shoal.backup.restoring.plan import CLUSTER
 
 POLL_SECONDS = 0.25
 BLOCKED_SECONDS = 10.0
@@ -39,7 +43,7 @@ class Judge:
 
     def __init__(self, now: float, timeout: float) -> None:
         self._timeout = timeout
-        self._progressed_at = self._active_at = now
+        self._progressed_at = self._unblocked_at = now
         self._ready_tasks = 0
         self._first: dict[str, Recovery] = {}
 
@@ -59,9 +63,9 @@ class Judge:
         others = [each for each in behind if each not in waiting]
         starting = [each for each in others if each.phase is Phase.STARTING and each.crashes < MAX_CRASHES]
         if not waiting:
-            self._active_at = now
+            self._unblocked_at = now
         may_follow = bool(others) and all(each.phase is Phase.FOLLOWING for each in others)
-        may_unblock = bool(waiting) and now - self._active_at < BLOCKED_SECONDS
+        may_unblock = bool(waiting) and now - self._unblocked_at < BLOCKED_SECONDS
         if (starting or may_follow or may_unblock) and not self.is_late(now):
             return None
         return Verdict(others, waiting)
@@ -73,6 +77,40 @@ class Judge:
             return replace(recovery, phase=Phase.READY)
         earlier = first.crashes if recovery.crashes >= first.crashes else 0
         return replace(recovery, crashes=recovery.crashes - earlier)
+
+
+async def conclude(
+    proxy: Manager,
+    restore: Restore,
+    services: Collection[str],
+    next_steps: Sequence[str],
+    timeout_seconds: float,
+    report: Callable[[str], None],
+) -> Json:
+    """Wait for a restore's migrations and services, and return the API's fields for the result.
+
+    Services that wait are no failure in a recovery that has further parts: the nodes of a restored cluster,
+    a lost image to build, or the volumes of `next_steps`. Raises ShoalError.
+    """
+    migrated = migrations.Outcome([], [])
+    if not next_steps:  # else a migration may wait for one of those volumes
+        try:
+            async with asyncio.timeout(timeout_seconds or None):
+                migrated = await migrations.finish(proxy, restore.steps, report)
+        except TimeoutError:
+            migrated.errors.append("the migrations have not ended in time, and go on: see `shoal service ls`")
+    if migrated.errors:
+        return {"Errors": migrated.errors, "Warnings": migrated.warnings, "Ready": False}
+    failed, waiting = await await_services(proxy, services, timeout_seconds, report)
+    has_further_parts = restore.subject == CLUSTER or next_steps or any(each.lacks_image for each in waiting)
+    if not has_further_parts:
+        failed, waiting = [*failed, *waiting], ()
+    return {
+        "Errors": list(map(described, failed)),
+        "Waiting": [*map(described, waiting), *next_steps],
+        "Warnings": migrated.warnings,
+        "Ready": not failed and not waiting,
+    }
 
 
 async def await_services(

@@ -213,8 +213,8 @@ def still_awaited(steps: Sequence[RestoreStep], claimed: Sequence[ClaimedData]) 
 
 def volumes_to_follow(
     restore: Restore, saved: Sequence[VolumePart], present: Sequence[VolumeSource]
-) -> Iterator[str]:
-    """Yield the command for each further lost volume of the restored volumes' stacks and services."""
+) -> Iterator[tuple[VolumePart, str]]:
+    """Yield each further lost volume of the restored volumes' stacks and services, with its command."""
     written = {(step.name, step.host) for step in restore.steps}
     restored = [part for part in saved if (part.name, part.node) in written]
     stacks = {part.stack for part in restored} - {""}
@@ -230,7 +230,7 @@ def volumes_to_follow(
                 words += ["--from-node", part.node]
             elif part.kind == "local" and targets:
                 words += ["--node", targets[0]]
-            yield f"volume {part.name} is still lost: run `shoal restore volume {shlex.join(words)}`"
+            yield part, f"volume {part.name} is still lost: run `shoal restore volume {shlex.join(words)}`"
 
 
 def unused_copies(restore: Restore) -> Iterator[str]:

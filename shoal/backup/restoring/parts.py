@@ -47,6 +47,24 @@ async def restore_image(
         await write_image(swarm, record, chunks)
 
 
+def target_of(part: VolumePart, name: str, hostname: str, *, force: bool = False) -> VolumeTarget:
+    """Return the volume that a part becomes under `name`."""
+    # A copy under another name is not the stack's or project's, whose restore or removal would take it along.
+    labels = {
+        key: text for key, text in part.labels.items() if name == part.name or not key.startswith(_OWNERS)
+    }
+    return VolumeTarget(
+        name=name,
+        driver=part.driver,
+        hostname=hostname,
+        # Nor does it get the device of a local volume, on which the original lies.
+        options={} if part.driver != DRIVER and name != part.name else part.options,
+        origin=part.node,
+        labels=labels,
+        force=force,
+    )
+
+
 async def restore_volume(
     swarm: ThisNode,
     repository: Repository,
@@ -62,20 +80,7 @@ async def restore_volume(
     if local and node is None:
         raise AbsentNode(part.node)
     report(f"restoring volume {name}" + (f" on {hostname}" if local else ""))
-    # A copy under another name is not the stack's or project's, whose restore or removal would take it along.
-    labels = {
-        key: text for key, text in part.labels.items() if name == part.name or not key.startswith(_OWNERS)
-    }
-    target = VolumeTarget(
-        name=name,
-        driver=part.driver,
-        hostname=hostname,
-        # Nor does it get the device of a local volume, on which the original lies.
-        options={} if local and name != part.name else part.options,
-        origin=part.node,
-        labels=labels,
-        force=force,
-    )
+    target = target_of(part, name, hostname, force=force)
     async with contextlib.aclosing(repository.verified(part.stored)) as chunks:
         done = await write_volume(swarm, target, chunks)
     for warning in done.warnings:

@@ -12,12 +12,14 @@ from cluster.objects import Service
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource
 from cluster.volumes.replicated import DRIVER
-from manager.backup.rehearsal import Definitions, Findings, Rehearsal, settings_of
+from manager.backup.rehearsal import Definitions, Findings, Rehearsal, VolumeCopy, settings_of
 from manager.planning.comparison import listed
 from manager.store.tables import stack_of
 from shoal.backup.node import ThisNode
-from shoal.backup.restoring import nodes
+from shoal.backup.restoring import migrations, nodes
+from shoal.backup.restoring.parts import target_of
 from shoal.backup.restoring.proposal import Proposal
+from shoal.backup.restoring.room import Need, room_obstacles
 from shoal.backup.restoring.run import read_restore, ready_nodes
 from shoal.backup.restoring.source import Source
 from shoal.backup.restoring.stack import PLAN_SECONDS, is_unsupported
@@ -49,9 +51,10 @@ class Preflight:
         places: dict[tuple[str, str], str] = {}
         with self._proposal.gathering():
             places = await self._choose_nodes()
+        await self._check_room(places)
         placed = [self._with_node(step, places) for step in self._restore.steps]
         findings = await self._rehearse(replace(self._restore, steps=tuple(placed)), definitions)
-        self._check_services(findings)
+        self._check_services(findings, definitions)
         await self._describe_volumes(places, findings)
         await self._describe_services(placed, findings, definitions)
 
@@ -115,6 +118,14 @@ class Preflight:
         self._proposal.restore = replace(plan, hosts=hosts)
         return {(step.name, step.host): nodes.destination_of(step, hosts, up) for step in local}
 
+    async def _check_room(self, places: dict[tuple[str, str], str]) -> None:
+        needs = []
+        for step in await self._source.local_steps(self._restore) if places else ():
+            part = await self._source.volume(step)
+            target = target_of(part, step.target or step.name, places[step.name, step.host])
+            needs.append(Need(target, part.stored.size))
+        self._proposal.obstacles += await room_obstacles(self._swarm, needs)
+
     async def _rehearse(self, placed: Restore, definitions: Definitions | None) -> Findings:
         rehearsal = Rehearsal(restore=placed, definitions=definitions, settings=await self._saved_settings())
         try:
@@ -140,17 +151,24 @@ class Preflight:
         )
         return {each.spec.name: settings_of(state, each) for each in services}
 
-    def _check_services(self, findings: Findings) -> None:
+    def _check_services(self, findings: Findings, definitions: Definitions | None) -> None:
         for refusal in findings.refusals:
             self._refuse(Conflict(refusal))
         # The rehearsal brings no lost data back, so it can't place the services that wait for some.
         lost = {each.name for each in self._present if each.problem}
         waiting = {name for step in self._restore.steps if step.name in lost for name in step.services}
         waiting |= {each.service for each in self._claimed if each.lost}
+        advice = "Add a node that fits, or change one"
+        own = {name for step in self._restore.steps if step.kind is StepKind.STACK for name in step.services}
+        if definitions and (added := sorted(own - {each.spec.name for each in definitions.wanted.services})):
+            advice += (
+                f". Services added since the backup "
+                f"keep their room until `shoal service rm {' '.join(added)}`"
+            )
         without_node = [
-            (name, f"a task would find no node: {reason}. Add a node that fits, or change one")
+            (name, f"a task would find no node: {reason}. {advice}")
             for name, reason in findings.without_node.items()
-            if name not in waiting
+            if name not in waiting | self._proposal.contested
         ]
         for name, reason in sorted([*findings.without_image.items(), *without_node]):
             text = f"service {name} could not start, as {reason}"
@@ -161,7 +179,7 @@ class Preflight:
                 self._proposal.warnings.append(text)
 
     async def _describe_volumes(self, places: dict[tuple[str, str], str], findings: Findings) -> None:
-        filled = {(each.volume, each.hostname) for each in findings.copies}
+        filled = {(each.volume, each.hostname) for each in findings.copies if not each.kept_as}
         filled |= {(e.name, "" if e.driver == DRIVER else e.hostname) for e in self._present if not e.problem}
         local = await self._source.local_steps(self._restore)
         for step in (each for each in self._restore.steps if each.kind is StepKind.VOLUME and each.backup):
@@ -176,18 +194,20 @@ class Preflight:
             )
             saved_at = (await self._source.volume(step)).time
             targets = {there for (volume, _), there in places.items() if volume == name}
-            self._proposal.warnings += [
-                f"{copy.hostname} still has volume {name} with newer data than the backup's. That copy stays "
-                "there, but the restored volume lacks its writes"
-                for copy in findings.copies
-                if copy.volume == name and copy.hostname not in targets and copy.used_at > saved_at
-            ]
+            newer = (each for each in findings.copies if each.volume == name and each.used_at > saved_at)
+            elsewhere = (each for each in newer if each.kept_as or each.hostname not in targets)
+            self._proposal.warnings += map(_newer_copy, elsewhere)
 
     async def _describe_services(
         self, placed: Sequence[RestoreStep], findings: Findings, definitions: Definitions | None
     ) -> None:
         proposal, services = self._proposal, await self._swarm.proxy.call("GET", "/services")
         proposal.lines += findings.lines
+        backup = await self._source.manifest(self._restore.backup)
+        state = await self._source.state(backup) if definitions else None
+        proposal.lines += await migrations.plan_lines(self._swarm.proxy, self._restore, state)
+        for step in (each for each in placed if each.kind is StepKind.EMPTY):
+            proposal.lines.append(f"service {step.name} gets its dump if its excluded volumes are empty")
         if stopping := sorted(self._restore.held & {each["Spec"]["Name"] for each in services}):
             proposal.lines.append(f"these services stop until the data is back: {', '.join(stopping)}")
         kept = [each for each in services if each["Spec"]["Name"] not in findings.rewritten]
@@ -201,3 +221,12 @@ class Preflight:
 
     def _refuse(self, obstacle: ShoalError) -> None:
         self._proposal.obstacles.append(obstacle)
+
+
+def _newer_copy(copy: VolumeCopy) -> str:
+    name = copy.kept_as or copy.volume
+    return (
+        f"{copy.hostname} still has volume {name} with newer data than the backup's. That copy stays there, "
+        "but the restored volume lacks its writes. "
+        f"`shoal volume export --node {copy.hostname} {name} newer.tar` fetches it for an import"
+    )

@@ -16,6 +16,8 @@ class Proposal:
     lines: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     obstacles: list[ShoalError] = field(default_factory=list)
+    contested: set[str] = field(default_factory=set)
+    """An obstacle says already that these services would have to share their data, so they are not placed."""
     replaces_run: str = ""
     """The restore takes the place of this run, which has failed."""
 

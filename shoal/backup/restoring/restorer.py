@@ -29,12 +29,10 @@ from cluster.volumes.replicated import Locate
 from manager.backup.new_machines import on_new_machines
 from manager.backup.rehearsal import Definitions
 from manager.data.writers import stack_in
-from manager.explain.formatting import many
-from manager.store import View
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import plan as restore_plan
 from shoal.backup.restoring.dump_loader import DumpLoader
-from shoal.backup.restoring.final_check import await_services, described
+from shoal.backup.restoring.final_check import conclude
 from shoal.backup.restoring.nodes import (
     check_apart,
     check_up,
@@ -51,6 +49,7 @@ from shoal.backup.restoring.run import AbsentNode, Run, read_restore, ready_node
 from shoal.backup.restoring.second_writers import check_writers
 from shoal.backup.restoring.source import Source, with_other_backup
 from shoal.backup.restoring.stack import definitions_of, restore_stack
+from shoal.backup.restoring.whole_cluster import former_hostnames, has_survived, propose_cluster
 from shoal.backup.volumes import claimed_data, list_volumes
 from worker.volumes.store import check_name
 
@@ -124,8 +123,12 @@ class Restorer:
             other = await self._source.with_stack(backups[0], name)
             raise with_other_backup(error, other) from None
         proposal = Proposal(restore_plan.with_users(plan, await list_volumes(self._swarm)))
-        with proposal.gathering():
+        try:
             proposal.warnings += check_writers(state, name, services, asked.backup or "")
+        except Conflict as second_writer:
+            proposal.obstacles.append(second_writer)
+            saved = state.of_stack(Service, name)
+            proposal.contested = {each.spec.name for each in saved if each.spec.task_template.mounts}
         for volume, service in restore_plan.unrecorded(backups[0], state, name):
             proposal.warnings.append(
                 f"volume {volume} is not restored, so service {service} may have no data: backup "
@@ -157,7 +160,7 @@ class Restorer:
         )
         state = await self._source.state(backups[0])
         plan = restore_plan.cluster_plan(backups, state)
-        proposal = await self._propose_cluster(plan, state, asked, options)
+        proposal = await propose_cluster(self._swarm, self._source, plan, state, asked, options)
         await self._present(proposal)
         if asked.dry_run:
             return _planned(proposal)
@@ -177,38 +180,9 @@ class Restorer:
         everyone = [each.spec.name for each in state.all(Service)]
         outcome = await self._final_check(plan, everyone, asked)
         # A volume may have moved to a worker since the backup, or still be on this machine.
-        surviving = {each.name for each in await list_volumes(self._swarm) if not each.problem}
-        lost = [
-            step
-            for step in await self._source.local_steps(plan)
-            if not (step.claims and step.name in surviving)
-        ]
-        return outcome | {"Warnings": list(of_managers(lost, state.all(Node)))}
-
-    async def _propose_cluster(
-        self, plan: Restore, state: View, asked: ClusterRequest, options: RestoreRequest
-    ) -> Proposal:
-        """Check what this machine can know alone. The backup's services were admitted together before."""
-        proposal = Proposal(replace(plan, steps=()) if asked.state_only else plan)
-        proposal.lines.append(f"+ the cluster, with {many(state.count(Service), 'service')}")
-        with proposal.gathering():
-            await self._swarm.node.check_restore(options)
-        if asked.state_only:
-            return proposal
-        local = await self._source.local_steps(plan)
-        with proposal.gathering():
-            check_used(asked.nodes, _hostnames(plan, state), ())
-        with proposal.gathering():
-            check_apart(local, asked.nodes, {})
-        for step in local:
-            proposal.lines.append(f"+ volume {step.name} on {destination(step.host, asked.nodes, ())}")
-        here = {each.name for each in self._swarm.engine.volumes.all()}
-        proposal.warnings += [
-            f"this machine still has a volume {name}, which may have newer data than the backup. The "
-            "services get the backup's; with --state-only they keep the data that the machines have"
-            for name in sorted(here & {step.name for step in local})
-        ]
-        return proposal
+        intact = [each for each in await list_volumes(self._swarm) if not (each.problem or each.left_behind)]
+        lost = [step for step in await self._source.local_steps(plan) if not has_survived(step, intact)]
+        return outcome | {"Warnings": [*proposal.warnings, *of_managers(lost, state.all(Node))]}
 
     async def resume(self, asked: ResumeRequest, without: Sequence[str] = ()) -> Json:
         """Take the steps that are left, but for the parts named in `without`."""
@@ -234,7 +208,7 @@ class Restorer:
             known = {step.host for step in left if not step.done}
             if restore.subject == restore_plan.CLUSTER:  # whose nodes may join later, or have had no data
                 state = await self._source.state(await self._source.manifest(restore.backup))
-                known |= _hostnames(restore, state) - {step.host for step in left}
+                known |= former_hostnames(restore, state) - {step.host for step in left}
             else:
                 check_up(changed, up)
             check_used(changed, known, up)
@@ -294,27 +268,26 @@ class Restorer:
             services = {name for step in restore.steps for name in step.services}
             if restore.subject == restore_plan.CLUSTER:
                 services = {each["Spec"]["Name"] for each in await self._proxy.call("GET", "/services")}
-            outcome = await self._final_check(restore, services, asked)
+            outcome = await self._final_check(replace(restore, steps=run.steps), services, asked)
+            warnings += outcome["Warnings"]
         return outcome | {"Warnings": warnings, "Resume": restore.resume_command}
 
     async def _final_check(self, restore: Restore, services: Collection[str], asked: ResumeRequest) -> Json:
         """Wait for the services of a restore that has taken all its steps."""
         self.only_waits = True
-        outcome: Json = {"AbsentNodes": [], "Errors": [], "Restored": True}
+        outcome: Json = {"AbsentNodes": [], "Errors": [], "Warnings": [], "Restored": True}
         if asked.detach:
             return outcome
-        failed, waiting = await await_services(self._proxy, services, asked.timeout, self._report)
-        next_steps = []
-        if (failed or waiting) and restore.subject != restore_plan.CLUSTER:
+        next_steps: list[str] = []
+        if restore.subject != restore_plan.CLUSTER and services:
             # After the loss of a host, volumes come back one by one, and only the last lets the stack work.
             manifest, present = await self._source.manifest(restore.backup), await list_volumes(self._swarm)
-            next_steps = list(volumes_to_follow(restore, manifest.volumes, present))
-            failed, waiting = ((), [*failed, *waiting]) if next_steps else ([*failed, *waiting], ())
-        return outcome | {
-            "Errors": list(map(described, failed)),
-            "Waiting": [*map(described, waiting), *next_steps],
-            "Ready": not failed and not waiting,
-        }
+            for part, advice in volumes_to_follow(restore, manifest.volumes, present):
+                services = {*services, *part.services}
+                next_steps.append(advice)
+        return outcome | await conclude(
+            self._proxy, restore, services, next_steps, asked.timeout, self._report
+        )
 
     async def _take(self, step: RestoreStep, node: Json | None) -> str:
         if step.kind is StepKind.NODE:
@@ -391,12 +364,6 @@ def _planned(proposal: Proposal) -> Json:
     """Return the answer to a dry run."""
     warnings = list(dict.fromkeys(proposal.warnings))
     return {"AbsentNodes": [], "Errors": [], "Warnings": warnings, "Backup": proposal.restore.backup}
-
-
-def _hostnames(restore: Restore, state: View) -> set[str]:
-    """Return the hostnames of a backup's nodes, with those whose parts come from earlier backups."""
-    names = {node.description.hostname for node in state.all(Node)}
-    return names.union(step.host for step in restore.steps) - {""}
 
 
 def _new_run() -> str:

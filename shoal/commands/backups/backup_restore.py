@@ -254,7 +254,7 @@ def _conclude(left: Json, common: Json) -> None:
     if left.get("Ready"):
         print_line("The restore is complete.")
     elif left.get("Waiting"):
-        print_line("This part is restored, but services still wait for other nodes or volumes.")
+        print_line("This part is restored, but services still wait for other nodes, volumes or images.")
     else:
         eprint("the services may still be starting: `shoal service ls` shows when they run")
         print_line("The data is restored.")

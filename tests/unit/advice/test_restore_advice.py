@@ -16,10 +16,11 @@ from cluster.errors import Conflict, ShoalError
 from cluster.objects import DataClaim, Task
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import NodeState, TaskState
-from cluster.volumes.backup import NODE_DOWN, VolumeSource
+from cluster.volumes.backup import NODE_DOWN, Room, VolumeSource
+from manager.data.copies import awaited_data
 from shoal.backup.manifest import DumpPart, Manifest, Missing, VolumePart, tags
 from shoal.backup.restic import Stored
-from shoal.backup.restoring import final_check, preflight, restorer, source
+from shoal.backup.restoring import final_check, preflight, restorer, room, source
 from shoal.backup.restoring.run import RECORD
 from shoal.daemon.api.restore import _Handlers
 from tests.support.advice import advised_command
@@ -43,6 +44,7 @@ class Backups:
         self.shoal, self.host = shoal, ""
         self.manifests, self.states, self.snapshots, self.written = {}, {}, [], []
         self.present = [VolumeSource(name="shop_data", hostname="host1", services=("shop_db",))]
+        self.room = Room(free=1 << 30)
         self.failures: list[Exception] = []
 
     def take(self, id: str, *volumes: VolumePart, failed: tuple[Missing, ...] = ()) -> None:
@@ -88,13 +90,14 @@ async def backups(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         "list_volumes": AsyncMock(return_value=backups.present),
         "claimed_data": AsyncMock(return_value=()),
         "restore_volume": backups.write,
+        "room_for": AsyncMock(side_effect=lambda *_: backups.room),
         "open_own": AsyncMock(),
         "read_record": AsyncMock(return_value=None),
         "Restorer._has_data": AsyncMock(return_value=False),
         "Source.state": AsyncMock(side_effect=lambda chosen: backups.states[chosen.id]),
     }
     for name, fake in fakes.items():
-        for module in (restorer, preflight, source):
+        for module in (restorer, preflight, room, source):
             if hasattr(module, name.partition(".")[0]):
                 monkeypatch.setattr(f"{module.__name__}.{name}", fake)
     monkeypatch.setattr(final_check, "POLL_SECONDS", 0.01)
@@ -345,3 +348,36 @@ async def test_the_backup_with_a_dump_is_named(backups: Backups) -> None:
     backups.take("b2")
     refusal = await source.no_dump(Mock(), backups.manifests["b2"], "db")
     assert advised_command(str(refusal), "dump") == "shoal backup dump b1 db db.dump"
+
+
+async def test_a_node_without_room(backups: Backups) -> None:
+    backups.take("b2", DATA, replace(DATA, name="shop_new"))
+    backups.room = Room(obstacle="mount its disk")
+    assert "on host1: mount its disk" in (await backups.restore("stack shop")).err
+    backups.room = Room(free=1)
+    assert "host1 has no room for shop_data, shop_new" in (await backups.restore("stack shop")).err
+    assert not backups.written
+    backups.room = Room(free=2)
+    await backups.restore("stack shop --detach", 0)
+
+
+async def test_the_volumes_of_a_lost_node_come_back_one_by_one(shoal: Shell, backups: Backups) -> None:
+    await deployed(shoal, DB.replace("]", ", 'new:/n']"))
+    backups.take("b2", DATA, replace(DATA, name="shop_new"))
+    await set_state(shoal, "host1", NodeState.DOWN)
+    await fill(shoal, "host2", "shop_data-moved-20260101-000000-0000")
+    backups.present.append(replace(backups.present[0], name="shop_new", problem=NODE_DOWN))
+    first = await backups.restore("volume shop_data --node host2", 0)
+    assert "services still wait" in first.out
+    assert "host2 still has volume shop_data-moved-" in first.err
+    await backups.follow(first, "restore volume shop_new")
+    assert shoal.live.images() == RUNS
+
+
+async def test_a_stack_does_not_wait_for_an_excluded_volume(shoal: Shell, backups: Backups) -> None:
+    await deployed(shoal, DB.replace("]", ", 'new:/n'], x-shoal: {backup: {exclude: [/n]}}"))
+    backups.take("b2", DATA)
+    await set_state(shoal, "host1", NodeState.DOWN)
+    restorer.claimed_data.side_effect = lambda _: list(awaited_data(shoal.live.view))
+    assert "volume shop_new starts empty" in (await backups.restore("stack shop --node host2", 0)).err
+    assert shoal.live.images() == RUNS

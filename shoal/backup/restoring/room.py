@@ -1,0 +1,54 @@
+"""A restore asks each node whether it can take its local volumes. Replaced data stays, and frees no room."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from cluster.errors import Conflict
+from cluster.quotas.measures import size_text
+from cluster.volumes.backup import VolumeTarget
+from shoal.backup.node import ThisNode
+from shoal.backup.volumes import ask_nodes, room_for
+
+
+class Need(NamedTuple):
+    """A volume's archive has so many bytes."""
+
+    target: VolumeTarget
+    size: int
+
+
+async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflict]:
+    """Return why nodes can't take these volumes. Raises ShoalError."""
+    reasons, unanswered = [], set()
+    by_disk: dict[tuple[str, int], list[Need]] = defaultdict(list)
+    free: dict[tuple[str, int], int] = {}
+    for need in needs:
+        hostname = need.target.hostname
+        if (room := await room_for(swarm, need.target)) is None:
+            unanswered.add(hostname)
+        elif room.obstacle:
+            reasons.append(f"volume {need.target.name} can't be written on {hostname}: {room.obstacle}")
+        else:
+            by_disk[hostname, room.disk].append(need)
+            free[hostname, room.disk] = room.free
+    if unanswered:  # a node of 0.3.0 does not tell its room, but answers this
+        survey, _ = await ask_nodes(swarm)
+        silent = unanswered - {host.hostname for host in survey.hosts if not host.problem}
+        reasons += [
+            f"{name} does not answer: bring it back, or name a node with --node" for name in sorted(silent)
+        ]
+    shortages = (shortage(sharing, free[disk]) for disk, sharing in by_disk.items())
+    return [*(Conflict(reason) for reason in reasons), *filter(None, shortages)]
+
+
+def shortage(needs: Sequence[Need], free: int) -> Conflict | None:
+    """Return the refusal of volumes that share a disk with too few `free` bytes."""
+    if (size := sum(each.size for each in needs)) <= max(free, 0):
+        return None
+    names = ", ".join(each.target.name for each in needs)
+    return Conflict(
+        f"{needs[0].target.hostname} has no room for {names}: {size_text(size)} are needed beside the "
+        f"present data, and {size_text(max(free, 0))} are free. Make room there, or choose another "
+        "node with --node"
+    )

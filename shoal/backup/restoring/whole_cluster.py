@@ -1,0 +1,81 @@
+"""The restore of a cluster is checked on one machine, before there is a manager to ask."""
+
+import os
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from cluster.api.restore import (
+    ClusterRequest,
+    RestoreRequest,
+)
+from cluster.objects import Node, Service
+from cluster.objects.data_claim import slot_name
+from cluster.objects.restore import Restore, RestoreStep
+from cluster.volumes.backup import VolumeSource
+from manager.explain.formatting import many
+from manager.store import View
+from shoal.backup.node import ThisNode
+from shoal.backup.restoring import migrations
+from shoal.backup.restoring.nodes import (
+    check_apart,
+    check_used,
+    destination,
+)
+from shoal.backup.restoring.parts import target_of
+from shoal.backup.restoring.proposal import Proposal
+from shoal.backup.restoring.room import Need, shortage
+from shoal.backup.restoring.source import Source
+from worker.replicated_volumes.disk import spare
+
+
+async def propose_cluster(
+    swarm: ThisNode,
+    source: Source,
+    plan: Restore,
+    state: View,
+    asked: ClusterRequest,
+    options: RestoreRequest,
+) -> Proposal:
+    """Check what this machine can know alone. The backup's services were admitted together before."""
+    proposal = Proposal(replace(plan, steps=()) if asked.state_only else plan)
+    proposal.lines.append(f"+ the cluster, with {many(state.count(Service), 'service')}")
+    with proposal.gathering():
+        await swarm.node.check_restore(options)
+    if asked.state_only:
+        proposal.warnings.append(migrations.STATE_ONLY)
+        return proposal
+    local = await source.local_steps(plan)
+    with proposal.gathering():
+        check_used(asked.nodes, former_hostnames(plan, state), ())
+    with proposal.gathering():
+        check_apart(local, asked.nodes, {})
+    own_name, needs = os.uname().nodename, []
+    for step in local:
+        hostname, part = destination(step.host, asked.nodes, [own_name]), await source.volume(step)
+        when = "" if hostname == own_name else ", once that node has joined"
+        proposal.lines.append(f"+ volume {step.name} on {hostname}{when}")
+        if hostname == own_name and not part.options:  # else it has a disk of its own
+            needs.append(Need(target_of(part, step.name, hostname), part.stored.size))
+    if refusal := shortage(needs, spare(swarm.engine.volumes.root)):
+        proposal.obstacles.append(refusal)
+    here = {each.name for each in swarm.engine.volumes.all()}
+    proposal.warnings += [
+        f"this machine still has a volume {name}, which may have newer data than the backup. The "
+        "services get the backup's; with --state-only they keep the data that the machines have"
+        for name in sorted(here & {step.name for step in local})
+    ]
+    return proposal
+
+
+def has_survived(step: RestoreStep, intact: Sequence[VolumeSource]) -> bool:
+    """Return whether a volume of the backup is still on its host, or wherever its slots have claimed it."""
+    slots = {slot_name(each.service_name, each.slot) for each in step.claims}
+    copies = (each for each in intact if each.name == step.name)
+    return any(each.hostname == step.host or not slots.isdisjoint(each.slots) for each in copies)
+
+
+def former_hostnames(restore: Restore, state: View) -> set[str]:
+    """Return the hostnames of a backup's nodes, with those whose parts come from earlier backups."""
+    names = {node.description.hostname for node in state.all(Node)}
+    return names.union(step.host for step in restore.steps) - {""}
