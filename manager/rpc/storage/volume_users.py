@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, Forbidden
-from cluster.objects import ReplicatedVolume
+from cluster.objects import Node, ReplicatedVolume
 from cluster.objects.formats import REPLICATED_VOLUMES, VOLUME_IMAGES
 from cluster.volumes import calls
 from cluster.volumes.backup import CopyMarks, RestoredCopy, Survey
