@@ -234,13 +234,15 @@ async def test_guarded_data_gets_no_second_writer_without_the_guard_either(world
     assert await create(world, "second", "shop_data", {"shoal.data.shared": "/d"}) == "created"
 
 
-async def test_a_volume_with_other_data_at_the_same_path_gets_a_warning(world):
+async def test_a_rollback_to_an_earlier_volume_takes_the_flag(world):
     volumes = {"one": {}, "two": {}}
     await world.deploy("shop", db("one:/d"), volumes)
     assert "| shoal volume import shop_two --node host" in await world.deploy("shop", db("two:/d"), volumes)
     await world.deploy("shop", db("two:/d"), volumes, allow_empty_volumes=True)
-    release = await world.live.roll_back()
-    assert "stays in volume shop_two" in " ".join(release["Warnings"])
+    status, refusal = await world.live.api("POST", "/shoal/stacks/shop/rollback", {})
+    assert status == 409
+    assert "older data at /d: volume shop_one" in refusal["message"]
+    assert (await world.live.roll_back(AllowEmptyVolumes=True))["Status"] == "deployed"
 
 
 async def test_the_advice_is_about_the_data_that_is_out_of_reach(world):
