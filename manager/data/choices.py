@@ -59,7 +59,7 @@ def following_reports(view: View, claim: DataClaim) -> DataClaim:
 
 
 def follow_reports(tx: Transaction, node_id: str) -> None:
-    """Have all claims of a node follow the reports. They go together, as one may vouch for the machine."""
+    """Have all claims of a node follow the reports. They go together, as one may identify the machine."""
     for claim in [following_reports(tx, each) for each in tx.claims_at(node_id)]:
         put(tx, claim)
 

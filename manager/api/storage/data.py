@@ -20,8 +20,7 @@ from manager.api.caller import caller, writes
 from manager.api.reads import read
 from manager.data.claims import abandon
 from manager.data.location import Location, holds, is_bound, location_of, locations
-from manager.data.marks import mark_on, successor_mark
-from manager.data.newest import divergence
+from manager.data.marks import known_copies, mark_on, successor_mark
 from manager.explain.drain import forecast
 from manager.rbac.scoped import unscoped
 from manager.rbac.visible import may_see
@@ -60,9 +59,10 @@ async def abandon_data(request: web.Request) -> web.Response:
         tx = unscoped(seen)
         check_allows(tx, DATA_GUARD)
         located = _located(tx, stacks)
-        older = _older_copies(tx, located) if wanted.node and wanted.to else []
-        meant = _meant(located + older, wanted)
         target = find_node(tx, wanted.to) if wanted.to else None
+        if target is not None and wanted.node and wanted.sources:
+            located += _other_copies(tx, located, target)
+        meant = _meant(located, wanted)
         for each in meant:
             _check_target(each, target)
             mark = successor_mark(tx, each.data.source, each.node_id, request.app[ACCESS].clock.now())
@@ -83,14 +83,16 @@ def _located(view: View, stacks: tuple[str, ...]) -> list[Location]:
     return list({(each.data.source, each.node_id): each for each in located}.values())
 
 
-def _older_copies(view: View, located: list[Location]) -> list[Location]:
-    """Return the copies that have diverged from this data. No claim names them, but they can be given up."""
-    copies = []
-    for each in located:
-        if found := divergence(view, each.data.source, each.node_id):
-            node = found.older.node
-            copies.append(Location(each.data, node.id, node.display_name, node))
-    return copies
+def _other_copies(view: View, located: list[Location], target: Node) -> list[Location]:
+    """Return the unclaimed copies of the target's data. Giving one up ends a divergence."""
+    claimed = {(each.data.source, each.node_id) for each in located}
+    return [
+        Location(each.data, copy.node.id, copy.node.display_name, copy.node)
+        for each in located
+        if each.node_id == target.id and (mark := mark_on(target, each.data.source))
+        for copy in known_copies(view, each.data.source, mark.identity)
+        if (copy.source, copy.node.id) not in claimed
+    ]
 
 
 def _meant(located: list[Location], wanted: _Abandoned) -> list[Location]:

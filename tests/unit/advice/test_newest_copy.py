@@ -197,7 +197,7 @@ async def test_a_volume_that_is_only_read_holds_its_node_and_moves(shoal: Shell)
 async def test_a_restored_cluster_waits_for_no_excluded_volume(shoal: Shell) -> None:
     await deployed(shoal, DB.replace("]", ", 'new:/cache'], x-shoal: {backup.exclude: [/cache]}"))
     contents = Mock(view=shoal.live.view, cluster=shoal.live.view.cluster(), _replace=lambda view: view)
-    restored = on_new_machines(contents, Restore(), 0)
+    restored = on_new_machines(contents, Restore(subject="the cluster", backup="b1", run="r1"), 0)
     assert [claim.source for claim in restored.all(DataClaim)] == ["shop_data"]
 
 
