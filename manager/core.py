@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack
 
 from cluster.cancellation import race
 from cluster.errors import Unavailable
-from cluster.objects import Cluster
+from cluster.objects import Cluster, ReplicatedVolume
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.seams import SECOND, Clock, Random
 from cluster.telemetry.tracing import Tracer
@@ -57,6 +57,7 @@ from manager.reader import Leader, Reader
 from manager.removals.controller import Remover
 from manager.removals.expiry import Expirer
 from manager.removals.stack_controller import StackController
+from manager.replicated_volumes.checker import record_illegal_change
 from manager.replicated_volumes.controller import MirrorController, ReplicationController
 from manager.rpc.address import AddressAnnouncer
 from manager.rpc.join import Post, VoteMonitor
@@ -94,6 +95,7 @@ class Core(Reader):
         traces go; None: there are none. prometheus: the URL of the one that services are scaled by.
         acme: who gives certificates for the host names of services."""
         super().__init__(node_id, advertise, Store(clock, rng), clock)
+        self.store.checkers[ReplicatedVolume.kind] = record_illegal_change
         self.cluster_id = ""
         self.rng = rng
         self.counts = Counts()

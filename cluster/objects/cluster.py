@@ -103,3 +103,4 @@ class Cluster(StoreObject, frozen=True, metaclass=Adaptable):
     channels: tuple[Channel, ...] = ()
     format: int = 0  # see formats.py; 0: founded by a release that stored none, and not finalized since
     host_names: dict[str, str] = {}  # of replicas that keep an unusual one (manager.data.host_names)
+    illegal_volume_changes: dict[str, str] = {}  # by volume name (manager.replicated_volumes.checker)

@@ -24,6 +24,7 @@ DETECTORS = (
     failures.DETECTOR,
     nodes.DETECTOR,
     volumes.DETECTOR,
+    volumes.ILLEGAL_CHANGES,
     local_data.DETECTOR,
     data_moves.DETECTOR,
     backups.DETECTOR,

@@ -113,4 +113,19 @@ def _after_failover(snapshot: Snapshot, volume: ReplicatedVolume, key: str) -> s
     return ""
 
 
+def _detect_illegal_changes(snapshot: Snapshot) -> Iterator[Problem]:
+    cluster = snapshot.view.cluster()
+    sees_all_stacks = snapshot.seen is snapshot.view
+    if cluster is None or not sees_all_stacks:
+        return
+    for name, finding in cluster.illegal_volume_changes.items():
+        advice = (
+            "This is a bug in Shoal: please report this message. Check that the application has its newest "
+            f"data, then run `shoal volume acknowledge {name}`."
+        )
+        key = kinds.volume_key(name, kinds.ILLEGAL_CHANGE)
+        yield Problem(key, sentence(finding), advice, kind=kinds.ILLEGAL_CHANGE, subject=name)
+
+
+ILLEGAL_CHANGES = Detector((kinds.ILLEGAL_CHANGE,), _detect_illegal_changes)
 DETECTOR = Detector(kinds.WORST_FIRST, _detect, _outcome, _hides)

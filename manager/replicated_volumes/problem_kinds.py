@@ -101,6 +101,16 @@ NAME_TAKEN = _kind(
     cure="Save what you need of it, then run `docker volume rm NAME` there.",
     ended="No local volume has the name of the replicated volume {subject} now.",
 )
+ILLEGAL_CHANGE = Kind(
+    "volume-illegal-change",
+    "volume",
+    Area.DATA,
+    Level.CRITICAL,
+    meaning="The managers changed a replicated volume's state in a way that no transition allows.",
+    cure="Check the data, report the message as a bug in Shoal, and run `shoal volume acknowledge NAME`.",
+    ended="The illegal change of volume {subject} was acknowledged.",
+    hold=0,
+)
 WORST_FIRST = (
     *(UNAVAILABLE, NEWER_DATA, FAILOVER, OWNER, VERIFICATION, SECONDARY, ONE_COPY, RESYNC, NEARLY_FULL),
     *(COPY_FAILING, COPY_MISSING, COPY_OLD, SET_ASIDE, NAME_TAKEN),

@@ -1,7 +1,7 @@
 """A replicated volume is in one phase, and each node has one role in it. Both are derived from its record.
 
 `TRANSITIONS` lists every way in which they change. docs/reference/volume-states.md is generated from it, and
-the simulator holds each write against it. Pure.
+checker.py checks each write against it. Pure.
 """
 
 from enum import Flag, auto

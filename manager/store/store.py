@@ -74,6 +74,8 @@ class Store:
         self.turns = Turns()
         """Long computations on this store's loop take turns here."""
         self.bursts = Bursts(self._release)
+        self.checkers: dict[str, Callable[[Transaction, str], None]] = {}
+        """A kind's checker gets the id of each object that is about to be committed, and may add writes."""
 
     def bind(self, proposer: Proposer) -> None:
         """Set the proposer to which writes go."""
@@ -182,6 +184,10 @@ class Store:
             )
         if self._proposer is None:
             raise Unavailable("this manager has not joined its peers yet; try again")
+        for change in changes:
+            if change.kind in self.checkers:
+                self.checkers[change.kind](transaction, change.id)
+                changes = transaction.changes()
         entry = Entry(SCHEMA, self._clock.now(), new_id(self._random), changes, {}, not transaction.by_user)
         self._proposed[entry.request] = transaction
         try:

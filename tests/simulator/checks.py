@@ -7,6 +7,7 @@ from cluster.extensions.http import ACME
 from cluster.objects import Node, ReplicatedVolume, Service, StoreObject, Task
 from cluster.states import TaskState
 from manager.allocator.claims import ADDRESS, Claim, claims
+from manager.replicated_volumes.checker import illegal
 from manager.store import Store, View, WatchLagged
 from manager.store.entry import decode
 from manager.store.tables import KINDS
@@ -23,7 +24,6 @@ from tests.simulator.moves import MovePromises
 from tests.simulator.periodic import SchedulePromises
 from tests.simulator.start_order import StartOrder
 from tests.simulator.sync_volumes import SyncPromises
-from tests.support.volume_states import illegal
 
 if TYPE_CHECKING:
     from cluster.protocol.messages import Assignments

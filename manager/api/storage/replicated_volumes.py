@@ -25,6 +25,7 @@ from manager.audit.volumes import failover_text, missing
 from manager.backup.schedule import last_backed_up
 from manager.deployments.own_volumes import Ownership
 from manager.replicated_volumes.backend import backend_of
+from manager.replicated_volumes.checker import acknowledge_illegal_change
 from manager.replicated_volumes.drbd.status import capacity, percent, state
 from manager.replicated_volumes.nodes import owner_host
 from manager.replicated_volumes.problem_kinds import short_name
@@ -90,16 +91,20 @@ async def fail_over(request: web.Request) -> web.Response:
 
 @documented(returns=Json)
 async def acknowledge(request: web.Request) -> web.Response:
-    """Acknowledge a volume's failovers.
+    """Acknowledge a volume's failovers, and an illegal change of its state.
 
-    The response lists them in `Failovers`.
+    The response has them in `Failovers` and, if there was one, `IllegalChange`.
     """
     who, name, clock = caller(request), request.match_info["name"], request.app[ACCESS].clock
     who.require(UserRole.OPERATOR)
     await confirm(request)  # with nothing to acknowledge there is no write that would confirm the state
 
-    def write(tx: Transaction) -> list[Failover]:
-        volume = _existing(tx.get(ReplicatedVolume, name), name)
+    def write(tx: Transaction) -> Json:
+        finding, stored = acknowledge_illegal_change(tx, name), tx.get(ReplicatedVolume, name)
+        result: Json = {"IllegalChange": finding} if finding else {}
+        if finding and (stored is None or stored.removed):
+            return result | {"Failovers": []}
+        volume = _existing(stored, name)
         marked = {
             each.generation: replace(each, acknowledged_at=clock.now(), acknowledged_by=who.name)
             for each in volume.failovers
@@ -109,9 +114,9 @@ async def acknowledge(request: web.Request) -> web.Response:
             failovers = tuple(marked.get(each.generation, each) for each in volume.failovers)
             # Events and the audit log are told from this write, so it keeps all that it marks.
             tx.update(replace(volume, failovers=failovers[-max(MAX_ACKNOWLEDGED, len(marked)) :]))
-        return list(marked.values())
+        return result | {"Failovers": [_failover_json(each) for each in marked.values()]}
 
-    return answer({"Failovers": list(map(_failover_json, await writes(request).update_retrying(write)))})
+    return answer(await writes(request).update_retrying(write))
 
 
 def _existing(volume: ReplicatedVolume | None, name: str) -> ReplicatedVolume:

@@ -285,10 +285,12 @@ def acknowledge(session: Session, names: tuple[str, ...]) -> None:
     """Accept what failovers have lost: they are no longer problems. Set-aside data stays."""
 
     def one(name: str) -> None:
-        failovers = session.engine.post(_path(name, "acknowledge"))["Failovers"]
-        for each in failovers:
+        answer = session.engine.post(_path(name, "acknowledge"))
+        for each in answer["Failovers"]:
             eprint(f"acknowledged: volume {name} {each['Message']}")
-        if not failovers:
+        if finding := answer.get("IllegalChange"):
+            eprint(f"acknowledged: {finding}")
+        elif not answer["Failovers"]:
             eprint(f"volume {name} has no failover to acknowledge")
 
     remove_each(names, one)

@@ -10,7 +10,9 @@ from cluster.objects.replicated_volume import Mirror
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
+from manager.core import Core
 from manager.health import ClusterHealth, Quorum
+from tests.fakes.clock import ManualClock
 from tests.unit.api.manager import Api, knowing
 from tests.unit.api.replicated import FAILOVER, SPAN, change, host, mount, with_mounts
 
@@ -90,6 +92,25 @@ async def test_a_failover_by_hand_is_told_and_recorded(api: Api) -> None:
     assert (await api.ok("GET", PATH))["Node"] == "host3"
     record = (await api.ok("GET", "/shoal/audit"))[-1]
     assert (record["User"], record["Differences"]) == ("olga", [done["Message"]])
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_an_illegal_change_is_a_problem_until_it_is_acknowledged(api: Api, is_deleted: bool) -> None:
+    await shop(api)
+    store = api.manager.store
+    store.checkers = Core("m1", "127.0.0.1:2377", ManualClock(), api.manager.rng).store.checkers
+    await change(api, "shop_db", size=7)
+    assert "illegal" not in str(await api.ok("GET", "/shoal/overview"))
+
+    if is_deleted:
+        await store.update(lambda tx: tx.delete(ReplicatedVolume, "shop_db"))
+    else:
+        await change(api, "shop_db", node_id="another")
+    assert "shoal volume acknowledge shop_db" in str(await api.ok("GET", "/shoal/overview"))
+    assert "illegal" not in str(await api.ok("GET", "/shoal/overview", **BOB))
+
+    assert "illegal transition" in (await api.ok("POST", f"{PATH}/acknowledge", **OLGA))["IllegalChange"]
+    assert "shoal volume acknowledge" not in str(await api.ok("GET", "/shoal/overview"))
 
 
 async def test_ten_acknowledged_failovers_are_kept(api: Api) -> None:

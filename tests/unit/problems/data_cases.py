@@ -15,6 +15,7 @@ from cluster.spec import DriverConfig, Mount, ReplicatedMode, ServiceMode, Volum
 from cluster.states import TaskReason, TaskState
 from cluster.volumes.replicated import DRIVER
 from manager.backup.schedule import after_restore, ended
+from manager.replicated_volumes.checker import acknowledge_illegal_change, record_illegal_change
 from tests.unit.cluster_images.scene import OLD, PORT
 from tests.unit.problems.scene import DAY, HOUR, MINUTE, Cases, spec_of
 
@@ -84,6 +85,15 @@ async def _(scene):
     await add_volume(scene, every=MINUTE)
     yield
     await change_volume(scene, copies=(VolumeCopy(node_id="n2", at=scene.now),))
+
+
+@case("volume-illegal-change", "was acknowledged")
+async def _(scene):
+    await add_volume(scene)
+    scene.manager.store.checkers[ReplicatedVolume.kind] = record_illegal_change
+    await change_volume(scene, node_id="n3")
+    yield
+    await scene.manager.store.update(lambda tx: acknowledge_illegal_change(tx, "db"))
 
 
 @case("volume-name-taken", "No local volume")

@@ -10,11 +10,11 @@ from cluster.volumes import calls
 from cluster.volumes.replicated import Replace
 from manager.audit.volumes import failover_text
 from manager.replicated_volumes import operations
+from manager.replicated_volumes.checker import illegal
 from manager.replicated_volumes.failover import failed_over, taken_over
 from manager.replicated_volumes.states import Phase, ReplicaRole, contradiction, phase, role
 from manager.rpc.storage.replicated_volumes import HANDLERS
 from manager.store import View
-from tests.support.volume_states import illegal
 from tests.unit.api.replicated import FAILOVER
 from tests.unit.replicated_volumes.leader import MINUTE, Leader
 from tests.unit.replicated_volumes.volumes import node

@@ -17,6 +17,7 @@ from cluster.objects import Cluster, Node, ReplicatedVolume, Service, Task, Task
 from cluster.objects.formats import Format
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskState
+from manager.replicated_volumes.checker import illegal
 from manager.replicated_volumes.controller import MirrorController, ReplicationController
 from manager.store import Store
 from tests.fakes.drbd.kernel import Wire
@@ -25,7 +26,6 @@ from tests.fakes.drbd.seam import stand_ins
 from tests.simulator.clock import NodeClock
 from tests.simulator.loop import PROCESS, START, Process, VirtualLoop, close_tasks
 from tests.simulator.network import NOBODY
-from tests.support.volume_states import illegal
 from tests.unit.replicated_volumes import volumes
 from tests.unit.sync_volumes import managers
 from tests.unit.sync_volumes.hosts import NAME, Host

@@ -1,9 +1,14 @@
-"""Holds a write of a replicated volume against the table of transitions."""
+"""Checks each write of a replicated volume against the table of transitions.
 
+An illegal write is recorded and still committed: a refusal could block the failover that ends an outage.
+"""
+
+import logging
 from collections.abc import Iterator
-from typing import Any
 
-from cluster.objects import ReplicatedVolume
+from msgspec.structs import replace
+
+from cluster.objects import Node, ReplicatedVolume
 from manager.audit.volumes import new_failovers
 from manager.replicated_volumes.nodes import Nodes
 from manager.replicated_volumes.states import (
@@ -16,14 +21,42 @@ from manager.replicated_volumes.states import (
     phase,
     role,
 )
+from manager.store import Transaction
+
+log = logging.getLogger("shoal.orchestrator.volumes")
 
 MAY_TAKE_OVER = ReplicaRole.IN_SYNC | ReplicaRole.RELEASED
 """A node gets one of these roles, or that of the owner, only by a transition."""
 
 
-def illegal(nodes: Nodes, old: Any, new: Any) -> str:
+def record_illegal_change(tx: Transaction, name: str) -> None:
+    """Record it in the same transaction if its write of this volume is illegal."""
+    old, new = tx.base.get(ReplicatedVolume, name), tx.get(ReplicatedVolume, name)
+    if not (finding := illegal(tx.base.by_id(Node), old, new)):
+        return
+    log.error("illegal change of a volume", extra={"reason": finding})
+    cluster = tx.cluster()
+    # The first finding is kept, since later ones may only be its consequences.
+    if cluster is not None and name not in cluster.illegal_volume_changes:
+        tx.update(replace(cluster, illegal_volume_changes={**cluster.illegal_volume_changes, name: finding}))
+
+
+def acknowledge_illegal_change(tx: Transaction, name: str) -> str:
+    """Remove a volume's recorded finding, and return it; "" if there is none."""
+    cluster = tx.cluster()
+    if cluster is None or name not in cluster.illegal_volume_changes:
+        return ""
+    findings = dict(cluster.illegal_volume_changes)
+    finding = findings.pop(name)
+    tx.update(replace(cluster, illegal_volume_changes=findings))
+    return finding
+
+
+def illegal(nodes: Nodes, old: ReplicatedVolume | None, new: ReplicatedVolume | None) -> str:
     """Say what is illegal about a write; "" if nothing is. None stands for no record."""
-    name = (new or old).id
+    if (volume := new or old) is None:
+        return ""
+    name = volume.id
     if new is not None and (why := contradiction(new)):
         return f"volume {name} is in an illegal state: {why}"
     if old is not None and new is not None:
