@@ -5,5 +5,5 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/* /var/lib/postgresql/17 \
  && install -d -o postgres -g postgres /data
 ENV PATH=/usr/lib/postgresql/17/bin:$PATH PATRONICTL_CONFIG_FILE=/patroni.yml
-COPY patroni.yml start-patroni.sh create-app.sh start-etcd.py /
+COPY patroni.yml start-patroni.sh check-health.sh create-app.sh start-etcd.py /
 USER postgres

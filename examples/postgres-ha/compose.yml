@@ -24,9 +24,10 @@ services:
     stop_grace_period: 1m
     depends_on:
       etcd: {condition: service_healthy}
-    healthcheck: # the primary, or a standby that has caught up
-      test: [CMD, curl, --fail, --silent, "http://127.0.0.1:8008/read-only?lag=16MB"]
+    healthcheck:
+      test: [CMD, sh, /check-health.sh]
       interval: 5s
+      retries: 6 # longer than a failover, during which no standby streams
       start_period: 1h
       start_interval: 1s
     x-shoal:

@@ -13,6 +13,8 @@ NAME = socket.gethostname()
 PEERS = {name: f"http://{name}:2380" for name in ("etcd-1", "etcd-2", "etcd-3")}
 OTHERS = [name for name in PEERS if name != NAME]
 DATA = Path("/data/etcd")
+WITNESS = DATA / "witness"
+"""Each start renews this empty file. Copying it keeps its modification time, but not its change time."""
 
 
 def member_ids() -> dict[str, int]:
@@ -30,6 +32,8 @@ def member_ids() -> dict[str, int]:
 def join() -> str:
     """Take the place of the member that had this name, if there is a cluster. Return the cluster's state."""
     if not (ids := member_ids()):
+        if any(DATA.parent.glob("etcd-before-*")):
+            raise ConnectionError("they have not started the cluster yet")
         return "new"
     member = ["etcdctl", "--endpoints", ",".join(f"{name}:2379" for name in OTHERS), "member"]
     if PEERS[NAME] in ids:
@@ -38,6 +42,16 @@ def join() -> str:
     return "existing"
 
 
+def was_copied() -> bool:
+    """Return whether the data was restored or moved since this member last started."""
+    return WITNESS.exists() and WITNESS.stat().st_ctime > WITNESS.stat().st_mtime + 1
+
+
+# A backup copies the members at different moments. The two older copies could elect a leader that lacks what
+# the newest has committed. So one member joins anew: the other two need each other's vote, and the newer
+# of them wins.
+if NAME == "etcd-3" and was_copied():
+    DATA.rename(f"{DATA}-before-{time.time():.0f}")
 state = "existing" if (DATA / "member/wal").exists() else ""
 while not state:
     try:
@@ -46,6 +60,8 @@ while not state:
         print(f"waiting for {' and '.join(OTHERS)}: {error}", flush=True)
         time.sleep(1)  # the other members may start later
 
+DATA.mkdir(mode=0o700, exist_ok=True)
+WITNESS.touch()
 options = {
     "name": NAME,
     "data-dir": DATA,

@@ -44,6 +44,7 @@ PATRONI = Image(
     ImageConfig(user="postgres", env=(*PYTHON.config.env, "PATRONICTL_CONFIG_FILE=/patroni.yml")),
     (*PYTHON.packages, *PYTHON.modules, "patroni", *(f"python3-{name}" for name in _PATRONI_NEEDS)),
     tuple(
-        POSTGRES_HA / each for each in ("patroni.yml", "start-patroni.sh", "create-app.sh", "start-etcd.py")
+        POSTGRES_HA / each
+        for each in ("patroni.yml", "start-patroni.sh", "check-health.sh", "create-app.sh", "start-etcd.py")
     ),
 )

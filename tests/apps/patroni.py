@@ -25,6 +25,12 @@ from tests.support.cluster import Cluster, Json, eventually
 DB, ETCD, PORT = "pg_db", "pg_etcd", 5432
 PATIENCE_SECONDS = 400.0
 _PAUSE_SECONDS, _RETRY_SECONDS = 0.1, 0.3
+STARTS_LATE = "/data/starts-late"
+"""A replica with this file starts next when the primary serves, as it would on a slower host."""
+_COMMAND = (
+    f"if rm {STARTS_LATE} 2>/dev/null; then until curl -fs http://db:8008/primary; do sleep 1; done; fi; "
+    "exec sh /start-patroni.sh"
+)
 
 
 class Database:
@@ -34,13 +40,16 @@ class Database:
         self.cluster, self.ledger = cluster, Ledger()
         self.manager = "host1"
         """The host that is asked."""
+        self.undone = range(0)
+        """A restore may have undone the writes that were acknowledged at these times."""
         self.folder = cluster.playground.layout.directory.with_name("postgres-ha")
         shutil.copytree(POSTGRES_HA, self.folder)
         self.type(block("docs/how-to/databases.md", "openssl rand").text)
         (self.folder / "app_password.txt").write_text(f"{PASSWORD}\n")
         loaded = f"build: !reset null, image: {PATRONI.name}, environment: [VERSION]"
         (self.folder / "compose.override.yml").write_text(
-            f"services:\n  db: {{{loaded}, ports: ['{PORT}:{PORT}']}}\n  etcd: {{{loaded}}}\n"
+            f"services:\n  db: {{{loaded}, ports: ['{PORT}:{PORT}'], command: [sh, -c, '{_COMMAND}']}}\n"
+            f"  etcd: {{{loaded}}}\n"
         )
 
     def type(self, commands: str, **variables: str) -> str:
@@ -148,9 +157,23 @@ class Database:
         times = sorted([since, *(each.answered for each in self.ledger.entries(DB) if each.answered > since)])
         return max(later - earlier for earlier, later in pairwise(times)) / SECOND
 
+    def make_primary(self, replica: str) -> None:
+        """Switch over until a replica is the primary. Only the synchronous standby can take over."""
+        while (primary := self.await_whole()) != replica:
+            synchronous = "SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'"
+            if (standby := self.run(primary, "psql", "-Atc", synchronous).strip()) == replica:
+                self.run(primary, "patronictl", "switchover", "--force")
+                eventually("it is the primary", lambda: self.await_whole() == replica, PATIENCE_SECONDS)
+            else:
+                self.run(primary, "patronictl", "restart", "--force", "postgres", standby)
+
+    def promised(self) -> list[Entry]:
+        """Return the acknowledged writes that the database must have."""
+        return [each for each in self.ledger.entries(DB) if each.answered not in self.undone]
+
     def verify(self, replica: str) -> None:
         """`db` takes writes, has every one that was acknowledged, and never was two servers at once."""
         self.await_writes()
-        entries = self.ledger.entries(DB)  # first: more are added while the table is read
+        entries = self.promised()  # first: more are added while the table is read
         assert not missing(entries, set(map(int, self.sql(replica, "SELECT number FROM orders", "db"))))
         assert not overlaps(entries)

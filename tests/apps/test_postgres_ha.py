@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.apps.images import PATRONI
-from tests.apps.patroni import DB, ETCD, PATIENCE_SECONDS, Database
+from tests.apps.patroni import DB, ETCD, PATIENCE_SECONDS, STARTS_LATE, Database
 from tests.manual.blocks import block
 from tests.support.cluster import eventually, playground
 
@@ -79,6 +79,51 @@ def test_all_hosts_lose_their_power(database: Database) -> None:
     database.verify(database.await_whole())
 
 
+def test_a_standby_that_does_not_stream_is_unhealthy(database: Database) -> None:
+    primary = database.await_whole()
+    standby = min(set(database.replicas()) - {primary})
+    database.run(standby, "sh", "/check-health.sh")
+    host, container = database.host(standby), database.replicas()[standby]["Status"]["ContainerStatus"]
+    disconnect = (
+        f"SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = '{standby}'"
+    )
+    database.run(primary, "psql", "-c", "ALTER ROLE replicator NOLOGIN", "-c", disconnect)
+
+    def health() -> str:
+        status = ("inspect", "--format", "{{.State.Health.Status}}", container["ContainerID"])
+        return database.cluster.docker(*status, host=host).strip()
+
+    eventually("it is unhealthy", lambda: health() == "unhealthy", PATIENCE_SECONDS, 2.0)
+    database.run(primary, "psql", "-c", "ALTER ROLE replicator LOGIN")
+    database.type(
+        block("docs/how-to/databases.md", "shoal exec pg_db patronictl reinit").text.replace("db-2", standby)
+    )
+    eventually("it is healthy", lambda: health() == "healthy", PATIENCE_SECONDS, 2.0)
+    database.verify(database.await_whole())
+
+
+def test_the_stack_is_restored(database: Database) -> None:
+    """db-1 is the primary, and is copied first, so that the restored standbys are ahead of it.
+
+    Patroni misses that in a standby which starts after the primary.
+    """
+    database.make_primary("db-1")
+    for standby in ("db-2", "db-3"):
+        database.run(standby, "touch", STARTS_LATE)
+    database.type('openssl rand -hex 16 > pass; shoal backup setup "$PWD-backups" --passphrase-file pass')
+    database.await_writes()
+    backed_up = time.time_ns()
+    database.type("shoal backup now")
+    database.sql("db-1", "CREATE TABLE later ()", "db")
+
+    print(database.type(block("docs/how-to/databases.md", "shoal restore stack pg").text))
+    database.undone = range(backed_up, time.time_ns())
+    streams = "SELECT count(*) FROM pg_stat_replication"
+    assert database.sql("db-1", streams, "db") == ["2"], "the restore ends when both standbys stream"
+    assert database.sql("db-1", "SELECT to_regclass('later') IS NULL", "db") == ["t"]
+    database.verify(database.await_whole())
+
+
 def test_the_primary_s_host_is_lost_for_good(database: Database) -> None:
     primary = database.await_whole()
     host, survivor = database.host(primary), min(set(database.replicas()) - {primary})
@@ -95,7 +140,7 @@ def test_the_primary_s_host_is_lost_for_good(database: Database) -> None:
         PATIENCE_SECONDS,
         1.0,
     )
-    acknowledged = {entry.number for entry in database.ledger.entries(DB)}
+    acknowledged = {entry.number for entry in database.promised()}
     eventually(
         "the rebuilt replica has every row",
         lambda: acknowledged <= set(map(int, database.sql(primary, "SELECT number FROM orders"))),
