@@ -115,16 +115,30 @@ def _after_failover(snapshot: Snapshot, volume: ReplicatedVolume, key: str) -> s
 
 def _detect_illegal_changes(snapshot: Snapshot) -> Iterator[Problem]:
     cluster = snapshot.view.cluster()
-    sees_all_stacks = snapshot.seen is snapshot.view
-    if cluster is None or not sees_all_stacks:
+    if cluster is None or not cluster.illegal_volume_changes:
         return
+    stacks = {
+        volume.id: stack_of(service)
+        for service in snapshot.seen.all(Service)
+        for volume in volumes_of_services(snapshot.view, [service])
+    }
+    sees_all_stacks = snapshot.seen is snapshot.view
     for name, finding in cluster.illegal_volume_changes.items():
+        if not sees_all_stacks and name not in stacks:
+            continue
         advice = (
             "This is a bug in Shoal: please report this message. Check that the application has its newest "
-            f"data, then run `shoal volume acknowledge {name}`."
+            f"data, then run `shoal volume acknowledge {name}` as an admin."
         )
         key = kinds.volume_key(name, kinds.ILLEGAL_CHANGE)
-        yield Problem(key, sentence(finding), advice, kind=kinds.ILLEGAL_CHANGE, subject=name)
+        yield Problem(
+            key,
+            sentence(finding),
+            advice,
+            kind=kinds.ILLEGAL_CHANGE,
+            subject=name,
+            stack=stacks.get(name, ""),
+        )
 
 
 ILLEGAL_CHANGES = Detector((kinds.ILLEGAL_CHANGE,), _detect_illegal_changes)

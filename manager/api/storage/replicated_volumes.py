@@ -91,16 +91,17 @@ async def fail_over(request: web.Request) -> web.Response:
 
 @documented(returns=Json)
 async def acknowledge(request: web.Request) -> web.Response:
-    """Acknowledge a volume's failovers, and an illegal change of its state.
+    """Acknowledge a volume's failovers.
 
-    The response has them in `Failovers` and, if there was one, `IllegalChange`.
+    The response lists them in `Failovers`. An admin also acknowledges an `IllegalChange` of its state.
     """
     who, name, clock = caller(request), request.match_info["name"], request.app[ACCESS].clock
     who.require(UserRole.OPERATOR)
     await confirm(request)  # with nothing to acknowledge there is no write that would confirm the state
 
     def write(tx: Transaction) -> Json:
-        finding, stored = acknowledge_illegal_change(tx, name), tx.get(ReplicatedVolume, name)
+        stored = tx.get(ReplicatedVolume, name)
+        finding = acknowledge_illegal_change(tx, name) if who.role is UserRole.ADMIN else ""
         result: Json = {"IllegalChange": finding} if finding else {}
         if finding and (stored is None or stored.removed):
             return result | {"Failovers": []}
