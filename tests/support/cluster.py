@@ -377,6 +377,9 @@ def playground(**settings: Any) -> Iterator[Cluster]:
     try:
         place.up(settings_with(**settings))
         yield cluster
+        for log in parent.glob("p/host*/shoald.log"):
+            lines = log.read_text(errors="replace").splitlines()
+            assert not [line for line in lines if "illegal change of a volume" in line]
     finally:
         cluster.close()
         place.down()
