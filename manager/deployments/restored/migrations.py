@@ -103,6 +103,9 @@ def why_left(view: View, job: Service) -> str:
     """Return why a restore does not run a job again, or "" if it does."""
     if not any(_awaiting(view, job)):
         return "no service waits for it"
+    servers = [each for each in view.of_stack(Service, stack_of(job)) if not is_job(each)]
+    if servers and all(each.stopped for each in servers):  # a stop passes over the jobs that are done
+        return "its stack is stopped"
     for needed in _with_dependencies(view, job, only_required=True):
         subject = "it" if needed is job else f"its dependency {needed.spec.name}"
         if needed.stopped or (is_replicated(needed) and not replicas(needed)):

@@ -96,12 +96,14 @@ async def test_only_data_that_lacks_a_run_gets_it(live: Live) -> None:
         assert len(await migrations.plan_lines(Proxy(live), plan)) == count, plan
 
 
-@pytest.mark.parametrize("reason", ["was taken back", "is stopped"])
+@pytest.mark.parametrize("reason", ["was taken back", "db is stopped", "stack is stopped"])
 async def test_a_migration_that_must_not_run_is_left_to_the_next_deployment(live: Live, reason: str) -> None:
     await live.deploy(*shop("v1"))
     plan = backed_up(live)
     await live.deploy(*shop("v2"))
-    if reason == "is stopped":
+    if reason == "stack is stopped":
+        await live.store.update(lambda tx: tx.update(replace(live.service("web"), stopped=True)))
+    if reason.endswith("is stopped"):
         await live.store.update(lambda tx: tx.update(replace(live.service("db"), stopped=True)))
     else:
         await live.roll_back()
