@@ -1,0 +1,211 @@
+"""Turn a backup of one stack into the ordinary steps of a restore of another. Pure.
+
+The steps name only the target's volumes, nodes and services, so nothing that takes them can reach the source.
+`RestoreStep.source` says which part of the backup a step reads.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cluster.extensions.backup import LOAD, excludes
+from cluster.extensions.depends_on import depends_on
+from cluster.objects import Node
+from cluster.objects.restore import NO_FILES, Restore, RestoreStep, StepKind
+from cluster.rbac import STACK
+from cluster.states import Availability, NodeState
+from cluster.volumes.replicated import DRIVER
+from cluster.volumes.task_data import DataKind
+from manager.constraint.enforcer import unfit
+from manager.data.host_names import names_of
+from manager.orchestrator.replicated import replicas
+from shoal.backup.manifest import DumpPart, Manifest, VolumePart
+from shoal.backup.restic import Stored
+from shoal.backup.restoring.dump_plan import dumps_of
+from shoal.backup.restoring.into.logins import RABBITMQ, Login, login_of
+from shoal.backup.restoring.into.sides import Side, Use, container_of
+from shoal.backup.restoring.plan import volumes_of
+
+
+class Copy(NamedTuple):
+    """The `target` volume gets a `part` of this `backup`, which the `source` replica has used."""
+
+    source: Use
+    target: Use
+    backup: str
+    part: VolumePart | DumpPart
+
+
+class DataMapping:
+    """A mapping pairs the target's volumes with the source's. `backups` is as for a restore's plan."""
+
+    def __init__(self, backups: Sequence[Manifest], source: Side, target: Side) -> None:
+        self.backup, self.source, self.target = backups[0], source, target
+        self._volumes, self._dumps = list(volumes_of(backups)), list(dumps_of(backups))
+        self.pairs = [(origin, use) for use in target.uses if (origin := self._counterpart(use))]
+        self.copies = [copy for origin, use in self.pairs if (copy := self._copy(origin, use))]
+        self.logins = self._logins()
+
+    @property
+    def in_one_cluster(self) -> bool:
+        """Return whether the backup is of the target's cluster."""
+        cluster = self.target.view.cluster()
+        return cluster is not None and cluster.id == self.backup.cluster_id
+
+    def plan(self) -> Restore:
+        """Return the restore. It has no step for definitions, as the target keeps its own."""
+        volumes = self._volume_steps()
+        local = (each.target for each in self.copies if each.target.data.is_local)
+        return Restore(
+            subject=f"stack {self.target.stack}",
+            source=self.source.stack,
+            backup=self.backup.id,
+            steps=(*volumes, *self._database_steps()),
+            homes={use.replica: self._host(use) for use in local},
+        )
+
+    def notes(self) -> list[str]:
+        """Return a sentence for all data that only one of the stacks will have."""
+        filled = {each.target.name for each in self.copies}
+        copied = {each.source.name for each in self.copies}
+        kept = [
+            f"{use.data} keeps its present data: backup {self.backup.id} has nothing of {self.source.stack} "
+            "that can take its place"
+            for use in self.target.uses
+            if use.name not in filled and use.data.written
+        ]
+        unused = [
+            f"volume {each.part.name} is not copied: no replica of {self.target.stack} has a volume for it"
+            for each in self._volumes
+            if each.part.stack == self.source.stack and each.part.name not in copied
+        ]
+        return list(dict.fromkeys([*kept, *unused]))
+
+    def host_name(self, copy: Copy) -> str:
+        """Return the host name under which RabbitMQ has filed the copied data; "" for other programs.
+
+        Those keep their own, since a host name is also a name in the networks' DNS.
+        """
+        if not RABBITMQ.runs_on(copy.target) or isinstance(copy.part, DumpPart):
+            return ""
+        kept = names_of(self.source.view, [copy.source.service.spec.name])
+        return container_of(copy.source.service).hostname or kept.get(copy.source.replica, "")
+
+    def _counterpart(self, use: Use) -> Use | None:
+        """Return the source's volume at the same place, or else with the same name in the file."""
+        if use.data.kind is DataKind.FOLDER or self._is_only_borrowed(use):
+            return None
+        volumes = [each for each in self.source.uses if each.data.kind is not DataKind.FOLDER]
+        at_place = [each for each in volumes if each.place == use.place]
+        named = [each for each in volumes if self.source.short(each.name) == self.target.short(use.name)]
+        return next(iter(at_place or named), None)
+
+    def _is_only_borrowed(self, use: Use) -> bool:
+        """Return whether the target merely reads the very volume that the source has."""
+        is_written = any(each.name == use.name and each.data.written for each in self.target.uses)
+        return self.in_one_cluster and not is_written and any(e.name == use.name for e in self.source.uses)
+
+    def _copy(self, origin: Use, use: Use) -> Copy | None:
+        if named := [each for each in self._volumes if each.part.name == origin.name]:
+            volume = next((each for each in named if each.host == origin.host), named[0])
+            return Copy(origin, use, volume.backup, volume.part)
+        spec, mount = origin.service.spec, origin.data.mount
+        has_files = any(spec.name in each.part.services for each in self._volumes)
+        # Beside files that are backed up, an excluded volume is a cache, unless a dump is loaded into it.
+        if mount is None or not excludes(spec, mount) or (has_files and not LOAD.get(spec.labels)):
+            return None
+        dumps = (Copy(origin, use, backup, part) for backup, part in self._dumps if part.service == spec.name)
+        return next(dumps, None)
+
+    def _logins(self) -> dict[str, Login]:
+        """Return, by service, the databases whose copied data has other logins than the target uses."""
+        logins = (login_of(self.source, each.source, self.target, each.target) for each in self.copies)
+        return {login.service.spec.name: login for login in logins if login}
+
+    def _host(self, use: Use) -> str:
+        """Return the node of a volume. One that no task has used yet goes where its service can run."""
+        related = (each for each in self.target.uses if each.name == use.name or each.replica == use.replica)
+        if known := use.host or next((each.host for each in related if each.host), ""):
+            return known
+
+        def rank(node: Node) -> tuple[bool, bool, str]:
+            is_open = node.status.state is NodeState.READY and node.spec.availability == Availability.ACTIVE
+            return bool(unfit(use.service.spec.task_template, node)), not is_open, node.description.hostname
+
+        return min(self.target.view.all(Node), key=rank).description.hostname
+
+    def _volume_steps(self) -> list[RestoreStep]:
+        everyone = tuple(sorted(each.spec.name for each in self.target.services.values()))
+        steps: dict[tuple[str, str], RestoreStep] = {}
+        for copy in sorted(self.copies, key=lambda each: not each.target.data.written):
+            use, host = copy.target, self._host(copy.target)
+            step = RestoreStep(
+                kind=StepKind.VOLUME,
+                name=use.name,
+                host=host,
+                backup=copy.backup,
+                source=copy.part.key if isinstance(copy.part, VolumePart) else NO_FILES,
+                services=everyone,
+            )
+            key = use.name, host if use.data.is_local else ""
+            step = steps.setdefault(key, step)
+            if (host_name := self.host_name(copy)) and not container_of(use.service).hostname:
+                steps[key] = replace(step, host_names=step.host_names | {use.replica: host_name})
+        return list(steps.values())
+
+    def _database_steps(self) -> Iterator[RestoreStep]:
+        """Yield the steps that need a running database. Its clients wait for them."""
+        dumps = {e.target.service.spec.name: e for e in self.copies if isinstance(e.part, DumpPart)}
+        logins = [name for name, each in self.logins.items() if each.server.script and replicas(each.service)]
+        clients = self._not_needed_by([*dumps, *logins])
+        for name, copy in dumps.items():
+            step = RestoreStep(kind=StepKind.DUMP, name=name, backup=copy.backup, source=copy.part.key)
+            yield replace(step, kind=StepKind.EMPTY, services=(name,))
+            yield replace(step, services=clients)
+        for name in logins:
+            origin = self.logins[name].origin.spec.name
+            yield RestoreStep(
+                kind=StepKind.LOGIN, name=name, backup=self.backup.id, source=origin, services=clients
+            )
+
+    def _not_needed_by(self, names: Sequence[str]) -> tuple[str, ...]:
+        """Return the target's services other than these and all that they depend on."""
+        others, needed = dict(self.target.services), [self.target.short(name) for name in names]
+        while needed:
+            if service := others.pop(needed.pop(), None):
+                needed += (each.name for each in depends_on(service.spec.labels))
+        return tuple(sorted(each.spec.name for each in others.values()))
+
+
+def renamed(backup: Manifest, steps: Sequence[RestoreStep], target: Side) -> Manifest:
+    """Return a backup as if the target had made it, with just the parts that these steps read."""
+    own = [step for step in steps if step.backup == backup.id]
+    volumes = (_volume(backup, step, target) for step in own if step.kind is StepKind.VOLUME)
+    dumps = (
+        replace(part, service=step.name, stack=target.stack)
+        for step in own
+        for part in backup.dumps
+        if step.kind is StepKind.DUMP and step.source == part.key
+    )
+    return replace(backup, volumes=tuple(volumes), dumps=tuple(dumps), images=(), failed=(), left_out=())
+
+
+def _volume(backup: Manifest, step: RestoreStep, target: Side) -> VolumePart:
+    """Only the files and their age are the source's. Its `device` option would lead to its live data."""
+    part = next((each for each in backup.volumes if each.key == step.source), None)
+    use = next((each for each in target.uses if each.name == step.name), None)
+    declared = use.data.mount.volume_options if use and use.data.mount else None
+    is_local = use is None or use.data.is_local
+    own_labels = {} if use and use.data.is_unowned else {STACK: target.stack}
+    return VolumePart(
+        name=step.name,
+        kind="local" if is_local else "replicated",
+        driver="local" if is_local else DRIVER,
+        node=step.host,
+        time=part.time if part else backup.time,
+        stored=part.stored if part else Stored("", 0, ""),
+        stack=target.stack,
+        options=use.options if use else {},
+        labels=own_labels | dict(declared.labels or {} if declared else {}),
+    )

@@ -1,0 +1,148 @@
+"""Two stacks name their volumes differently, so their data is compared by where it is mounted. Pure."""
+
+import base64
+import posixpath
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cluster.extensions.secret_env import secret_variables
+from cluster.objects import Node, Secret, Service, Task
+from cluster.objects.data_claim import slot_name
+from cluster.spec import ContainerSpec, Mount, SecretReference
+from cluster.volumes.image_volumes import slug
+from cluster.volumes.local_data import local_names
+from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec
+from manager.data.host_names import ON_HOST
+from manager.data.location import holds, location_of
+from manager.deployments.releases import services_of
+from manager.orchestrator.global_ import is_global
+from manager.orchestrator.replicated import replicas
+from manager.stacks.records import read_stack
+from manager.store import View
+
+
+class Place(NamedTuple):
+    """This is the same in all environments: a service's short name, a replica's number, a mount's path."""
+
+    service: str
+    replica: int
+    path: str
+
+
+class Use(NamedTuple):
+    """A replica mounts `data`. `host` is the hostname of its node, or "" if it has never had one."""
+
+    place: Place
+    service: Service
+    data: Data
+    host: str
+
+    @property
+    def name(self) -> str:
+        """Return the volume's name, or the folder's path."""
+        return self.data.source
+
+    @property
+    def replica(self) -> str:
+        """Return the replica's name, as `manager.data.host_names` writes it."""
+        if is_global(self.service):
+            return f"{self.service.spec.name}{ON_HOST}{self.host}"
+        return slot_name(self.service.spec.name, self.place.replica)
+
+    @property
+    def options(self) -> dict[str, str]:
+        """Return the options that the mount gives to the volume's driver."""
+        volume = self.data.mount.volume_options if self.data.mount else None
+        return dict(volume.driver_config.options or {}) if volume and volume.driver_config else {}
+
+
+class Side:
+    """A side is the source stack in a backup's state, or the target stack in the present state."""
+
+    def __init__(self, view: View, stack: str) -> None:
+        self.view, self.stack = view, stack
+        self.environment = read_stack(view, stack).environment
+        self.services = {self.short(each.spec.name): each for each in services_of(view, stack)}
+        self.uses = [use for name in sorted(self.services) for use in uses_of(view, self.services[name], name)]
+
+    def short(self, name: str) -> str:
+        """Return the name that a service or volume has in the Compose file."""
+        return name.removeprefix(f"{self.stack}_")
+
+    def secret_files(self, service: Service) -> dict[str, str]:
+        """Return the contents of a service's secrets, by their paths in its containers."""
+        return {
+            posixpath.join("/run/secrets", each.file.name): self._content(each)
+            for each in container_of(service).secrets or ()
+            if each.file is not None
+        }
+
+    def variables(self, service: Service) -> dict[str, str]:
+        """Return a service's variables. As in the official images, a secret at NAME_FILE stands for NAME."""
+        container, files = container_of(service), self.secret_files(service)
+        variables = {}
+        for name, _, value in (each.partition("=") for each in container.env or ()):
+            variables[name.removesuffix("_FILE")] = files.get(value, value)
+        of_secrets = secret_variables(service.spec.labels, container)
+        return variables | {name: self._content(each) for name, each in of_secrets.items()}
+
+    def _content(self, reference: SecretReference) -> str:
+        secret = self.view.get(Secret, reference.secret_id)
+        return base64.b64decode(secret.spec.data).decode(errors="replace").rstrip("\n") if secret else ""
+
+
+def container_of(service: Service) -> ContainerSpec:
+    """Return a service's container spec."""
+    return service.spec.task_template.container_spec or ContainerSpec()
+
+
+def uses_of(view: View, service: Service, short_name: str) -> Iterator[Use]:
+    """Yield the data of each of a service's replicas."""
+    for number, task in _replicas(view, service).items():
+        node = view.get(Node, task.node_id or task.data_node) if task else None
+        claims = [each for each in view.claims_of(service.spec.name, number) if holds(view, each)]
+        claimed_on = {each.source: location_of(view, each).hostname for each in claims}
+        home = node.description.hostname if node else min(claimed_on.values(), default="")
+        found = [] if is_global(service) and task else data_of_spec(service.id, service.spec, number)
+        found += _data_on_node(replace(task, spec=service.spec.task_template), node) if task else ()
+        found += (Data(DataKind.VOLUME, each.source) for each in claims if each.of_image)
+        by_path: dict[str, Data] = {}
+        for data in found:
+            by_path.setdefault(_path(service, data), data)
+        for path, data in by_path.items():
+            yield Use(Place(short_name, number, path), service, data, claimed_on.get(data.source) or home)
+
+
+def _replicas(view: View, service: Service) -> dict[int, Task | None]:
+    """Return each replica's last task. A service without replicas still has the data of its first."""
+    tasks = [e for e in view.tasks_of_service(service.id) if not e.one_off and (e.node_id or e.data_node)]
+    tasks.sort(key=lambda task: (not task.desired_state.stops, task.created_version))
+    if is_global(service):
+        by_host = {node.description.hostname: e for e in tasks if (node := view.get(Node, e.node_id))}
+        return {number: by_host[host] for number, host in enumerate(sorted(by_host), start=1)} or {1: None}
+    by_slot = {task.slot: task for task in tasks}
+    count = replicas(replace(service, stopped=False)) if service.spec.mode.replicated else 1
+    # Scaling down may leave gaps, so the slots in use come before the lowest ones.
+    in_use = sorted(slot for slot, task in by_slot.items() if slot and not task.desired_state.stops)
+    slots = list(dict.fromkeys([*in_use, *range(1, count + 2)]))[: max(count, 1)]
+    return {slot: by_slot.get(slot) for slot in slots}
+
+
+def _data_on_node(task: Task, node: Node | None) -> Iterator[Data]:
+    """Yield a task's data, with the volumes of its image and those that are named after its node."""
+
+    def with_only(mount: Mount) -> Task:
+        return replace(task, spec=replace(task.spec, container_spec=ContainerSpec(mounts=[mount])))
+
+    yield from data_of(task)
+    for mount in task.spec.mounts:
+        yield from (Data(DataKind.VOLUME, name, mount) for name in local_names(with_only(mount), node))
+
+
+def _path(service: Service, data: Data) -> str:
+    """Return the mount's path as it is spelt in the name of an image's volume, SERVICE.PATH.SLOT."""
+    if data.mount is None:
+        return data.source.removeprefix(f"{service.spec.name}.").rpartition(".")[0]
+    return slug(posixpath.normpath(data.mount.target).lstrip("/"))
