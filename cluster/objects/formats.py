@@ -58,6 +58,7 @@ STORED_QUOTAS = "quotas of the managers' memory"
 STACK_PATTERNS = "patterns of stacks"
 STOPPED_SERVICES = "stopping and starting services"
 STORED_STACKS = "stored stacks"
+RESTORES_INTO = "restores into another stack"
 FEATURES = {
     AUDIT_LOG: Format.SECOND,
     CLUSTER_VOLUMES: Format.SECOND,
@@ -81,6 +82,7 @@ FEATURES = {
     STORED_QUOTAS: Format.FOURTH,
     STACK_PATTERNS: Format.FOURTH,
     STORED_STACKS: Format.FIFTH,
+    RESTORES_INTO: Format.FIFTH,
 }
 """These features store what releases of an earlier format can't read, or give it another meaning."""
 

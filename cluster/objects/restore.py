@@ -5,6 +5,9 @@ from enum import StrEnum
 from cluster.objects.base import Record
 from cluster.objects.data_claim import DataClaim
 
+NO_FILES = "no files"
+"""A volume with this `source` is made empty, so that a dump can be loaded into it."""
+
 
 class StepKind(StrEnum):
     """A restore takes its steps in this order."""
@@ -20,6 +23,8 @@ class StepKind(StrEnum):
     """A service's excluded volumes are found to be empty, or not, before it starts."""
     DUMP = "dump"
     """A service loads its dump if they were empty. Otherwise the user is told that it has not."""
+    LOGIN = "login"
+    """A database with another stack's data gets its own password back. This needs format 5."""
 
 
 class RestoreStep(Record, frozen=True):
@@ -48,6 +53,8 @@ class RestoreStep(Record, frozen=True):
     """The services' replicas had these host names when the backup was made (manager.data.host_names)."""
     as_of: int = 0
     """A volume or dump has the work of the jobs that had completed by this time (ns)."""
+    source: str = ""
+    """In a restore from another stack: the key of the backup's part, or for a login the service's name."""
 
 
 class Restore(Record, frozen=True):
@@ -64,6 +71,8 @@ class Restore(Record, frozen=True):
     """This maps "SERVICE.SLOT" to the hostname of the node with its local volumes at the backup."""
     waits: str = ""
     """The restore has stopped for this reason; empty while a command works on it, or if that died."""
+    source: str = ""
+    """The subject gets the data of this other stack, and keeps its own definitions."""
 
     @property
     def resume_command(self) -> str:

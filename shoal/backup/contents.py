@@ -3,6 +3,9 @@
 from collections.abc import AsyncIterator
 from functools import partial
 
+import msgspec
+
+from cluster.objects.restore import Restore
 from cluster.engine_json import Json
 from cluster.extensions.backup import DUMP
 from cluster.rbac import STACK
@@ -54,12 +57,14 @@ class ClusterContents:
 
     async def _add_services(self, inventory: Inventory) -> None:
         proxy = self._swarm.proxy
+        # Backups go on beside a restore into another stack that has failed.
+        restore = msgspec.convert(await proxy.call("GET", "/shoal/backup/restore/record"), Restore | None)
         for service in sorted(await proxy.call("GET", "/services"), key=lambda each: each["Spec"]["Name"]):
             inventory.left_out.extend(mounts_left_out(service))
             if command := dump_command(service):
                 name, stack = service["Spec"]["Name"], service["Spec"]["Labels"].get(STACK, "")
                 part = DumpPart(service=name, stack=stack, stored=Stored("", 0, ""))
-                if service.get("Stopped"):
+                if service.get("Stopped") or (restore and name in restore.held):
                     why = "the service is stopped"
                     inventory.left_out.append(Missing(part.key, f"dump of {name}", why, stack=stack))
                     continue

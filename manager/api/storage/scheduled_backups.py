@@ -38,6 +38,7 @@ from manager.data.copies import last_backup_of
 from manager.explain.formatting import host
 from manager.notifications.pausing import resume
 from manager.replicated_volumes.survey import survey
+from manager.problems.backups import restore_goes_on
 from manager.store import Transaction, View
 from manager.store.format import allows, check_allows, managers_know
 
@@ -98,7 +99,7 @@ async def ask_for_run(request: web.Request) -> web.Response:
 
     def ask(view: View, current: Backups | None) -> Backups:
         backups = _set_up(current)
-        if _restoring(view):
+        if _awaits_restore(view, request.app[ACCESS].clock.now()):
             raise Conflict(_RESTORING)
         if backups.paused:
             raise Conflict("backups are paused since the cluster was restored: `shoal backup setup` resumes")
@@ -175,7 +176,9 @@ async def claim_run(request: web.Request) -> web.Response:
     leads, now = node_id == access.node_id, access.clock.now()
 
     def claim(view: View, old: Backups | None) -> Backups | None:
-        return old if old is None or _restoring(view) else claimed(view, old, node_id, leads, id, now)
+        if old is None or _awaits_restore(view, now):
+            return old
+        return claimed(view, old, node_id, leads, id, now)
 
     backups = await _change(request, claim)
     return answer(
@@ -203,7 +206,7 @@ async def has_work(request: web.Request) -> web.Response:
     cluster = view.cluster()
     if cluster is None or (backups := cluster.backups) is None or not (backups.running or due(backups, now)):
         return answer(False)
-    if _restoring(view):
+    if _awaits_restore(view, now):
         return answer(False)
     return answer(claimed(view, backups, access.node_id, access.leading(), "", now) is not backups)
 
@@ -263,8 +266,16 @@ def _progress(progress: BackupProgress) -> Json:
 
 
 def _restoring(view: View) -> bool:
-    """Return whether runs wait for a restore: a backup would lack data, and might expire the one in use."""
     return (cluster := view.cluster()) is not None and cluster.restore is not None
+
+
+def _awaits_restore(view: View, now: int) -> bool:
+    """Return whether runs wait for a restore: a backup would lack data, and might expire the one in use.
+
+    A copy into another stack that has stopped must not cost production its backups.
+    """
+    restore = cluster.restore if (cluster := view.cluster()) else None
+    return restore is not None and (not restore.source or restore_goes_on(view, now))
 
 
 class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):

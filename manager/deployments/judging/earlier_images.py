@@ -97,11 +97,18 @@ def _order_of_use(view: View, stack: str) -> dict[tuple[str, str], int]:
 
 def _is_downgrade(step: DeploymentStep, order: dict[tuple[str, str], int]) -> bool:
     """Version numbers in the tags decide. Without them, the image that the service had first is the older."""
-    old = _VERSIONED.fullmatch(old_image_name(step))
-    new = _VERSIONED.fullmatch(step.service.task_template.image if step.service else "")
-    if old and new and old["repository"] == new["repository"]:
-        for old_part, new_part in zip(old["version"].split("."), new["version"].split("."), strict=False):
-            if int(new_part) != int(old_part):
-                return int(new_part) < int(old_part)
+    image = step.service.task_template.image if step.service else ""
+    if (is_lower := has_lower_version(image, old_image_name(step))) is not None:
+        return is_lower
     never = len(order)
     return order.get((step.name, new_image(step)), never) < order.get((step.name, old_image(step)), never)
+
+
+def has_lower_version(image: str, other: str) -> bool | None:
+    """Return whether an image's tag has a lower version than another's, or None if the tags don't tell."""
+    ours, theirs = _VERSIONED.fullmatch(image), _VERSIONED.fullmatch(other)
+    if ours and theirs and ours["repository"] == theirs["repository"]:
+        for our_part, their_part in zip(ours["version"].split("."), theirs["version"].split("."), strict=False):
+            if int(our_part) != int(their_part):
+                return int(our_part) < int(their_part)
+    return None

@@ -157,7 +157,9 @@ def _logins(mapping: DataMapping) -> Iterator[str]:
         if login.server is MYSQL:
             yield from _mysql_login(mapping, login)
         elif not replicas(login.service):
-            start = f"service {'start ' + name if login.service.stopped else f'scale {name}=1'}"
+            environment = mapping.target.environment
+            chosen = f"-e {environment} compose" if environment else f"compose -p {mapping.target.stack}"
+            start = f"{chosen} start" if login.service.stopped else f"service scale {name}=1"
             yield f"service {name} must run to get its own password back: first run `shoal {start}`"
 
 

@@ -18,7 +18,7 @@ from manager.orchestrator.jobs.job import is_job
 from shoal.backup.dumps import read_dump
 from shoal.backup.node import Manager
 from shoal.backup.restoring.dump_loader import START_SECONDS
-from shoal.backup.restoring.into.sides import Side, Use
+from shoal.backup.restoring.into.sides import Side, Use, container_of
 
 _RETRY_SECONDS = 2.0
 _POSTGRES_SCRIPT = r"""
@@ -84,8 +84,9 @@ class Server(NamedTuple):
         if not use.data.written or is_job(use.service):
             return False
         image = use.service.spec.task_template.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
-        served = use.service.served
-        is_official = image in self.images and bool(served and served.ports)
+        container = container_of(use.service)
+        program = next(iter(container.command or container.args or ()), image)
+        is_official = image in self.images and program.startswith((image, "-"))
         return is_official or f"{use.place.path}.".startswith(f"{self.folder.strip('/').replace('/', '.')}.")
 
 
