@@ -1,0 +1,137 @@
+"""Production's backup becomes steps that name only staging, or is refused with advice that works."""
+
+import re
+from pathlib import Path
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from cluster.api.restore import IntoRequest
+from cluster.errors import Conflict, NotFound
+from cluster.objects.restore import NO_FILES, Restore, StepKind
+from cluster.rbac import STACK
+from manager.api.storage.scheduled_backups import _awaits_restore
+from shoal.backup.manifest import DumpPart, Manifest, VolumePart
+from shoal.backup.restic import Stored
+from shoal.backup.restoring.dump_plan import too_early
+from shoal.backup.restoring.into.checks import check
+from shoal.backup.restoring.into.mapping import DataMapping, renamed
+from shoal.backup.restoring.into.sides import Side
+from shoal.backup.restoring.run import write_restore
+from tests.unit.advice.shop import DEPLOY, FILE, succeeds
+from tests.unit.api.proxy import Proxy
+from tests.unit.deployments.command_line import Shell
+
+STORED = Stored("snapshot", 1, "digest")
+STAGING = "shop-staging"
+ASKED = IntoRequest(into=STAGING)
+
+
+async def deploy(shoal: Shell, stack: str, services: str, volumes: str = "data: {}", flags: str = "") -> None:
+    FILE.write_text(f"services: {{{services}}}\nvolumes: {{{volumes}}}\n")
+    await succeeds(shoal, f"{DEPLOY} -p {stack} {flags}")
+    await shoal.live.run(15)
+
+
+def mapped(shoal: Shell, *names: str, source: str = "shop", target: str = STAGING) -> DataMapping:
+    """Return the mapping of a backup in which these volumes were replicated, and db has a dump."""
+    view = shoal.live.view
+    part = VolumePart(name="", kind="replicated", driver="shoal", node="far", time=1, stored=STORED)
+    part = replace(part, stack=source, labels={STACK: source}, options={"copies": "2"})
+    backup = Manifest(
+        id="b1",
+        cluster_id=view.cluster().id,
+        time=1,
+        state=STORED,
+        volumes=tuple(replace(part, name=name) for name in names),
+        dumps=(DumpPart(service=f"{source}_db", stored=STORED, stack=source),),
+    )
+    return DataMapping([backup], Side(view, source), Side(view, target))
+
+
+def refusal(mapping: DataMapping) -> Conflict:
+    with pytest.raises(Conflict) as raised:
+        check(mapping, [], ASKED)
+    return raised.value
+
+
+async def test_the_steps_name_only_the_target(shoal: Shell) -> None:
+    services = (
+        "db: {image: v1:1, volumes: ['data:/var/lib/postgresql/data'], environment: {POSTGRES_PASSWORD: %s}},"
+        "mq: {image: v1:1, volumes: [/var/lib/rabbitmq], deploy: {replicas: %d}}"
+    )
+    await deploy(shoal, "shop", services % ("hush", 2), "data: {name: live}")
+    await deploy(shoal, STAGING, services % ("other", 1) + ", web: {image: v1:1, volumes: [/new]}")
+    mapping = mapped(shoal, "live", "shop_mq.var.lib.rabbitmq.1", "shop_mq.var.lib.rabbitmq.2")
+    plan = mapping.plan()
+    data, queues, login = plan.steps
+    assert (data.name, data.source, data.host_names) == ("shop-staging_data", "replicated live", {})
+    assert queues.source == "replicated shop_mq.var.lib.rabbitmq.1"
+    assert queues.host_names == {"shop-staging_mq.1": "shop-mq-1"}
+    assert (login.kind, login.services) == (StepKind.LOGIN, ("shop-staging_mq", "shop-staging_web"))
+    assert too_early(login, plan.steps)
+    assert b"hush" not in msgspec.json.encode(plan)
+
+    part = renamed(mapping.backup, plan.steps, mapping.target).volumes[0]
+    assert (part.driver, part.options, part.labels[STACK], part.stored) == ("local", {}, STAGING, STORED)
+    kept, unused = check(mapping, [], ASKED)
+    assert "shop-staging_web.new.1 keeps its present data" in kept
+    assert "rabbitmq.2 is not copied" in unused
+
+    swapped = mapped(shoal, "shop-staging_data", source=STAGING, target="shop")
+    assert "`shoal restore stack shop --into shop-staging`" in str(refusal(swapped))
+    check(swapped, [], IntoRequest(into="shop", allow_production=True))
+
+
+async def test_all_that_is_in_the_way_of_a_copy(shoal: Shell) -> None:
+    services = (
+        "db: {volumes: ['data:/var/lib/mysql'], environment: {MYSQL_ROOT_PASSWORD: %s}, %s},"
+        "web: {image: v1:1, volumes: ['/srv/up:/up%s'], x-shoal: {data.shared: [/up]}}"
+    )
+    await deploy(shoal, "shop", services % ("hush", "image: v1:2", ""))
+    await deploy(shoal, STAGING, services % ("other", "image: v1:1", ""))
+    text = str(refusal(mapped(shoal, "shop_data")))
+    assert "folder /srv/up of service shop-staging_web is also data of service shop_web" in text
+    assert "hush" not in text
+    advised = ", ".join(re.findall("under services.db: `(.*?)`", text))
+    await deploy(shoal, STAGING, services % ("other", advised, ":ro"))
+    assert check(mapped(shoal, "shop_data"), [], ASKED) == []
+
+
+async def test_a_volume_that_the_source_has_too(shoal: Shell) -> None:
+    services = "db: {image: v1:1, volumes: ['data:/d'], x-shoal: {data.shared: [/d]}}"
+    on_disk = "data: {driver_opts: {type: none, o: bind, device: /mnt/db}}"
+    await deploy(shoal, "shop", services, on_disk)
+    for stack, volume in {"disk": on_disk, "named": "data: {name: shop_data, external: true}"}.items():
+        await deploy(shoal, stack, services, volume)
+        error = refusal(mapped(shoal, "shop_data", target=stack))
+        assert "is also data of service shop_db" in str(error)
+        assert not error.overrides
+
+
+async def test_a_dump_needs_a_target_that_is_deployed_and_loads_it(shoal: Shell) -> None:
+    services = "db: {image: v1:1, volumes: ['data:/d'], x-shoal: {backup.dump: dump, %s}}"
+    await deploy(shoal, "shop", services % "backup.exclude: [/d]")
+    with pytest.raises(NotFound, match="`shoal deploy -e staging`"):
+        check(mapped(shoal), [], ASKED)
+    Path(".env.staging").touch()
+    await succeeds(shoal, f"{DEPLOY} -e staging")
+    await shoal.live.run(15)
+    advised = ", ".join(re.findall(r"`(backup\.\w+: .*?)`", str(refusal(mapped(shoal)))))
+    await deploy(shoal, STAGING, services % advised, flags="-e staging")
+    assert check(mapping := mapped(shoal), [], ASKED) == []
+    assert [(step.kind, step.name, step.source) for step in mapping.plan().steps] == [
+        (StepKind.VOLUME, "shop-staging_data", NO_FILES),
+        (StepKind.EMPTY, "shop-staging_db", "dump:shop_db"),
+        (StepKind.DUMP, "shop-staging_db", "dump:shop_db"),
+    ]
+
+
+async def test_backups_do_not_wait_for_a_copy_that_has_failed(shoal: Shell) -> None:
+    waited = []
+    for expected, source, failure in (("", "shop", ""), ("r", "shop", "full"), ("r", "", "full")):
+        record = Restore(subject=f"stack {STAGING}", backup="b1", run="r", source=source, waits=failure)
+        await write_restore(Proxy(shoal.live.api), expected, record)
+        waited.append(_awaits_restore(shoal.live.view, shoal.live.view.cluster().updated_at))
+    assert waited == [True, False, True]
