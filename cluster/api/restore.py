@@ -76,6 +76,18 @@ class VolumeRequest(StackRequest, frozen=True):
     from_node: str | None = None
 
 
+class IntoRequest(StackRequest, frozen=True, kw_only=True):
+    """The stack `into` gets the data, and keeps its own definitions.
+
+    It may be production only with `allow_production`. With `allow_mismatch`, it is no obstacle that a
+    service may be unable to use the data.
+    """
+
+    into: str
+    allow_production: bool = False
+    allow_mismatch: bool = False
+
+
 class ClusterRequest(StackRequest, frozen=True):
     """The addresses are those of POST /swarm/init. With `state_only`, the nodes stay and keep their data."""
 

@@ -54,7 +54,7 @@ class RestoreStep(Record, frozen=True):
     as_of: int = 0
     """A volume or dump has the work of the jobs that had completed by this time (ns)."""
     source: str = ""
-    """In a restore from another stack: the key of the backup's part, or for a login the service's name."""
+    """In a restore from another stack, the step reads the backup's part with this key."""
 
 
 class Restore(Record, frozen=True):

@@ -5,9 +5,9 @@ from functools import partial
 
 import msgspec
 
-from cluster.objects.restore import Restore
 from cluster.engine_json import Json
 from cluster.extensions.backup import DUMP
+from cluster.objects.restore import Restore
 from cluster.rbac import STACK
 from shoal.backup import redis
 from shoal.backup.coverage import mounts_left_out, others_left_out, volumes_of

@@ -72,9 +72,9 @@ async def change(request: web.Request) -> web.Response:
             holds.follow_host_names(tx, cluster_of(tx).restore, after)
             cluster = cluster_of(tx)
             holds.follow_claims(tx, cluster.restore, after)
-            tx.update(
-                replace(cluster, restore=after, backups=before_restore(cluster.backups, access.clock.now()))
-            )
+            is_copy = (record := after or before) is not None and record.source
+            backups = cluster.backups if is_copy else before_restore(cluster.backups, access.clock.now())
+            tx.update(replace(cluster, restore=after, backups=backups))
         if before is not None and before.held - held:
             for deployment in tx.active_deployments():  # their timeouts begin anew
                 tx.update(deployment)

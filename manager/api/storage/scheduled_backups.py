@@ -37,8 +37,8 @@ from manager.backup.schedule import can_run, cancelled, claimed, due, ended, las
 from manager.data.copies import last_backup_of
 from manager.explain.formatting import host
 from manager.notifications.pausing import resume
-from manager.replicated_volumes.survey import survey
 from manager.problems.backups import restore_goes_on
+from manager.replicated_volumes.survey import survey
 from manager.store import Transaction, View
 from manager.store.format import allows, check_allows, managers_know
 

@@ -108,7 +108,9 @@ def has_lower_version(image: str, other: str) -> bool | None:
     """Return whether an image's tag has a lower version than another's, or None if the tags don't tell."""
     ours, theirs = _VERSIONED.fullmatch(image), _VERSIONED.fullmatch(other)
     if ours and theirs and ours["repository"] == theirs["repository"]:
-        for our_part, their_part in zip(ours["version"].split("."), theirs["version"].split("."), strict=False):
+        for our_part, their_part in zip(
+            ours["version"].split("."), theirs["version"].split("."), strict=False
+        ):
             if int(our_part) != int(their_part):
                 return int(our_part) < int(their_part)
     return None

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from cluster.engine_json import Json
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.extensions.backup import LOAD
-from cluster.objects.restore import RestoreStep, StepKind
+from cluster.objects.restore import NO_FILES, RestoreStep, StepKind
 from shoal.backup.dumps import write_dump
 from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
@@ -47,11 +47,14 @@ class DumpLoader:
         self._swarm, self._proxy, self._has_data, self._report = swarm, swarm.proxy, has_data, report
         self._found: dict[str, _Empty | NotLoaded] = {}
         self._written: set[tuple[str, str]] = set()
+        self._emptied: set[str] = set()
 
     def note_written(self, step: RestoreStep) -> None:
         """Note a step that has succeeded. The restore's record calls a skipped one done, too."""
         if step.kind is StepKind.VOLUME:
             self._written.add((step.name, step.host))
+        if step.source == NO_FILES:
+            self._emptied.add(step.name)
 
     async def take(self, step: RestoreStep, manifest: Manifest, repository: Repository) -> None:
         """Take a step. Raises ShoalError, also if a dump should be loaded and is not."""
@@ -62,8 +65,9 @@ class DumpLoader:
             except NotLoaded as reason:
                 self._found[name] = reason
             return
+        dumped = step.source.removeprefix("dump:") or name
         by_hand = (
-            f"To load it, run `shoal backup dump {manifest.id} {name} FILE`, "
+            f"To load it, run `shoal backup dump {manifest.id} {dumped} FILE`, "
             f"then `shoal exec {name} COMMAND < FILE`"
         )
         target = self._found.get(name) or await self._why_not(step)
@@ -72,6 +76,8 @@ class DumpLoader:
                 f"the restore was interrupted, so it may not be loaded, or only in part. {by_hand}"
             )
         if isinstance(target, NotLoaded):
+            if step.source and not step.failed:  # its volume was emptied for the dump
+                raise Unavailable(f"it was not loaded: {target}. {by_hand}")
             if volumes := await self._restored_volumes(name, manifest):
                 self._report(f"the dump of {name} is not needed: the data is back in {', '.join(volumes)}")
             else:
@@ -112,7 +118,7 @@ class DumpLoader:
         held = await held_volumes(self._swarm)
         foreign = {each.name for node in held.values() for each in node.volumes if each.left_out}
         await asyncio.sleep(VOLUMES_INTERVAL_SECONDS + 0.5)  # until the nodes have reported what has content
-        for volume in volumes:
+        for volume in (each for each in volumes if each not in self._emptied):
             if volume in foreign:
                 raise NotLoaded(f"Shoal can't tell whether volume {volume} is empty")
             if await self._has_data(volume):

@@ -27,7 +27,7 @@ def dump_steps(backups: Sequence[Manifest], state: View, stack: str | None) -> I
     """
     services = [each for each in state.all(Service) if stack in (None, stack_of(each))]
     loaders = {each.spec.name for each in services if LOAD.get(each.spec.labels)}
-    for backup, part in _dumps(backups):
+    for backup, part in dumps_of(backups):
         if stack not in (None, part.stack):
             continue
         waiting: set[str] = set()
@@ -40,18 +40,21 @@ def dump_steps(backups: Sequence[Manifest], state: View, stack: str | None) -> I
         )
 
 
-def _dumps(backups: Sequence[Manifest]) -> Iterator[tuple[str, DumpPart]]:
+def dumps_of(backups: Sequence[Manifest]) -> Iterator[tuple[str, DumpPart]]:
+    """Yield each dump of the chosen backup, with the id of the newest backup that has it."""
     yield from ((backups[0].id, part) for part in backups[0].dumps)
     for missing in backups[0].failed:
         yield from [(each.id, part) for each in backups for part in each.dumps if part.key == missing.key][:1]
 
 
 def too_early(step: RestoreStep, steps: Sequence[RestoreStep]) -> bool:
-    """Return whether a step towards loading a dump has to wait: its service must be free to start."""
+    """Return whether a step for a dump or a login has to wait: its service must be free to start."""
+    if step.kind is StepKind.LOGIN:  # a dump may set passwords, too
+        return not all(each.done for each in steps if each.kind is not StepKind.LOGIN)
     own = [each for each in steps if each.kind is StepKind.EMPTY and each.name == step.name]
     if step.kind not in _OF_DUMPS or not own:
         return False
-    before = [each for each in steps if each.kind not in _OF_DUMPS]
+    before = [each for each in steps if each.kind not in (*_OF_DUMPS, StepKind.LOGIN)]
     return not all(each.done for each in (*before, *(own if step.kind is StepKind.DUMP else ())))
 
 

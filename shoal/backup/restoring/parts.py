@@ -2,7 +2,8 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+import tarfile
+from collections.abc import AsyncGenerator, Callable
 
 from cluster.engine_json import Json
 from cluster.errors import NotFound
@@ -81,7 +82,8 @@ async def restore_volume(
         raise AbsentNode(part.node)
     report(f"restoring volume {name}" + (f" on {hostname}" if local else ""))
     target = target_of(part, name, hostname, force=force)
-    async with contextlib.aclosing(repository.verified(part.stored)) as chunks:
+    archive = repository.verified(part.stored) if part.stored.snapshot else _empty_archive()
+    async with contextlib.aclosing(archive) as chunks:
         done = await write_volume(swarm, target, chunks)
     for warning in done.warnings:
         report(f"warning: {warning}")
@@ -93,3 +95,10 @@ async def restore_volume(
         return ""
     await asyncio.sleep(VOLUMES_INTERVAL_SECONDS + 0.5)  # until the node has reported it, for new tasks
     return str(node["ID"])
+
+
+async def _empty_archive() -> AsyncGenerator[bytes, None]:
+    """Yield the tar of an empty folder, for a volume that gets no files of the backup."""
+    root = tarfile.TarInfo(".")
+    root.type, root.mode = tarfile.DIRTYPE, 0o755
+    yield root.tobuf().ljust(tarfile.RECORDSIZE, b"\0")

@@ -149,7 +149,7 @@ def volume_plan(
     `host` chooses among local volumes of one name; the services `users` stop. Raises NotFound,
     InvalidArgument.
     """
-    parts = [e for e in _volumes(backups) if e.part.name == name and host in ("", e.host, e.part.node)]
+    parts = [e for e in volumes_of(backups) if e.part.name == name and host in ("", e.host, e.part.node)]
     if not parts:
         raise NotFound(f"backup {backups[0].id} has no volume {name}{f' of node {host}' if host else ''}")
     if len(parts) > 1:
@@ -213,14 +213,14 @@ def _plan(subject: str, backups: Sequence[Manifest], state: View, steps: list[Re
 def _homes(backups: Sequence[Manifest], state: View, steps: Sequence[RestoreStep]) -> dict[str, str]:
     """Return for each held slot the host under which the steps have its volumes."""
     slots, held = homes(state), {name for step in steps for name in step.services}
-    for volume in _volumes(backups):
+    for volume in volumes_of(backups):
         if volume.host != volume.part.node and any(step.name == volume.part.name for step in steps):
             slots |= {slot: volume.part.node for slot in volume.part.slots if slots.get(slot) == volume.host}
     slots |= {slot_name(each.service_name, each.slot): step.host for step in steps for each in step.claims}
     return {slot: host for slot, host in slots.items() if slot.rpartition(".")[0] in held}
 
 
-def _volumes(backups: Sequence[Manifest]) -> Iterator[_Volume]:
+def volumes_of(backups: Sequence[Manifest]) -> Iterator[_Volume]:
     """Yield each volume of the chosen backup, from the newest backup that has it."""
     chosen, taken = backups[0], set()
     yield from (_Volume(chosen.id, part, part.node) for part in chosen.volumes)
@@ -248,7 +248,7 @@ def _parts(
     backups: Sequence[Manifest], state: View, stack: str | None, everyone: tuple[str, ...]
 ) -> Iterator[RestoreStep]:
     failed, seen = {each.key: each for each in backups[0].failed}, set()
-    for volume in _volumes(backups):
+    for volume in volumes_of(backups):
         part = volume.part
         seen.add(replace(part, node=volume.host).key)
         if stack in (None, part.stack):

@@ -143,7 +143,7 @@ class Preflight:
         data = (step for step in self._restore.steps if step.kind in (StepKind.VOLUME, StepKind.EMPTY))
         users = {name for step in data for name in step.services}
         state = await self._source.readable_state(await self._source.manifest(self._restore.backup))
-        if state is None:
+        if state is None or self._restore.source:  # another stack's data has not had these settings
             return {}
         stacks = {stack_of(each) for each in state.all(Service) if each.spec.name in users} - {""}
         services = (

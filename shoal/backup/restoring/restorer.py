@@ -13,6 +13,7 @@ from cluster.api.request_body import converted
 from cluster.api.restore import (
     IN_A_CLUSTER,
     ClusterRequest,
+    IntoRequest,
     RestoreRequest,
     ResumeRequest,
     StackRequest,
@@ -29,10 +30,12 @@ from cluster.volumes.replicated import Locate
 from manager.backup.new_machines import on_new_machines
 from manager.backup.rehearsal import Definitions
 from manager.data.writers import stack_in
+from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import plan as restore_plan
 from shoal.backup.restoring.dump_loader import DumpLoader
 from shoal.backup.restoring.final_check import conclude
+from shoal.backup.restoring.into.copier import Copier
 from shoal.backup.restoring.nodes import (
     check_apart,
     check_up,
@@ -68,6 +71,7 @@ class Restorer:
         """The data is back, and the restorer waits for the services."""
         self._force = False
         self._dumps = DumpLoader(swarm, self._has_data, report)
+        self._copier = Copier(swarm, self._source, report)
 
     async def volume(self, name: str, asked: VolumeRequest) -> Json:
         """Restore one volume, in its place or beside it."""
@@ -117,11 +121,7 @@ class Restorer:
         }
         present = [each.spec.name for each in services.values() if stack_in(each.spec.labels) == name]
         state = await self._source.state(backups[0])
-        try:
-            plan = restore_plan.stack_plan(backups, state, name, present)
-        except NotFound as error:
-            other = await self._source.with_stack(backups[0], name)
-            raise with_other_backup(error, other) from None
+        plan = await self._stack_plan(backups, name, present)
         proposal = Proposal(restore_plan.with_users(plan, await list_volumes(self._swarm)))
         try:
             proposal.warnings += check_writers(state, name, services, asked.backup or "")
@@ -140,6 +140,23 @@ class Restorer:
             )
         definitions = await definitions_of(self._proxy, state, name, plan, proposal.lines.append)
         return await self.carry_out(proposal, asked, definitions)
+
+    async def into(self, name: str, asked: IntoRequest) -> Json:
+        """Restore a stack's data into another stack, which keeps its own definitions."""
+        if not asked.dry_run:
+            await self._copier.await_backup()
+        await self._open(asked)
+        backups = await self._source.backups(asked, lambda _: True, name)
+        await self._stack_plan(backups, name, ())  # it refuses a backup without the stack
+        return await self.carry_out(await self._copier.propose(backups, name, asked), asked)
+
+    async def _stack_plan(self, backups: Sequence[Manifest], name: str, present: Sequence[str]) -> Restore:
+        state = await self._source.state(backups[0])
+        try:
+            return restore_plan.stack_plan(backups, state, name, present)
+        except NotFound as error:
+            other = await self._source.with_stack(backups[0], name)
+            raise with_other_backup(error, other) from None
 
     async def cluster(self, asked: ClusterRequest) -> Json:
         """Make this node the only manager of the backup's cluster, and bring the data back."""
@@ -190,6 +207,9 @@ class Restorer:
             raise NotFound(NO_RESTORE)
         held, restore = restore.held, restore_plan.without(restore, without)
         await self._open(asked)
+        if restore.source:
+            await self._copier.await_backup()
+            await self._copier.resume(restore)
         up = await ready_nodes(self._proxy)
         stays = {old: new for old, new in restore.hosts.items() if old != new or "" not in asked.nodes}
         hosts = stays | asked.nodes
@@ -314,6 +334,9 @@ class Restorer:
             return ""
         if step.kind in (StepKind.EMPTY, StepKind.DUMP):
             await self._dumps.take(step, manifest, self._source.repository)
+            return ""
+        if step.kind is StepKind.LOGIN:
+            await self._copier.set_login(step)
             return ""
         if step.kind is StepKind.IMAGE:
             state = await self._source.state(manifest)

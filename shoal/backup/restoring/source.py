@@ -115,6 +115,10 @@ class Source:
             self._manifests[backup] = await find_manifest(self.repository, backup)
         return self._manifests[backup]
 
+    def substitute(self, manifest: Manifest) -> None:
+        """Let steps read this manifest in place of the stored one with its id."""
+        self._manifests[manifest.id] = manifest
+
     async def sealed(self, manifest: Manifest) -> bytes:
         """Return a backup's state file."""
         return b"".join([piece async for piece in self.repository.verified(manifest.state)])

@@ -87,6 +87,9 @@ def volume(
 
 @restore.command()
 @click.argument("name", metavar="STACK")
+@one("--into", "Copy only its data, into this other stack, such as shop-staging", metavar="STACK")
+@flag("--allow-production", "With --into: replace production's data")
+@flag("--allow-mismatch", "With --into: copy although a service may be unable to use the data")
 @flag("--allow-unready", "Restore although a service would lack its image or a node")
 @_BACKUP
 @_IN_A_CLUSTER
@@ -96,7 +99,16 @@ def volume(
 @pass_session
 def stack(session: Session, /, name: str, backup: str | None, yes: bool = False, **given: Any) -> None:
     """Restore a stack with its volumes from a scheduled backup. Their present data is set aside."""
+    into = {
+        _field(option): given.pop(option, None) for option in ("into", "allow_production", "allow_mismatch")
+    }
     path, common = f"stacks/{quote(name, safe='')}", _common(**given)
+    if target := into["Into"]:
+        consequence = f"Stack {target} stops, and gets the data of {name}. Its present data is set aside."
+        _planned(session, f"{path}/into", common, into | {"Backup": backup}, consequence, yes=yes)
+        return
+    if any(into.values()):
+        raise click.UsageError("--allow-production and --allow-mismatch need --into")
     _planned(session, path, common, {"Backup": backup}, _consequence(f"stack {name}", backup), yes=yes)
 
 

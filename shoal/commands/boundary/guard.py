@@ -61,6 +61,11 @@ class Guard:
 
     def _copying(self, path: str) -> str:
         folder, _, name = path.rpartition("/")
+        if folder == f"{RESTORE}/stacks" and name != self._own.stack and not self._own.is_production:
+            return (
+                f".\nTo copy its data into {self._own.name}: `shoal -e {shlex.quote(self._own.name)} restore "
+                f"stack {name} --into {self._own.stack}`"
+            )
         if folder != f"{RESTORE}/volumes" or name.startswith(f"{self._own.stack}_"):
             return ""
         return (

@@ -108,6 +108,8 @@ _RULES: dict[str, Rule] = {
     "/shoal/rollback": _rollback,
     f"{RESTORE}/volumes/{_NAME}": lambda owners, write: owners.volume(write.body.get("Target") or write.name),
     f"{RESTORE}/stacks/{_NAME}": lambda owners, write: owners.stack_with_volumes(write.name),
+    # The restore itself refuses to replace a volume that another stack writes.
+    f"{RESTORE}/stacks/{_NAME}/into": lambda owners, write: owners.stack(write.body["Into"]),
     f"{RESTORE}(/resume)?": _unfinished_restore,
 }
 

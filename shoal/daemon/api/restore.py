@@ -10,7 +10,7 @@ from aiohttp import web
 
 from cluster.api.documented import documented
 from cluster.api.request import body
-from cluster.api.restore import ClusterRequest, ContinueRequest, StackRequest, VolumeRequest
+from cluster.api.restore import ClusterRequest, ContinueRequest, IntoRequest, StackRequest, VolumeRequest
 from cluster.api.rules import ADMIN
 from cluster.cancellation import cancel_and_wait
 from cluster.engine_json import Json
@@ -31,6 +31,7 @@ def routes(app: web.Application, swarm: SwarmParts) -> None:
     add_route(app, "DELETE", "/shoal/backup/restore", handlers.abort, ADMIN)
     add_route(app, "POST", "/shoal/backup/restore/volumes/{name}", handlers.volume, ADMIN)
     add_route(app, "POST", "/shoal/backup/restore/stacks/{name}", handlers.stack, ADMIN)
+    add_route(app, "POST", "/shoal/backup/restore/stacks/{name}/into", handlers.into, ADMIN)
     add_route(app, "POST", "/shoal/backup/restore/cluster", handlers.cluster, ADMIN)
     add_route(app, "POST", "/shoal/backup/restore/resume", handlers.resume, ADMIN)
 
@@ -80,6 +81,12 @@ class _Handlers:
         """Restore a stack from a backup. The answer is as for a volume."""
         asked = await body(request, StackRequest)
         return await self._stream(request, lambda each: each.stack(request.match_info["name"], asked))
+
+    @documented(body=IntoRequest, returns=_LINES)
+    async def into(self, request: web.Request) -> web.StreamResponse:
+        """Restore a stack's data into another stack. The answer is as for a volume."""
+        asked = await body(request, IntoRequest)
+        return await self._stream(request, lambda each: each.into(request.match_info["name"], asked))
 
     @documented(body=ClusterRequest, returns=_LINES)
     async def cluster(self, request: web.Request) -> web.StreamResponse:

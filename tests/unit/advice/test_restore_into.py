@@ -12,10 +12,11 @@ from cluster.errors import Conflict, NotFound
 from cluster.objects.restore import NO_FILES, Restore, StepKind
 from cluster.rbac import STACK
 from manager.api.storage.scheduled_backups import _awaits_restore
+from manager.data.host_names import names_of
 from shoal.backup.manifest import DumpPart, Manifest, VolumePart
 from shoal.backup.restic import Stored
 from shoal.backup.restoring.dump_plan import too_early
-from shoal.backup.restoring.into.checks import check
+from shoal.backup.restoring.into.checks import check, check_stacks
 from shoal.backup.restoring.into.mapping import DataMapping, renamed
 from shoal.backup.restoring.into.sides import Side
 from shoal.backup.restoring.run import write_restore
@@ -29,7 +30,7 @@ ASKED = IntoRequest(into=STAGING)
 
 
 async def deploy(shoal: Shell, stack: str, services: str, volumes: str = "data: {}", flags: str = "") -> None:
-    FILE.write_text(f"services: {{{services}}}\nvolumes: {{{volumes}}}\n")
+    FILE.write_text(f"name: shop\nservices: {{{services}}}\nvolumes: {{{volumes}}}\n")
     await succeeds(shoal, f"{DEPLOY} -p {stack} {flags}")
     await shoal.live.run(15)
 
@@ -68,7 +69,7 @@ async def test_the_steps_name_only_the_target(shoal: Shell) -> None:
     data, queues, login = plan.steps
     assert (data.name, data.source, data.host_names) == ("shop-staging_data", "replicated live", {})
     assert queues.source == "replicated shop_mq.var.lib.rabbitmq.1"
-    assert queues.host_names == {"shop-staging_mq.1": "shop-mq-1"}
+    assert queues.host_names == {"shop-staging_mq.1": names_of(shoal.live.view, ["shop_mq"])["shop_mq.1"]}
     assert (login.kind, login.services) == (StepKind.LOGIN, ("shop-staging_mq", "shop-staging_web"))
     assert too_early(login, plan.steps)
     assert b"hush" not in msgspec.json.encode(plan)
@@ -114,7 +115,7 @@ async def test_a_dump_needs_a_target_that_is_deployed_and_loads_it(shoal: Shell)
     services = "db: {image: v1:1, volumes: ['data:/d'], x-shoal: {backup.dump: dump, %s}}"
     await deploy(shoal, "shop", services % "backup.exclude: [/d]")
     with pytest.raises(NotFound, match="`shoal deploy -e staging`"):
-        check(mapped(shoal), [], ASKED)
+        check_stacks(mapped(shoal))
     Path(".env.staging").touch()
     await succeeds(shoal, f"{DEPLOY} -e staging")
     await shoal.live.run(15)

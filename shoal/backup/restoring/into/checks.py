@@ -26,7 +26,6 @@ _INIT_FILE = "--init-file"
 
 def check(mapping: DataMapping, present: Sequence[VolumeSource], asked: IntoRequest) -> list[str]:
     """Return the warnings of a restore into another stack. Raises ShoalError with all that is in its way."""
-    _check_stacks(mapping)
     mismatches = [*_lacking(mapping), *_older_images(mapping), *_host_names(mapping), *_logins(mapping)]
     obstacles = [(text, "") for text in (*_shared(mapping, present), *_networks(mapping), *_dumps(mapping))]
     if not asked.allow_production:
@@ -41,7 +40,8 @@ def check(mapping: DataMapping, present: Sequence[VolumeSource], asked: IntoRequ
     return list(dict.fromkeys([*mismatches, *mapping.notes(), *_other_secrets(mapping)]))
 
 
-def _check_stacks(mapping: DataMapping) -> None:
+def check_stacks(mapping: DataMapping) -> None:
+    """Raise ShoalError unless the target is another stack, and deployed."""
     source, target = mapping.source.stack, mapping.target.stack
     if source == target and mapping.in_one_cluster:
         raise InvalidArgument(f"--into needs another stack than {source}; without it, {source} is replaced")
@@ -80,12 +80,18 @@ def _shared(mapping: DataMapping, present: Sequence[VolumeSource]) -> Iterator[s
             is_at_risk = use.name in replaced and other.data.written
             if not is_at_risk and stack_of(other.service) != mapping.source.stack:
                 continue
-            if use.name == other.name or folder(other).is_relative_to(own) or own.is_relative_to(folder(other)):
-                how = "path" if use.data.kind is DataKind.FOLDER else "`name:` or `device`, without `external`"
+            if (
+                use.name == other.name
+                or folder(other).is_relative_to(own)
+                or own.is_relative_to(folder(other))
+            ):
+                how = (
+                    "path" if use.data.kind is DataKind.FOLDER else "`name:` or `device`, without `external`"
+                )
                 yield (
                     f"{use.data} of service {use.service.spec.name} is also data of service "
-                    f"{other.service.spec.name}, which must not change. In the file of {target.stack}, give it "
-                    f"its own {how}, or mount that data itself with `:ro`. Then deploy"
+                    f"{other.service.spec.name}, which must not change. In the file of {target.stack}, "
+                    f"give it its own {how}, or mount that data itself with `:ro`. Then deploy"
                 )
 
 
@@ -100,7 +106,8 @@ def _networks(mapping: DataMapping) -> Iterator[str]:
             yield (
                 f"service {service.spec.name} needs the host name {name} to find the copied data, and could "
                 f"get the clients of {origin.spec.name}. Take the network that they share out of "
-                f"services.{copy.target.place.service}.networks in the file of {mapping.target.stack}, and deploy"
+                f"services.{copy.target.place.service}.networks in the file of {mapping.target.stack}, "
+                "and deploy"
             )
 
 
@@ -113,8 +120,8 @@ def _dumps(mapping: DataMapping) -> Iterator[str]:
             yield (
                 f"the backup has only a dump of {copy.source.service.spec.name}, which {service.spec.name} "
                 f"can't load. It needs one running replica, and under services.{copy.target.place.service}"
-                f".x-shoal, beside `backup.dump`: `backup.exclude: {json.dumps(paths)}` and a command such as "
-                "`backup.load: psql -U postgres`. Then deploy"
+                f".x-shoal, beside `backup.dump`: `backup.exclude: {json.dumps(paths)}` and a command "
+                "such as `backup.load: psql -U postgres`. Then deploy"
             )
 
 
@@ -178,7 +185,9 @@ def _mysql_login(mapping: DataMapping, login: Login) -> Iterator[str]:
     user = login.old_names["MARIADB_USER"] or login.old_names["MYSQL_USER"]
     for name in (each for each in passwords if each in variables):
         for account in ("root@localhost", "root") if "ROOT" in name else (f"'{user}'",):
-            statements.append(f"ALTER USER IF EXISTS {account} IDENTIFIED BY '${{{name}:-$(cat ${name}_FILE)}}';")
+            statements.append(
+                f"ALTER USER IF EXISTS {account} IDENTIFIED BY '${{{name}:-$(cat ${name}_FILE)}}';"
+            )
     # The images also pass the option on while they make a new database, which has no users yet.
     lines = " ".join(f'"{each}"' for each in statements)
     script = (
@@ -203,7 +212,9 @@ def _other_secrets(mapping: DataMapping) -> Iterator[str]:
     }
     for name, origin in old_services.items():
         old, new = _secrets(source, origin), _secrets(target, target.services[target.short(name)])
-        if differing := [key for key in new if old.get(key, new[key]) != new[key] and new[key] not in settled]:
+        if differing := [
+            key for key in new if old.get(key, new[key]) != new[key] and new[key] not in settled
+        ]:
             yield (
                 f"service {name} has other values than {origin.spec.name} for {', '.join(differing)}. If it "
                 "stores them in its data, or encrypts with them, the copy expects the source's: change them "

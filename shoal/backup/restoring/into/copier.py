@@ -69,7 +69,7 @@ class Copier:
             await set_login(self._swarm.proxy, login)
 
     async def _map(self, backups: Sequence[Manifest], source: str, target: str) -> None:
-        """Read the present state as a backup does: no route shows secrets, and the two stacks' are compared."""
+        """Read the present state as a backup does: secrets are compared, and no route shows them."""
         passphrase = self._source.passphrase
         pieces = self._swarm.proxy.download("/shoal/cluster/backup", {"Passphrase": passphrase})
         sealed = io.BytesIO(b"".join([piece async for piece in pieces]))
@@ -85,7 +85,9 @@ class Copier:
     def _lines(self, restore: Restore) -> Iterator[str]:
         for copy in self._mapping.copies:
             part = copy.part
-            origin = f"the dump of {part.service}" if isinstance(part, DumpPart) else f"the data of {part.name}"
+            origin = (
+                f"the dump of {part.service}" if isinstance(part, DumpPart) else f"the data of {part.name}"
+            )
             yield f"volume {copy.target.name} gets {origin}"
         for step in restore.steps:
             for replica, host_name in step.host_names.items():

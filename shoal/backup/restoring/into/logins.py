@@ -47,7 +47,8 @@ SELECT EXISTS (SELECT FROM pg_database WHERE datname = :'old_database' AND datna
 -- The database `postgres` exists everywhere, so its presence does not say that the data is in it.
 SELECT :'has_old' AND NOT (:'has_new' AND :'old_database' = 'postgres') AS renames \gset
 \if :renames
-SELECT format('ALTER DATABASE %I RENAME TO %I', :'database', :'database' || '_replaced') WHERE :'has_new' \gexec
+SELECT format('ALTER DATABASE %I RENAME TO %I', :'database', :'database' || '_replaced')
+    WHERE :'has_new' \gexec
 ALTER DATABASE :"old_database" RENAME TO :"database";
 \endif
 COMMIT;
@@ -91,7 +92,11 @@ class Server(NamedTuple):
 
 
 POSTGRES = Server(
-    ("postgres",), "/var/lib/postgresql", ("POSTGRES_USER", "POSTGRES_DB"), ("POSTGRES_PASSWORD",), _POSTGRES_SCRIPT
+    ("postgres",),
+    "/var/lib/postgresql",
+    ("POSTGRES_USER", "POSTGRES_DB"),
+    ("POSTGRES_PASSWORD",),
+    _POSTGRES_SCRIPT,
 )
 RABBITMQ = Server(
     ("rabbitmq",),
@@ -110,10 +115,9 @@ MYSQL = Server(
 
 
 class Login(NamedTuple):
-    """The target's `service` has other values for the variables `differing` than its `origin` had."""
+    """The target's `service` has other values for the variables `differing` than the source's had."""
 
     server: Server
-    origin: Service
     service: Service
     differing: tuple[str, ...]
     old_names: Mapping[str, str]
@@ -126,7 +130,7 @@ def login_of(source: Side, origin: Use, target: Side, use: Use) -> Login | None:
         differing = tuple(name for name in server.names + server.passwords if old.get(name) != new.get(name))
         if differing and server.runs_on(use):
             old_names = {name: old.get(name, "") for name in server.names}
-            return Login(server, origin.service, use.service, differing, old_names)
+            return Login(server, use.service, differing, old_names)
     return None
 
 
@@ -154,7 +158,10 @@ async def set_login(proxy: Manager, login: Login) -> None:
 
 async def _run(proxy: Manager, task_id: str, command: tuple[str, ...]) -> None:
     try:
-        async with asyncio.timeout(START_SECONDS), aclosing(read_dump(proxy, task_id, command, own=True)) as out:
+        async with (
+            asyncio.timeout(START_SECONDS),
+            aclosing(read_dump(proxy, task_id, command, own=True)) as out,
+        ):
             async for _ in out:
                 pass
     except TimeoutError:

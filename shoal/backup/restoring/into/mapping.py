@@ -164,10 +164,7 @@ class DataMapping:
             yield replace(step, kind=StepKind.EMPTY, services=(name,))
             yield replace(step, services=clients)
         for name in logins:
-            origin = self.logins[name].origin.spec.name
-            yield RestoreStep(
-                kind=StepKind.LOGIN, name=name, backup=self.backup.id, source=origin, services=clients
-            )
+            yield RestoreStep(kind=StepKind.LOGIN, name=name, backup=self.backup.id, services=clients)
 
     def _not_needed_by(self, names: Sequence[str]) -> tuple[str, ...]:
         """Return the target's services other than these and all that they depend on."""

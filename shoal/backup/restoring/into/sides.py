@@ -65,7 +65,9 @@ class Side:
         self.view, self.stack = view, stack
         self.environment = read_stack(view, stack).environment
         self.services = {self.short(each.spec.name): each for each in services_of(view, stack)}
-        self.uses = [use for name in sorted(self.services) for use in uses_of(view, self.services[name], name)]
+        self.uses = [
+            use for name in sorted(self.services) for use in uses_of(view, self.services[name], name)
+        ]
 
     def short(self, name: str) -> str:
         """Return the name that a service or volume has in the Compose file."""
