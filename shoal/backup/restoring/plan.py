@@ -188,6 +188,8 @@ def origin(step: RestoreStep, chosen: str, manifest: Manifest, now: int) -> str:
         what, time = f"image {short(step.name)}", 0
     else:
         return ""
+    if step.source:
+        what = f"the data for {step.name}"
     earlier = f": backup {chosen} lacks it, so it comes from the earlier backup {step.backup}"
     return f"{what} is {age(time or manifest.time, now)}{earlier if step.backup != chosen else ''}"
 

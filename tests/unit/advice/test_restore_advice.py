@@ -21,6 +21,7 @@ from manager.data.copies import awaited_data
 from shoal.backup.manifest import DumpPart, Manifest, Missing, VolumePart, tags
 from shoal.backup.restic import Stored
 from shoal.backup.restoring import final_check, preflight, restorer, room, source
+from shoal.backup.restoring.into import copier
 from shoal.backup.restoring.run import RECORD
 from shoal.daemon.api.restore import _Handlers
 from tests.support.advice import advised_command
@@ -94,10 +95,11 @@ async def backups(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         "open_own": AsyncMock(),
         "read_record": AsyncMock(return_value=None),
         "Restorer._has_data": AsyncMock(return_value=False),
+        "Copier._present_state": AsyncMock(side_effect=lambda: shoal.live.view),
         "Source.state": AsyncMock(side_effect=lambda chosen: backups.states[chosen.id]),
     }
     for name, fake in fakes.items():
-        for module in (restorer, preflight, room, source):
+        for module in (restorer, preflight, copier, room, source):
             if hasattr(module, name.partition(".")[0]):
                 monkeypatch.setattr(f"{module.__name__}.{name}", fake)
     monkeypatch.setattr(final_check, "POLL_SECONDS", 0.01)
@@ -117,6 +119,7 @@ async def backups(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     for path, handler in (
         ("volumes/{name}", handlers.volume),
         ("stacks/{name}", handlers.stack),
+        ("stacks/{name}/into", handlers.into),
         ("resume", handlers.resume),
     ):
         app.router.add_post("/{version:.*}shoal/backup/restore/" + path, handler)
@@ -129,6 +132,19 @@ async def test_a_copy_from_an_earlier_backup_replaces_nothing(backups: Backups) 
     backups.take("b2")
     await backups.follow(await backups.restore("volume shop_data --as trial --backup b2"))
     assert backups.written == [("trial", "host1")]
+
+
+async def test_a_failed_restore_into_another_stack_is_resumed(shoal: Shell, backups: Backups) -> None:
+    def of_source() -> list[DataClaim | Task]:
+        objects = [*shoal.live.view.all(DataClaim), *shoal.live.view.all(Task)]
+        return [each for each in objects if each.service_name == "shop_db"]
+
+    await refused(shoal, "deploy --yes --resolve-image never -p shop-staging", 0)
+    before = of_source()
+    backups.failures.append(Conflict("the disk is full"))
+    await backups.follow(await backups.restore("stack shop --into shop-staging"), "resume")
+    assert [name for name, _ in backups.written] == ["shop-staging_data"]
+    assert of_source() == before
 
 
 async def test_a_stack_that_was_removed_before_the_last_backup(shoal: Shell, backups: Backups) -> None:

@@ -8,6 +8,7 @@ from cluster.api.restore import IntoRequest
 from cluster.objects.formats import RESTORES_INTO
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from manager.backup.file import read_backup
+from manager.store import View
 from manager.store.format import check_allows
 from shoal.backup.manifest import DumpPart, Manifest
 from shoal.backup.node import ThisNode
@@ -68,12 +69,15 @@ class Copier:
             self._report(f"giving {step.name} its own {', '.join(login.differing)}")
             await set_login(self._swarm.proxy, login)
 
-    async def _map(self, backups: Sequence[Manifest], source: str, target: str) -> None:
+    async def _present_state(self) -> View:
         """Read the present state as a backup does: secrets are compared, and no route shows them."""
         passphrase = self._source.passphrase
         pieces = self._swarm.proxy.download("/shoal/cluster/backup", {"Passphrase": passphrase})
         sealed = io.BytesIO(b"".join([piece async for piece in pieces]))
-        present = (await asyncio.to_thread(read_backup, sealed.read, passphrase)).view
+        return (await asyncio.to_thread(read_backup, sealed.read, passphrase)).view
+
+    async def _map(self, backups: Sequence[Manifest], source: str, target: str) -> None:
+        present = await self._present_state()
         check_allows(present, RESTORES_INTO)
         saved = await self._source.state(backups[0])
         self._mapping = DataMapping(backups, Side(saved, source), Side(present, target))
