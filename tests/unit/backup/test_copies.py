@@ -18,7 +18,7 @@ from cluster.rbac import STACK
 from cluster.states import TaskState
 from cluster.volumes.backup import DATA_MISSING, Held, Host, Survey, VolumeSource
 from cluster.volumes.catalog import Listings
-from manager.backup.holds import follow_claims
+from manager.backup.holds import follow_claims, restored_mark
 from manager.data.copies import GIVEN_UP_COPY, SET_ASIDE_COPY
 from manager.local_volumes.catalog import catalog
 from manager.replicated_volumes.survey import survey
@@ -342,3 +342,19 @@ async def test_the_newest_other_backup_with_a_volume_is_named(monkeypatch) -> No
     source.repository = SimpleNamespace(snapshots=snapshots)
     assert (await source.elsewhere(empty, "data")).endswith("`shoal restore volume data --backup older`")
     assert await source.elsewhere(empty, "data", "b") == await source.elsewhere(empty, "logs") == ""
+
+
+async def test_a_restored_copy_outranks_its_data_and_one_under_another_name_is_other_data(
+    world: World,
+) -> None:
+    a, b, _ = await deployed(world)
+    await world.change(b, lambda node: replace(node, description=replace(node.description, data_marks={})))
+    (claim,) = world.live.view.claims_on("re_data")
+    step = RestoreStep(kind=StepKind.VOLUME, name="re_data", host=a, claims=(claim,))
+    record = Restore(subject="stack re", backup="b", run="run", steps=(step, replace(step, target="copy")))
+    change = {"expected": "", "restore": msgspec.to_builtins(record)}
+    await world.api.ok("POST", "/shoal/backup/restore/record", change)
+    mark = restored_mark(world.live.view, "re_data", b, a, now=0)
+    assert mark.identity == claim.mark.identity
+    assert mark.generation > claim.mark.generation
+    assert restored_mark(world.live.view, "copy", b, a, now=0) is None
