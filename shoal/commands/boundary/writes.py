@@ -109,7 +109,7 @@ _RULES: dict[str, Rule] = {
     f"{RESTORE}/volumes/{_NAME}": lambda owners, write: owners.volume(write.body.get("Target") or write.name),
     f"{RESTORE}/stacks/{_NAME}": lambda owners, write: owners.stack_with_volumes(write.name),
     # The restore itself refuses to replace a volume that another stack writes.
-    f"{RESTORE}/stacks/{_NAME}/into": lambda owners, write: owners.stack(write.body["Into"]),
+    f"{RESTORE}/stacks/{_NAME}/into": lambda owners, write: owners.stack(write.body.get("Into", write.name)),
     f"{RESTORE}(/resume)?": _unfinished_restore,
 }
 
