@@ -8,6 +8,7 @@ from cluster import template
 from cluster.objects import Node, Task
 from cluster.spec import ContainerSpec, Mount
 from cluster.states import TaskState
+from cluster.volumes.image_volumes import is_marked
 from cluster.volumes.replicated import DRIVER
 
 MAX_REPORTED = 256
@@ -97,3 +98,19 @@ def last_use(node: Node, names: Iterable[str]) -> int:
 def started(task: Task) -> bool:
     """Tell whether the task's program is known to have run, so that it may have written to its volumes."""
     return bool(task.node_id) and (bool(task.running_at) or task.status.state in _STARTED)
+
+
+def is_fileless_mount(node: Node, mount: Mount | None) -> bool:
+    """Return whether a mount is for an image's volume, and no replica has files in it on this node."""
+    if mount is None or not is_marked(mount):
+        return False
+    described, start = node.description, mount.source.partition("{{")[0]
+    reported = (*described.local_volumes, *described.empty_volumes, *described.fileless_volumes)
+    of_replicas = [name for name in reported if f"{name.rpartition('.')[0]}." == start]
+    return bool(of_replicas) and all(has_no_files(node, name) for name in of_replicas)
+
+
+def has_no_files(node: Node, name: str) -> bool:
+    """A machine that shuts down stops its programs, so it must have looked after they have ended."""
+    found = node.description.fileless_volumes.get(name)
+    return found is not None and (found.idle if node.description.stopping else found.settled)

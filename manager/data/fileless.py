@@ -5,10 +5,8 @@ an earlier release. While the node takes tasks, they stay, as a program may writ
 """
 
 from cluster.objects import Node
-from cluster.spec import Mount
 from cluster.states import Availability, NodeState
-from cluster.volumes.image_volumes import is_marked
-from cluster.volumes.local_data import started
+from cluster.volumes.local_data import has_no_files, started
 from cluster.volumes.task_data import data_of
 from manager.data.newest import recoveries
 from manager.store import View
@@ -22,7 +20,7 @@ def is_dispensable(view: View, node: Node | None, source: str) -> bool:
     if recoveries(view) and not node.status.reported:  # the finding is as old as the backup
         return False
     if node.status.state is NodeState.DOWN:
-        may_leave = _has_no_files(node, source)
+        may_leave = has_no_files(node, source)
     else:
         is_closed = node.spec.availability is Availability.PAUSE or node.description.stopping
         may_leave = is_closed and found.idle
@@ -30,19 +28,3 @@ def is_dispensable(view: View, node: Node | None, source: str) -> bool:
         task for task in view.tasks_on_node(node.id) if task.created_at > found.used_at and started(task)
     )
     return may_leave and not any(data.source == source for task in later for data in data_of(task))
-
-
-def is_fileless_mount(node: Node, mount: Mount | None) -> bool:
-    """Return whether a mount is for an image's volume, and no replica has files in it on this node."""
-    if mount is None or not is_marked(mount):
-        return False
-    described, start = node.description, mount.source.partition("{{")[0]
-    reported = (*described.local_volumes, *described.empty_volumes, *described.fileless_volumes)
-    of_replicas = [name for name in reported if f"{name.rpartition('.')[0]}." == start]
-    return bool(of_replicas) and all(_has_no_files(node, name) for name in of_replicas)
-
-
-def _has_no_files(node: Node, name: str) -> bool:
-    """A machine that shuts down stops its programs, so it must have looked after they have ended."""
-    found = node.description.fileless_volumes.get(name)
-    return found is not None and (found.idle if node.description.stopping else found.settled)

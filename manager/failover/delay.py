@@ -8,11 +8,10 @@ from cluster.objects import Node
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
 from cluster.volumes.image_volumes import is_marked
-from cluster.volumes.local_data import local_volumes
+from cluster.volumes.local_data import is_fileless_mount, local_volumes
 from cluster.volumes.replicated import is_sync, mounts
 from cluster.volumes.task_data import data_of_spec
 from manager.constraint.enforcer import unfit
-from manager.data.fileless import is_fileless_mount
 
 LOCAL_VOLUME_DELAY, REPLICATED_VOLUME_DELAY = 60 * SECOND, 300 * SECOND
 
