@@ -123,7 +123,7 @@ def _remembered(uses: Uses, listings: Listings) -> Iterator[tuple[str, str]]:
             yield claim.source, node_id
         if claim.is_folder:
             yield from ((claim.source, id) for id in claim.abandoned if view.get(Node, id) is not None)
-    silent = {node.id: node for node in view.all(Node) if node.id not in listings.answers}
+    silent = {node.id: node for node in view.all(Node) if not _is_listed(view, listings, node)}
     for node in silent.values():
         yield from (
             (name, node.id) for name in (*node.description.local_volumes, *node.description.empty_volumes)
@@ -134,6 +134,17 @@ def _remembered(uses: Uses, listings: Listings) -> Iterator[tuple[str, str]]:
     backups = cluster.backups if (cluster := view.cluster()) else None
     yield from (
         (each.name, ids[each.node]) for each in (backups.volumes if backups else ()) if each.node in ids
+    )
+
+
+def _is_listed(view: View, listings: Listings, node: Node) -> bool:
+    """Return whether a node's machine has listed its volumes, also under the id with which it joined anew."""
+    if node.id in listings.answers:
+        return True
+    answering = filter(None, (view.get(Node, id) for id in listings.answers))
+    is_replaceable = node.status.state is NodeState.DOWN and bool(node.status.address)
+    return is_replaceable and any(
+        other.same_machine(node) and other.display_name == node.display_name for other in answering
     )
 
 

@@ -311,3 +311,9 @@ def test_a_task_follows_its_failover_unless_its_image_s_volume_has_files(has_fil
     assert (failover_delay(spec, "n1", [("n1", lost)]) == REPLICATED_VOLUME_DELAY) != has_files
     view = world(lost, db, task("n1", of=db))  # the replicated volume has left the node
     assert bool(give_up(view, db, {"n1": 0}, Mock(), 0).steps) != has_files
+
+
+def test_a_rejoined_machine_s_volume_is_listed_once() -> None:
+    old = replace(node(1, NAME), status=NodeStatus(state=NodeState.DOWN, address="192.0.2.1"))
+    new = replace(old, id="n2", status=replace(old.status, state=NodeState.READY))
+    assert [each.node_id for each in rows(world(old, new), n2=[NodeVolume(name=NAME)])] == ["n2"]
