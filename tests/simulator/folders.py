@@ -243,6 +243,8 @@ class Folders:
     def __init__(self, machine: "Machine") -> None:
         self._machine = machine
         self.by_name: dict[str, Folder] = {}
+        self.refilling: set[str] = set()
+        self.unsettled: set[str] = set()
         self.duties: tuple[CopyAssignment, ...] = ()
         """The last that have reached this node."""
 
