@@ -13,7 +13,7 @@ from cluster.extensions.backup import excludes
 from cluster.objects import ClusterImage, Node, Service
 from cluster.objects.cluster_image import images_of
 from cluster.objects.data_claim import slot_name
-from cluster.objects.restore import Restore, RestoreStep, StepKind
+from cluster.objects.restore import NO_FILES, Restore, RestoreStep, StepKind
 from cluster.values.cluster_images import short
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.backup import ClaimedData, VolumeSource
@@ -187,6 +187,8 @@ def origin(step: RestoreStep, chosen: str, manifest: Manifest, now: int) -> str:
     elif step.kind is StepKind.IMAGE and step.backup != chosen:
         what, time = f"image {short(step.name)}", 0
     else:
+        return ""
+    if step.source == NO_FILES:
         return ""
     if step.source:
         what = f"the data for {step.name}"

@@ -206,7 +206,7 @@ class Preflight:
         backup = await self._source.manifest(self._restore.backup)
         state = await self._source.state(backup) if definitions else None
         proposal.lines += await migrations.plan_lines(self._swarm.proxy, self._restore, state)
-        for step in (each for each in placed if each.kind is StepKind.EMPTY):
+        for step in (each for each in placed if each.kind is StepKind.EMPTY and not each.source):
             proposal.lines.append(f"service {step.name} gets its dump if its excluded volumes are empty")
         if stopping := sorted(self._restore.held & {each["Spec"]["Name"] for each in services}):
             proposal.lines.append(f"these services stop until the data is back: {', '.join(stopping)}")
