@@ -43,8 +43,8 @@ def captured(arguments: Sequence[str]) -> tuple[int, str]:
 
 def main(arguments: Sequence[str]) -> int:
     """Run seeds; the exit status is the number of those that failed, at most 100."""
-    from tests.simulator.faults import KINDS, ROLE_CHANGES
-    from tests.simulator.parts import SHARES
+    from tests.simulator.faults import ROLE_CHANGES
+    from tests.simulator.parts import RECOVERY, SHARES
 
     parser = argparse.ArgumentParser(prog="tests.simulator", description=__doc__)
     parser.add_argument("--start", type=int, default=1)
@@ -58,7 +58,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument(
         "--parts",
         type=lambda text: frozenset(SHARES if text == "all" else filter(None, text.split(","))),
-        help=f"these in every seed, and no others: all, or some of {','.join(SHARES)}",
+        help=f"these in every seed, and no others: {RECOVERY}, all, or some of {','.join(SHARES)}",
     )
     parser.add_argument(
         "--role-changes", action="store_true", help="promote and demote all the time, with partitions amid it"
@@ -72,14 +72,15 @@ def main(arguments: Sequence[str]) -> int:
     given = parser.parse_args(arguments)
     if given.plant:
         return _see_planted(given)
-    kinds = frozenset(given.only.split(",")) if given.only else frozenset(KINDS)
+    known = _known_kinds(given.parts)
+    kinds = frozenset(given.only.split(",")) if given.only else frozenset(known)
     kinds -= frozenset(given.without.split(","))
-    if kinds - set(KINDS):
-        parser.error(f"the kinds of faults are {', '.join(KINDS)}")
-    if not SHARES.keys() >= (given.parts or set()):
-        parser.error(f"the parts are {', '.join(SHARES)}")
+    if kinds - set(known):
+        parser.error(f"the kinds of faults are {', '.join(known)}")
+    if given.parts != {RECOVERY} and not SHARES.keys() >= (given.parts or set()):
+        parser.error(f"the parts are {', '.join(SHARES)}; or {RECOVERY} alone")
     kinds |= {ROLE_CHANGES} if given.role_changes else set()
-    chosen = None if kinds == set(KINDS) else kinds
+    chosen = None if kinds == set(known) else kinds
     if given.verbose or given.minimise:
         return _look_closely(given, chosen)
     begun = time.monotonic()
@@ -116,6 +117,15 @@ def main(arguments: Sequence[str]) -> int:
     return min(len(failed), 100)
 
 
+def _known_kinds(parts: Names) -> Sequence[str]:
+    """Return the kinds of faults that a run with these parts can have."""
+    from tests.simulator.faults import KINDS
+    from tests.simulator.parts import RECOVERY
+    from tests.simulator.recovery.scenario import EVENTS
+
+    return EVENTS if parts == {RECOVERY} else tuple(KINDS)
+
+
 def _tell(seed: int, kinds: Names, parts: Names, lines: int) -> None:
     from tests.simulator.faults import ROLE_CHANGES
     from tests.simulator.scenario import simulate
@@ -141,7 +151,6 @@ def _see_planted(given: argparse.Namespace) -> int:
 
 
 def _look_closely(given: argparse.Namespace, kinds: Names) -> int:
-    from tests.simulator.faults import KINDS
     from tests.simulator.scenario import simulate
 
     run = partial(simulate, given.start, parts=given.parts)
@@ -149,8 +158,8 @@ def _look_closely(given: argparse.Namespace, kinds: Names) -> int:
         if not run(kinds=kinds).violation:
             print(f"seed {given.start} does not fail")
             return 0
-        left = set(kinds or KINDS)
-        for kind in KINDS:
+        left = set(kinds or _known_kinds(given.parts))
+        for kind in _known_kinds(given.parts):
             if kind in left and run(kinds=frozenset(left - {kind})).violation:
                 left.discard(kind)
         print(f"seed {given.start} still fails with only: {','.join(sorted(left)) or 'no fault at all'}")

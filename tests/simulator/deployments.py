@@ -168,6 +168,8 @@ class DeploymentPromises:
 
     def committed(self, old: StoreObject | None, new: StoreObject | None, view: View) -> None:
         """Note a write of an object."""
+        if PART not in self._world.parts:
+            return
         if isinstance(new, Deployment):
             self._changed(old if isinstance(old, Deployment) else None, new, view)
         elif isinstance(new, Secret) and new.spec.name == KEY:

@@ -4,6 +4,7 @@ import asyncio
 import traceback
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from functools import cache
 from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Any
@@ -67,19 +68,16 @@ class _Here:
         return getattr(getattr(PROCESS.get(), self._part), name)
 
 
-_apps: list[web.Application] = []
-
-
+@cache
 def applications() -> list[web.Application]:
     """The API and the cluster port, made once: their routes are many and all alike."""
-    if not _apps:
-        here: Any = _Here()
-        _apps.extend((engine_app(here), port_app(here)))
-        _apps[1][TRANSFERS] = _Here("transfers")  # type: ignore[assignment]
-        _apps[1][SESSIONS] = lambda: here.sessions()  # of the core that is asked then
-        for app in _apps:
-            app.freeze()
-    return _apps
+    here: Any = _Here()
+    api, port = engine_app(here), port_app(here)
+    port[TRANSFERS] = _Here("transfers")  # type: ignore[assignment]
+    port[SESSIONS] = lambda: here.sessions()  # of the core that is asked then
+    api.freeze()
+    port.freeze()
+    return [api, port]
 
 
 async def manage(node: "SimNode", process: Process, founding: Cluster | None) -> None:

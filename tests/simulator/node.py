@@ -30,7 +30,7 @@ from tests.simulator.machine import Machine
 from tests.simulator.manager import RAFT, SimCore, manage
 from tests.simulator.moves import SimMoves
 from tests.simulator.network import Certificate
-from tests.simulator.parts import features
+from tests.simulator.parts import RECOVERY, features
 from tests.simulator.raft_network import AgentConnector
 from tests.simulator.root_ca import ROOTS, Held, held
 from tests.simulator.runtime import SimRuntime
@@ -58,6 +58,8 @@ PLUGINS = (("Network", "overlay"), ("Volume", "shoal"))
 class SimNode:
     """A host. What a real node keeps in its membership files is kept in `node_id`, `role` and `managers`."""
 
+    machine_class, executor_class = Machine, SimExecutor
+
     def __init__(self, world: "World", number: int) -> None:
         self.world = world
         self.number = number
@@ -68,7 +70,9 @@ class SimNode:
         skew = self.rng.randrange(4 * SECOND) - 2 * SECOND
         self.clock = NodeClock(world.loop, skew)
         self.disk = Disk(Random(f"{world.seed} {self.name} disk"))
-        self.machine = Machine(world, number, world.loop, Random(f"{world.seed} {self.name} machine"))
+        self.machine = self.machine_class(
+            world, number, world.loop, Random(f"{world.seed} {self.name} machine")
+        )
         self.node_id = ""
         self.role = ""
         self.managers: tuple[ManagerAddress, ...] = ()
@@ -148,17 +152,19 @@ class SimNode:
         runtime: Any = SimRuntime(machine)
         driver: Any = SimDriver(machine)
         managers: Any = SimManagers(store, store.load, clock)
-        folders: Any = machine.folders
+        folders = await self._open_volumes()
 
         def mirrors(local: LocalVolumes) -> SyncVolumes:
             tunnels = Tunnels(lambda: (self.node_id, 4789), lambda used: asyncio.sleep(0))
             return SyncVolumes(local, managers, tunnels, following.changed, clock)
 
         following = ReplicatedVolumes(folders, runtime, managers, clock, machine.watchdog, mirrors=mirrors)
-        self.following, used = following, self.world.parts & {"following", "sync"}
+        self.following, used = following, self.world.parts & {"following", "sync", RECOVERY}
         self._port = SimPort(self, process, store, following) if used else None
         moves = SimMoves(runtime, runtime, managers, clock)
-        executor = SimExecutor(machine, process, following, moves, TaskVolumes(driver, store, clock), clock)
+        executor = self.executor_class(
+            machine, process, following, moves, TaskVolumes(driver, store, clock), clock
+        )
         agent = Agent(
             executor=executor,
             network=SimPlane(self.machine, process),
@@ -205,6 +211,10 @@ class SimNode:
             process.check()
             text = "".join(traceback.format_exception(failures))
             self.world.checks.violated(f"{self.name}: the agent died of {text}")
+
+    async def _open_volumes(self) -> Any:
+        """Return the volume store of a shoald that starts."""
+        return self.machine.folders
 
     def _describe(self) -> NodeDescription:
         return NodeDescription(

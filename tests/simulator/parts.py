@@ -26,6 +26,8 @@ SHARES = {
 """In how many of the seeds each has its client."""
 FIRST_SEED = {"sync": 101, "deployments": 101}
 """Earlier seeds lack these parts, which have tests of their own."""
+RECOVERY = "recovery"
+"""This part runs alone, as its restores of the managers undo what other clients were promised."""
 
 
 def parts_of(seed: int) -> frozenset[str]:

@@ -44,6 +44,7 @@ from manager.replicated_volumes.states import Phase
 from tests.simulator.faults import OUTAGE
 from tests.simulator.operator import Operator
 from tests.simulator.planting import Plant, rewritten
+from tests.simulator.recovery.planted import RECOVERY_PLANTS
 from worker.agent.driver import TaskDriver
 from worker.replicated_volumes.freezer import Freezer
 from worker.replicated_volumes.leases import VolumeLeases
@@ -283,6 +284,7 @@ PLANTS: dict[str, Plant] = {
         frozenset(("power",)),
         80.0,
     ),
+    **RECOVERY_PLANTS,
 }
 
 

@@ -32,6 +32,8 @@ class Plant:
     parts: frozenset[str] = frozenset()
     first: int = 1
     """The search begins with this seed. One that has seen the bug saves time; any other does no harm."""
+    seen_as: str = ""
+    """Only a broken promise with these words counts."""
 
 
 def original(owner: Any, name: str) -> Any:
@@ -73,6 +75,6 @@ def search(plant: Plant, seeds: range) -> tuple[int, str] | None:
             )
             if "Traceback (most recent call last)" in result.violation:
                 raise StalePlant(f"seed {seed} crashes, which proves nothing of a check: {result.violation}")
-            if result.violation:
+            if result.violation and plant.seen_as in result.violation:
                 return seed, result.violation.splitlines()[0]
     return None

@@ -15,7 +15,7 @@ from netplane.model import Attachment, SandboxSpec
 from tests.simulator.hooks import run_command
 from tests.simulator.loop import PROCESS
 from worker.model.container import ContainerStatus, ExecResult
-from worker.model.task_ids import container_id
+from worker.model.task_ids import TASK_LABEL, container_id
 from worker.runtime.checkpoint import CheckpointMetadata
 
 if TYPE_CHECKING:
@@ -32,6 +32,8 @@ class Config(msgspec.Struct, frozen=True):
     hosts: str = ""
     mounts: tuple[()] = ()
     record: None = None
+    name: str = ""
+    labels: dict[str, str] = {}
 
 
 class File:
@@ -136,7 +138,7 @@ class SimRuntime:
     def get(self, id: str) -> tuple[Config, Any]:
         container = self._find(id)
         status = ContainerStatus.PAUSED if container.paused else ContainerStatus.RUNNING
-        return Config(id), SimpleNamespace(
+        return Config(id, labels={TASK_LABEL: container.task.id}), SimpleNamespace(
             running=container.running, status=status, started_at=container.started_at
         )
 

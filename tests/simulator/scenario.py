@@ -2,7 +2,6 @@
 
 import asyncio
 import time
-from dataclasses import dataclass, field
 from random import Random
 
 from cluster.seams import SECOND
@@ -17,13 +16,14 @@ from tests.simulator.history import Traveller, forgotten
 from tests.simulator.jobs import JobClient
 from tests.simulator.load import LoadClient
 from tests.simulator.local_volumes import LocalWriter
-from tests.simulator.loop import START, Failed, Stuck
 from tests.simulator.moves import Mover
 from tests.simulator.operator import OFTEN, Operator
 from tests.simulator.outages import Outages
-from tests.simulator.parts import parts_of
+from tests.simulator.parts import RECOVERY, parts_of
 from tests.simulator.periodic import PeriodicClient, scheduled
 from tests.simulator.priorities import PriorityClient
+from tests.simulator.recovery import scenario as recovery
+from tests.simulator.result import Result, result_of
 from tests.simulator.storage import DiskUser
 from tests.simulator.sync_volumes import SyncWriter
 from tests.simulator.workload import Client
@@ -37,20 +37,6 @@ RESTS_FOR = 60.0
 WORKS_FOR, WORKS_AT = 20.0, 0.15
 
 
-@dataclass
-class Result:
-    """What came of a seed."""
-
-    seed: int
-    digest: str = ""
-    violation: str = ""
-    story: list[str] = field(default_factory=list)
-    virtual: float = 0.0
-    cpu: float = 0.0
-    index: int = 0
-    kinds: tuple[str, ...] = ()
-
-
 def simulate(
     seed: int,
     *,
@@ -61,6 +47,8 @@ def simulate(
     parts: frozenset[str] | None = None,
 ) -> Result:
     """Run a seed. kinds: only these faults. parts: these clients, whatever the seed says."""
+    if parts == {RECOVERY}:
+        return recovery.simulate(seed, kinds, verbose=verbose)
     begun = time.process_time()
     plan = Random(f"{seed} plan")
     managers = plan.choice((3, 3, 3, 3, 3, 3, 5, 1))
@@ -75,7 +63,6 @@ def simulate(
     world.pace = haste * plan.choice((4.0, 10.0)) / busy
     changes = plan.random() < 0.4
     clients = plan.randrange(1, 3)
-    result = Result(seed)
 
     async def main() -> None:
         await world.form()
@@ -129,16 +116,7 @@ def simulate(
         if wrong := forgotten(world):
             raise Violation(wrong)
 
-    try:
-        world.run(main())
-    except (Violation, Failed, Stuck) as error:
-        result.violation = str(error) or type(error).__name__
-    result.digest = world.story.digest()
-    result.story = list(world.story.lines)
-    result.virtual = (world.loop.now - START) / SECOND
-    result.index = world.checks.last_index
-    result.cpu = time.process_time() - begun
-    return result
+    return result_of(world, main(), begun)
 
 
 async def _rest(world: World) -> None:

@@ -1,6 +1,7 @@
 """Seeds keep their promises, replay exactly, and see bugs that are planted."""
 
 import multiprocessing
+import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -11,6 +12,7 @@ import pytest
 from tests.simulator.__main__ import HASH_SEED, captured
 from tests.simulator.parts import FIRST_SEED, SHARES, parts_of
 from tests.simulator.planted import PLANTS
+from tests.simulator.recovery.scenario import EVENTS
 
 ROOT = Path(__file__).parents[2]
 MAX_SEEDS = 60
@@ -75,6 +77,18 @@ def test_a_seed_keeps_every_promise_with_sync_volumes(run: Run, seed: int) -> No
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_seed_keeps_every_promise_with_deployments(run: Run, seed: int) -> None:
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=deployments")
+
+
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_a_database_recovers_from_every_event(run: Run, seed: int) -> None:
+    story = run(f"--start={seed}", "--parts=recovery", "--verbose")
+    assert set(re.findall(r"FAULT +(\w+)", story)) == set(EVENTS)
+
+
+@pytest.mark.parametrize("seed", range(4, 61))
+def test_a_database_recovers_in_a_further_seed(run: Run, seed: int) -> None:
+    """Only `make test-all` runs these."""
+    assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=recovery")
 
 
 def test_a_seed_replays_exactly_whatever_ran_before(run: Run) -> None:

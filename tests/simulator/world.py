@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from contextlib import AbstractContextManager
 from random import Random
 from typing import Any
 
@@ -36,6 +37,8 @@ class Violation(AssertionError):
 class World:
     """Everything of one run."""
 
+    node_class = SimNode
+
     def __init__(
         self, seed: int, parts: frozenset[str], *, managers: int = 3, workers: int = 0, verbose: bool = False
     ) -> None:
@@ -53,7 +56,7 @@ class World:
         self.checks = Checks(self)
         self.storage = Storage(self)
         self.authority = Authority(self)
-        self.nodes = [SimNode(self, number) for number in range(1, managers + workers + 1)]
+        self.nodes = [self.node_class(self, number) for number in range(1, managers + workers + 1)]
         self._first_managers = managers
         self.healing = False
         self.last_fault = 0
@@ -211,9 +214,13 @@ class World:
 
     # --- running ------------------------------------------------------------------------------------------
 
+    def stand_ins(self) -> AbstractContextManager[None]:
+        """Replace what the real code does outside of its process, for the time of a block."""
+        return simulated(self.story, self.many, deployments.ENTRY if deployments.PART in self.parts else 0)
+
     def run(self, main: Coroutine[Any, Any, Any]) -> None:
         """Run a scenario to its end. Raises Violation."""
-        with simulated(self.story, self.many, deployments.ENTRY if deployments.PART in self.parts else 0):
+        with self.stand_ins():
             try:
                 self.loop.run(main)
             finally:

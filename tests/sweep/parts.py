@@ -99,6 +99,10 @@ PARTS = (
     Part("quick", f"{RUN} --tier 1"),
     Part("pythons", "make unit-pythons", (MICROMAMBA,), "make pythons"),
     Part("seeds", _tier_3("tests/simulator", "test_seeds.py::test_a_further_seed_keeps_every_promise")),
+    Part(
+        "recovery-seeds",
+        _tier_3("tests/simulator", "test_seeds.py::test_a_database_recovers_in_a_further_seed"),
+    ),
     Part("planted-bugs", _tier_3("tests/simulator", "test_seeds.py::test_a_planted_bug_is_seen")),
     *(Part(f"rest{shard}", f"{RUN} --tier 2 --shard={shard}/2") for shard in (1, 2)),
     Part("upgrades", _tier_3("tests/playground", "test_upgrade.py")),
