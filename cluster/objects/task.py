@@ -194,6 +194,8 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
     expectation: Expectation | None = None
     data_marks: dict[str, DataMark] = {}
     """By source: the mark that its `claimed_data` must have, and that its other local data gets."""
+    outdated_data: tuple[str, ...] = ()
+    """It is to get these volumes empty, so its node sets its older copies of them aside."""
 
     @property
     def lacks_data(self) -> bool:

@@ -75,6 +75,21 @@ def note_forgotten_node(tx: Transaction, node_id: str, address: str, description
                 put(tx, replace(there, hostname=description.hostname, address=address))
 
 
+def is_outdated(view: View, task: Task, source: str) -> bool:
+    """Return whether a task's data was given up, and its new node has an older copy that nobody has chosen.
+
+    A task that already waits on its node takes what is there: so a person accepts an older disk.
+    """
+    own = view.get(DataClaim, claim_id(task.service_name, task.slot, source))
+    if task.lacks_data or own is None or own.mark is None or holds(view, own):
+        return False
+    copy = mark_on(view.get(Node, task.node_id), source)
+    if copy is None or copy.identity != own.mark.identity or copy.generation >= own.mark.generation:
+        return False
+    holding = (claim for claim in view.claims_on(source) if holds(view, claim))
+    return all(location_of(view, claim).node_id != task.node_id for claim in holding)
+
+
 def mark_for(view: View, task: Task, data: Data) -> DataMark:
     """Return the mark that a task's data has once the task has started on its node."""
     now = max(task.created_at, task.status.timestamp)

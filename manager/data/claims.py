@@ -24,6 +24,7 @@ from manager.data.choices import (
     follow_reports,
     following_reports,
     given_up,
+    is_outdated,
     mark_for,
     mark_running,
     put,
@@ -50,6 +51,8 @@ def assign(tx: Transaction, task: Task) -> bool:
         _follow_reports_on(tx, data.source)
         marks[data.source] = mark_for(tx, task, data)
     host_name = host_names.host_name_for(tx, task)
+    if marks:
+        task = replace(task, outdated_data=tuple(each for each in marks if is_outdated(tx, task, each)))
     tx.update(replace(task, claimed_data=_required(tx, task), data_marks=marks, host_name=host_name))
     for data in claimed:
         put(tx, replace(_claim(tx, task, data), mark=marks[data.source]))

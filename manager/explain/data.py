@@ -50,13 +50,13 @@ def guard_advice(service_name: str) -> str:
     return f"`shoal service update {GUARD.flag_name} {service_name}`"
 
 
-def abandon_advice(located: Sequence[Location]) -> str:
+def abandon_advice(located: Sequence[Location], outcome: str = "gets it empty") -> str:
     """Say how a person goes on without this data."""
     sources = shlex.join(each.data.source for each in located)
     folder = any(each.data.kind is DataKind.FOLDER for each in located)
     return (
         f"To go on without that data, {'create the folder on another node, and ' * folder}run "
-        f"`{ABANDON} --node {located[0].hostname} {sources}`: the task gets it empty, and nothing is deleted."
+        f"`{ABANDON} --node {located[0].hostname} {sources}`: the task {outcome}, and nothing is deleted."
     )
 
 
@@ -116,7 +116,8 @@ def missing_data_advice(view: View, task: Task, now: int) -> str:
     """Say what a user can do for a task whose node lacks its data."""
     there = [each for each in locations(view, task) if each.data.source in task.status.missing_data]
     first = " ".join(["Put the data back or mount its disk.", *replacement_advice(view, there, "", now)])
-    return f"{first} {abandon_advice(there)}" if there else first
+    outcome = "starts with what is there now, be that nothing or older data"
+    return f"{first} {abandon_advice(there, outcome)}" if there else first
 
 
 def _successor(view: View, task: Task, lost: Sequence[Location]) -> str:

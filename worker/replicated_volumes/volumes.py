@@ -35,6 +35,7 @@ from worker.replicated_volumes.storage import READ_ONLY
 from worker.replicated_volumes.watchdog import Watchdog
 from worker.runtime.oci import OCIRuntime
 from worker.runtime.stopping import KILL
+from worker.volumes.claimed import outdated_volumes
 from worker.volumes.store import VolumeStore
 
 __all__ = ["Managers", "ReplicatedVolumes", "UserOrders", "next_copy"]
@@ -120,6 +121,8 @@ class ReplicatedVolumes:
     async def prepare(self, task: Task) -> None:
         """Make a task's folders, and copy what is on another node while the old task may still run there.
         Raises ShoalError, OSError."""
+        for name in outdated_volumes(self._local.store, task):
+            self.moves.set_aside(name, "before")
         for name, wanted in volumes_of(task).items():
             answer = await self._ask(calls.FIND, Use(task.id, name, spare=spare(self._local.store.root)))
             if answer.sync:

@@ -46,6 +46,17 @@ def check(store: VolumeStore, place: Place, wanted: DataMark | None = None) -> V
         store.marks_changed.add(place.source)  # the node's report must agree with the verdict
 
 
+def outdated_volumes(store: VolumeStore, task: Task) -> list[str]:
+    """Return the plain volumes among a task's `outdated_data` that still hold the older copy."""
+    outdated = []
+    for source in task.outdated_data:
+        place = place_of(store, source)
+        present = marks.present_mark(store, place, place.path) if place and not place.of_host else None
+        if present is not None and present.generation < task.data_marks[source].generation:
+            outdated.append(source)
+    return outdated
+
+
 async def mark_data(store: VolumeStore, task: Task, sources: Iterable[str]) -> None:
     """Mark these sources of a task that has started."""
     for source in sources:

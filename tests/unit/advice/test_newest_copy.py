@@ -87,6 +87,19 @@ async def test_a_task_does_not_wait_for_a_lost_node_that_its_data_had_left(shoal
     assert nodes(shoal) == ["host2"]
 
 
+@pytest.mark.parametrize(
+    ("words", "outdated"), [("--node host1 shop_data", ("shop_data",)), ("--to host2", ())]
+)
+async def test_an_older_copy_is_used_only_if_it_is_chosen(shoal: Shell, words: str, outdated: tuple) -> None:
+    await deployed(shoal, DB)
+    older = replace(claimed_marks(shoal)["shop_data"], generation=1, used_at=1)
+    await connect(shoal, "host2", {"shop_data": older})
+    await set_state(shoal, "host1", NodeState.DOWN)
+    await shoal.follow(await shoal(EXPLAIN), words)
+    await shoal.live.run(6)
+    assert [task.outdated_data for task in shoal.live.view.tasks_on_node("host2")] == [outdated]
+
+
 async def test_a_task_of_an_earlier_release_gets_marks_while_it_runs(shoal: Shell) -> None:
     await deployed(shoal, DB)
     (claim,) = shoal.live.view.all(DataClaim)

@@ -58,6 +58,14 @@ def verdict(store: VolumeStore, source: str, wanted: DataMark = MARK) -> Verdict
     return claimed.check(store, place_of(store, source), wanted)
 
 
+def test_only_a_plain_volume_with_the_older_copy_is_set_aside(store, data) -> None:
+    source, _ = data
+    task = Task(id="t", data_marks={source: LATER}, outdated_data=(source,))
+    assert claimed.outdated_volumes(store, task) == (["data"] if source == "data" else [])
+    start(store, source, LATER)
+    assert claimed.outdated_volumes(store, task) == []
+
+
 def test_marked_data_looks_empty_and_passes_up_to_its_generation(store, data) -> None:
     source, folder = data
     assert os.listdir(folder) == []

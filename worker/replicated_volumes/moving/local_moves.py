@@ -219,7 +219,7 @@ class LocalMoves:
         for name in (each for each in order.volumes if (folder / each).exists()):
             arrived = Place(name, folder / name / "_data", {})
             await blocking(marks.install, self._store, arrived, arrived.path, order.marks.get(name))
-            self._set_aside(name, "before")
+            self.set_aside(name, "before")
             self._store.adopt(folder / name)
 
     # --- both ---------------------------------------------------------------------------------------------
@@ -233,8 +233,8 @@ class LocalMoves:
         if running := self._local.running(name):
             raise CopyFailed(f"container {running[0][:12]} uses this node's volume {name}")
 
-    def _set_aside(self, name: str, why: str) -> None:
-        """Nothing is awaited, so no container starts meanwhile."""
+    def set_aside(self, name: str, why: str) -> None:
+        """Rename a volume to NAME-WHY-TIME. Nothing is awaited, so no container starts meanwhile."""
         self._check_vacant(name)
         if self._local.driver(name):
             kept = f"{name[:200]}-{why}-{new_set_aside(why, self._clock.now()).id}"
@@ -245,7 +245,7 @@ class LocalMoves:
 
     async def _retire(self, order: MoveOrder) -> None:
         for name in order.volumes:
-            self._set_aside(name, "moved")
+            self.set_aside(name, "moved")
 
 
 def _outdate(data: Path, before: Stamps, now: Stamps) -> None:
