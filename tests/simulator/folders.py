@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import PurePosixPath
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 Content = tuple[int, ...]
 TORN = -1
 """Ends a content that was written to while it was read."""
+_ON_THE_ONLY_DISK = SimpleNamespace(st_dev=1)
 
 
 class Tree:
@@ -39,6 +41,9 @@ class Tree:
 
     def with_name(self, name: str) -> "Tree | File":
         return self.parent / name if name == MIRROR else Tree(self.parent, name)
+
+    def stat(self) -> SimpleNamespace:
+        return _ON_THE_ONLY_DISK
 
     def is_mount(self) -> bool:
         return False
@@ -89,6 +94,9 @@ class Folder:
     def __truediv__(self, name: str) -> File:
         """Return a small file beside the data, as sync volumes have."""
         return File(self.machine, self._files, PurePosixPath(name))
+
+    def stat(self) -> SimpleNamespace:
+        return _ON_THE_ONLY_DISK
 
     def exists(self) -> bool:
         return True
