@@ -99,7 +99,7 @@ def _how_to_declare(mount: Mount, place: str) -> str:
 def _how_to_give_up(spec: ServiceSpec) -> str:
     if place := _place_in_file(spec):
         return f"write `x-shoal: {{failover.after: 5m}}` under `{place}`"
-    return f"run `shoal service update {AFTER.flag_name} 5m {spec.name}`"
+    return f"run `shoal service update --failover-after 5m {spec.name}`"
 
 
 def _place_in_file(spec: ServiceSpec) -> str:
