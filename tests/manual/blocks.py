@@ -8,6 +8,8 @@ from typing import NamedTuple
 ROOT = Path(__file__).parents[2]
 TUTORIAL = "docs/tutorial.md"
 """tests/playground/test_tutorial.py types all of it."""
+DISASTERS = "docs/how-to/disasters.md"
+"""tests/apps/real/disasters types all of it."""
 _FENCE = re.compile(r"^( *)(`{3,})(\S*) ?(.*)$")
 
 

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from shoal.tools.playground.layout import CLIENT, CLIENT_ADDRESS
-from tests.manual.blocks import ROOT, TUTORIAL, Block, blocks, pages
+from tests.manual.blocks import DISASTERS, ROOT, TUTORIAL, Block, blocks, pages
 from tests.manual.images import WEB_SERVER, image
 from tests.manual.places import named
 from tests.manual.reader import Reader, at_a_host, in_the_clone, outside
@@ -78,7 +78,7 @@ def manual_cluster(docker_command: None, tmp_path_factory: pytest.TempPathFactor
         yield cluster
 
 
-ELSEWHERE = (ON_THE_MACHINE, IN_A_CLONE, BUILDING, WEB_APPLICATION, TUTORIAL)
+ELSEWHERE = (ON_THE_MACHINE, IN_A_CLONE, BUILDING, WEB_APPLICATION, TUTORIAL, DISASTERS)
 
 
 @pytest.mark.parametrize("page", [page for page in pages() if page not in ELSEWHERE and typed(page)])

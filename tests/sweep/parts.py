@@ -48,6 +48,11 @@ def _life(application: str, *needs: Need) -> Part:
     return Part(f"life-{application}", f"{command} -k {application}", needs)
 
 
+def _disasters(application: str, *needs: Need) -> Part:
+    command = _tier_3("tests/apps/real/disasters", "test_one_host.py", "test_three_hosts.py")
+    return Part(f"disasters-{application}", f"{command} -k {application}", needs)
+
+
 def _manual(*functions: str) -> list[str]:
     return [f"test_manual.py::{function}" for function in functions]
 
@@ -112,6 +117,7 @@ PARTS = (
             "tests",
             "host/backup/test_full_store.py",
             "playground/test_image_backups.py",
+            "playground/test_lost_host.py",
             "playground/test_scheduled_backups.py",
             "playground/test_disk_space.py",
             "playground/test_failures.py",
@@ -145,6 +151,10 @@ PARTS = (
     _life("wordpress"),
     _life("rabbitmq", MICROMAMBA),
     _life("sqlite"),
+    _disasters("django"),
+    _disasters("wordpress"),
+    _disasters("rabbitmq", MICROMAMBA),
+    _disasters("sqlite"),
     Part("criu", "make test-criu", (CRIU,)),
     *(
         Part(

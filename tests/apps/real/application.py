@@ -52,6 +52,14 @@ class Application(ABC):
     """The service that runs the application's own code."""
     database: str
     """The service that stores the numbers."""
+    volumes: tuple[str, ...]
+    """The volumes of the Compose file. The first is the database's."""
+    migration: tuple[Edit, ...]
+    """Changes the schema when the server starts."""
+    migration_check: tuple[str, ...]
+    """A service, and a command that succeeds in it only after that migration."""
+    refuses_newer_schema = False
+    """Whether the earlier release crashes after that migration."""
     defects: Mapping[Defect, Edit]
     upgrade: Edit
     """Upgrades the database."""
@@ -71,8 +79,12 @@ class Application(ABC):
         """Return the request that stores a number."""
 
     @abstractmethod
+    def stored_by_volume(self, project: "Project") -> dict[str, set[int]]:
+        """Return the numbers in each volume that keeps them."""
+
     def stored(self, project: "Project") -> set[int]:
         """Return the numbers that have arrived in every place where the application keeps them."""
+        return set.intersection(*self.stored_by_volume(project).values())
 
     def acknowledges(self, answer: Answer) -> bool:
         """Return whether the answer to a write says that the number is stored."""

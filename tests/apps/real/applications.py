@@ -26,6 +26,15 @@ class Migration(migrations.Migration):
     # It fails only after Shoal has watched the new process for its usual 5 s.
     operations = [migrations.RunSQL(["SELECT pg_sleep(6)", "ALTER TABLE missing ADD title text"])]
 """
+_DJANGO_MIGRATION = """\
+from django.db import migrations, models
+
+class Migration(migrations.Migration):
+    dependencies = [("photos", "0001_initial")]
+    operations = [migrations.AddField("photo", "title", models.TextField(null=True))]
+"""
+_PSQL = ("psql", "--username=photos", "--command")
+_MARIADB = ("mariadb", "--user=wordpress", f"--password={PASSWORD}", "wordpress", "--execute")
 _FAILING_FLASK_HOOK = """\
 from flask import request
 
@@ -55,6 +64,12 @@ class Django(Application):
     name = "photos"
     source = images.EXAMPLES / "django"
     server, database = "web", "db"
+    volumes = ("db", "redis", "media")
+    migration = (
+        Edit("photos/migrations/0002_title.py", "", _DJANGO_MIGRATION),
+        Edit("photos/models.py", "    checksum", "    title = models.TextField(null=True)\n    checksum"),
+    )
+    migration_check = ("db", *_PSQL, "SELECT title FROM photos_photo")
     defects = _GUNICORN_DEFECTS | {
         Defect.MIGRATION: Edit("photos/migrations/0002_title.py", "", _FAILING_DJANGO_MIGRATION),
         Defect.ERRORS: Edit(
@@ -72,18 +87,31 @@ class Django(Application):
     def write(self, number: int) -> Request:
         return Request("POST", f"/photos/{number}.jpg", str(number))
 
+    def stored_by_volume(self, project: Project) -> dict[str, set[int]]:
+        rows = project.run_in("db", *_PSQL, "SELECT file FROM photos_photo")
+        return {"db": _numbers(rows, r"(\d+)\.jpg"), "media": self._uploaded(project)}
+
+    def _uploaded(self, project: Project) -> set[int]:
+        return _numbers(project.run_in("nginx", "grep", "-rh", "", "/app/media"))
+
     def stored(self, project: Project) -> set[int]:
         checksums = json.loads(project.page("/photos/"))
-        uploaded = _numbers(project.run_in("nginx", "grep", "-rh", "", "/app/media"))
         return {
             number
-            for number in uploaded
+            for number in self._uploaded(project)
             if checksums.get(f"/media/{number}.jpg") == hashlib.sha256(b"%d" % number).hexdigest()
         }
 
 
 def _wordpress_command(command: str) -> Edit:
     return Edit("compose.yml", "    depends_on:", f"    command: {json.dumps(command)}\n    depends_on:")
+
+
+def _wordpress_migration(statement: str) -> Edit:
+    return _wordpress_command(
+        "sh -c 'php -r \"$$0\" && exec apache2-foreground' "
+        f'\'require "wp-load.php"; exit($$wpdb->query("{statement}") ? 0 : 1);\''
+    )
 
 
 def _wordpress_setting(code: str) -> Edit:
@@ -96,13 +124,13 @@ class WordPress(Application):
     name = "blog"
     source = images.EXAMPLES / "wordpress"
     server, database = "wordpress", "db"
+    volumes = ("db", "wordpress")
+    migration = (_wordpress_migration("CREATE TABLE IF NOT EXISTS titles (title text)"),)
+    migration_check = ("db", *_MARIADB, "SELECT title FROM titles")
     defects = {
         Defect.CRASH: _wordpress_command("apache2-foreground -c 'Include missing.conf'"),
         Defect.SILENCE: _wordpress_command("sleep infinity"),
-        Defect.MIGRATION: _wordpress_command(
-            "sh -c 'php -r \"$$0\" && exec apache2-foreground' "
-            '\'require "wp-load.php"; exit($$wpdb->query("ALTER TABLE missing ADD title text") ? 0 : 1);\''
-        ),
+        Defect.MIGRATION: _wordpress_migration("ALTER TABLE missing ADD title text"),
         Defect.ERRORS: _wordpress_setting("missing_function();"),
     }
     upgrade = new_image(images.MARIADB, images.NEWER_MARIADB)
@@ -127,11 +155,10 @@ class WordPress(Application):
     def acknowledges(self, answer: Answer) -> bool:
         return bool(re.search(r"<name>attachment_id</name><value><string>[1-9]", answer.text))
 
-    def stored(self, project: Project) -> set[int]:
-        client = ("mariadb", "--user=wordpress", f"--password={PASSWORD}", "wordpress")
-        titles = project.run_in("db", *client, "--execute", "SELECT post_title FROM wp_posts")
+    def stored_by_volume(self, project: Project) -> dict[str, set[int]]:
+        titles = project.run_in("db", *_MARIADB, "SELECT post_title FROM wp_posts")
         files = project.run_in("wordpress", "grep", "-rh", "", "wp-content/uploads")
-        return _numbers(titles, r"upload(\d+)") & _numbers(files)
+        return {"db": _numbers(titles, r"upload(\d+)"), "wordpress": _numbers(files)}
 
 
 class RabbitMQ(Application):
@@ -140,6 +167,14 @@ class RabbitMQ(Application):
     name = "orders"
     source = images.HERE / "orders"
     server, database = "producer", "rabbitmq"
+    volumes = ("rabbitmq", "books")
+    migration = (Edit("broker.py", '"audit")', '"audit", "archive")'),)
+    migration_check = (
+        "consumer",
+        "python",
+        "-c",
+        "import broker; broker.open_channel().basic_get('archive')",
+    )
     defects = _GUNICORN_DEFECTS | {
         Defect.MIGRATION: Edit("broker.py", '"fanout"', '"topic"'),  # an exchange can't change its type
         Defect.ERRORS: _flask_errors("producer.py"),
@@ -154,10 +189,10 @@ class RabbitMQ(Application):
     def write(self, number: int) -> Request:
         return Request("POST", f"/orders/{number}")
 
-    def stored(self, project: Project) -> set[int]:
+    def stored_by_volume(self, project: Project) -> dict[str, set[int]]:
         queued = project.run_in("consumer", "python", "audit.py")
         booked = project.run_in("consumer", "cat", "/books/orders")
-        return _numbers(queued) & _numbers(booked)
+        return {"rabbitmq": _numbers(queued), "books": _numbers(booked)}
 
 
 def _sqlite_migration(statements: str) -> Edit:
@@ -170,6 +205,10 @@ class SQLite(Application):
     name = "notes"
     source = images.HERE / "notes"
     server = database = "app"
+    volumes = ("data",)
+    migration = (_sqlite_migration("ALTER TABLE notes ADD title TEXT"),)
+    migration_check = ("app", "python", "-c", "import notes; notes.query('SELECT title FROM notes')")
+    refuses_newer_schema = True
     defects = _GUNICORN_DEFECTS | {
         Defect.MIGRATION: _sqlite_migration("ALTER TABLE missing ADD title TEXT"),
         Defect.ERRORS: _flask_errors("notes.py"),
@@ -186,8 +225,8 @@ class SQLite(Application):
     def write(self, number: int) -> Request:
         return Request("POST", f"/notes/{number}")
 
-    def stored(self, project: Project) -> set[int]:
-        return _numbers(project.page("/notes/"))
+    def stored_by_volume(self, project: Project) -> dict[str, set[int]]:
+        return {"data": _numbers(project.page("/notes/"))}
 
 
 APPLICATIONS = {"django": Django(), "wordpress": WordPress(), "rabbitmq": RabbitMQ(), "sqlite": SQLite()}
