@@ -42,6 +42,9 @@ class Uses:
         """These are the mounts of each volume, by their services' names."""
         self.tasks: dict[str, list[Task]] = defaultdict(list)
         """These tasks have each volume or folder on their node, and have neither ended nor been given up."""
+        waiting = (task for task in view.all(Task) if task.lacks_data and not task.desired_state.stops)
+        self.awaited = {(name, task.node_id) for task in waiting for name in task.status.missing_data}
+        """A task waits for this data on this node, which may have a blank disk under that name."""
         for service in view.all(Service):
             for name, mount in volume_names(service.id, service.spec).items():
                 self.mounts[name][service.spec.name] = mount
@@ -171,7 +174,8 @@ def _row(
     services, unreached = uses.services(name, node_id), _unreached(view, listings, node_id)
     claims = [each for each in view.claims_on(name) if node_id in (uses.node_of(each), *each.abandoned)]
     origin = match[1] if (match := SET_ASIDE.fullmatch(name)) else ""
-    if listed is None and not (is_folder or unreached or uses.tasks_at(name, node_id)):
+    is_absent = listed is None and not (is_folder or unreached or uses.tasks_at(name, node_id))
+    if is_absent or (name, node_id) in uses.awaited:
         status = Standing.MISSING
     elif services or volume.containers:
         status = Standing.USED

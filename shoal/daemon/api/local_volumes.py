@@ -113,7 +113,9 @@ class LocalVolumesAPI:
             volumes = (await self._catalog(name, 0)).volumes
         except OlderManagers:  # their leader imports and exports replicated volumes all the same
             return None
-        volumes = tuple(each for each in volumes if each.status is not Standing.MISSING) or volumes
+        # A volume on a blank disk exists, though its data is missing.
+        existing = (each for each in volumes if each.status is not Standing.MISSING or each.created_at)
+        volumes = tuple(existing) or volumes
         if len(volumes) > 1:
             hosts = [each.node for each in volumes]
             refusal = InvalidArgument(f"{', '.join(hosts)} each have a local volume {name}")

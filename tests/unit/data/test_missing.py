@@ -4,8 +4,9 @@ import pytest
 
 from cluster.objects import TaskStatus
 from cluster.states import TaskState
-from cluster.volumes.catalog import LocalChange
+from cluster.volumes.catalog import Listing, Listings, LocalChange, NodeVolume, Standing
 from manager.local_volumes import by_hand
+from manager.local_volumes.catalog import catalog
 from tests.unit.data.services import GUARD, create, explained, other, spec
 
 BOTH = pytest.mark.parametrize("source", ["data", "/srv/db"])
@@ -46,6 +47,13 @@ async def test_the_task_waits_on_its_node_until_the_data_is_given_up(world, sour
     await world.api.ok("POST", "/shoal/data/abandon", {"Sources": [source]})
     await world.live.run(6)
     assert world.node_of("db") == node
+
+
+@BOTH
+async def test_data_on_a_blank_disk_is_listed_as_missing(world, source):
+    node = await lose_data(world, source)
+    listings = Listings({node: Listing((NodeVolume(name="data"),), detailed=True)}, {}, name=source)
+    assert [row.status for row in catalog(world.live.view, listings).volumes] == [Standing.MISSING]
 
 
 async def test_a_forced_removal_ends_the_wait(world):
