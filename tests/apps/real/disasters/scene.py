@@ -79,14 +79,15 @@ class Scene:
 
     def _drain(self) -> None:
         """On a single host, the tasks stop and wait until the drain is taken back."""
+        api, database = self.cluster.client().api, self.project.task(self.application.database)["ID"]
         with self._new_tasks_on(self.home):
             self._set_availability("drain", self.first)
-            soon(f"{self.first} runs nothing", lambda: not self.cluster.client(self.first).api.containers())
+            soon("the database stops", lambda: api.inspect_task(database)["Status"]["State"] != "running")
             if self.first == self.home:
                 self._set_availability("active", self.home)
             else:
                 self._left_by_drain = self._whole_writes()
-            for service in self.cluster.client().api.services():
+            for service in api.services():
                 name = service["Spec"]["Name"].removeprefix(self.project.full_name(""))
                 soon(f"{name} runs on {self.home}", lambda name=name: self.project.host(name) == self.home)
 
