@@ -145,8 +145,9 @@ class Scene:
         assert self.shell(f"ls -A {self._database_path()}", self.home) == ""
 
     def return_old_disk(self) -> None:
-        """Undo `swap_disk`."""
+        """Undo `swap_disk`, and wait until the database runs."""
         self.shell(f"umount {self._database_path()}", self.home)
+        self.project.task(self.application.database)
 
     def discard_old_disk(self) -> None:
         """Make `swap_disk` final."""

@@ -16,10 +16,13 @@ def survive_each_disaster(name: str) -> None:
         procedures.all_managers_are_gone(scene, former_id)
         procedures.bring_the_application_up_to_date(scene)
 
-        for for_good in (False, True):
-            scene.swap_disk()
-            procedures.a_disk_is_gone(scene, for_good=for_good)
-            procedures.bring_the_application_up_to_date(scene, older_database=for_good)
+        scene.swap_disk()
+        procedures.a_disk_is_gone(scene, for_good=False)
+        scene.verify()
+
+        scene.swap_disk()
+        procedures.a_disk_is_gone(scene, for_good=True)
+        procedures.bring_the_application_up_to_date(scene, older_database=True)
 
         scene.destroy("host1")
         procedures.all_machines_are_gone(scene)

@@ -24,10 +24,13 @@ def test_a_lost_host_is_replaced_from_the_copies_that_the_drain_left(application
 
 def test_a_lost_disk_comes_back_or_is_replaced(application: Application) -> None:
     with scene_with_a_past(application, hosts=3, managers=1, drain=("host2", "host3")) as scene:
-        for for_good in (False, True):
-            scene.swap_disk()
-            procedures.a_disk_is_gone(scene, for_good=for_good)
-            procedures.bring_the_application_up_to_date(scene, older_database=for_good)
+        scene.swap_disk()
+        procedures.a_disk_is_gone(scene, for_good=False)
+        scene.verify()
+
+        scene.swap_disk()
+        procedures.a_disk_is_gone(scene, for_good=True)
+        procedures.bring_the_application_up_to_date(scene, older_database=True)
 
 
 def test_a_quorum_is_lost_with_every_copy_but_the_backup(application: Application) -> None:
