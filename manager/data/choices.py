@@ -76,15 +76,19 @@ def note_forgotten_node(tx: Transaction, node_id: str, address: str, description
 
 
 def is_outdated(view: View, task: Task, source: str) -> bool:
-    """Return whether a task's data was given up, and its new node has an older copy that nobody has chosen.
+    """Return whether a task's data was given up, and its new node may have an older copy that nobody chose.
 
     A task that already waits on its node takes what is there: so a person accepts an older disk.
     """
     own = view.get(DataClaim, claim_id(task.service_name, task.slot, source))
     if task.lacks_data or own is None or own.mark is None or holds(view, own):
         return False
-    copy = mark_on(view.get(Node, task.node_id), source)
-    if copy is None or copy.identity != own.mark.identity or copy.generation >= own.mark.generation:
+    node = view.get(Node, task.node_id)
+    if node is None or source not in node.description.local_volumes:
+        return False
+    # A node reports no mark for an old disk that was put back. It judges such a copy by itself.
+    copy = mark_on(node, source)
+    if copy is not None and (copy.identity != own.mark.identity or copy.generation >= own.mark.generation):
         return False
     holding = (claim for claim in view.claims_on(source) if holds(view, claim))
     return all(location_of(view, claim).node_id != task.node_id for claim in holding)

@@ -51,8 +51,8 @@ def outdated_volumes(store: VolumeStore, task: Task) -> list[str]:
     outdated = []
     for source in task.outdated_data:
         place = place_of(store, source)
-        present = marks.present_mark(store, place, place.path) if place and not place.of_host else None
-        if present is not None and present.generation < task.data_marks[source].generation:
+        copy = marks.examine(store, place, place.path) if place and not place.of_host else None
+        if copy is not None and not copy.empty and judge(copy, task.data_marks[source]) is Verdict.OLDER:
             outdated.append(source)
     return outdated
 

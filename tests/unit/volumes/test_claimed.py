@@ -59,11 +59,14 @@ def verdict(store: VolumeStore, source: str, wanted: DataMark = MARK) -> Verdict
 
 
 def test_only_a_plain_volume_with_the_older_copy_is_set_aside(store, data) -> None:
-    source, _ = data
+    source, folder = data
+    (folder / "rows").touch()
     task = Task(id="t", data_marks={source: LATER}, outdated_data=(source,))
     assert claimed.outdated_volumes(store, task) == (["data"] if source == "data" else [])
     start(store, source, LATER)
     assert claimed.outdated_volumes(store, task) == []
+    mark_attributes.attach(folder, MARK)  # the old disk is back
+    assert claimed.outdated_volumes(store, task) == (["data"] if source == "data" else [])
 
 
 def test_marked_data_looks_empty_and_passes_up_to_its_generation(store, data) -> None:
