@@ -1,7 +1,7 @@
 """Reports which named local volumes hold data, so that tasks are scheduled where it is."""
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from pathlib import Path
 
 from cluster.rbac import SHARED, STACK
@@ -14,18 +14,21 @@ VOLUMES_INTERVAL_SECONDS = 2.0
 """A node looks this often whether its volumes have changed."""
 
 
-def with_content(volumes: Iterable[Volume], known: Mapping[str, int]) -> dict[str, int]:
+def with_content(
+    volumes: Iterable[Volume], known: Mapping[str, int], marked: Container[str] = ()
+) -> dict[str, int]:
     """Return name → creation time (ns) of the named volumes in folders of this node that hold anything.
 
     A volume that is `known` from the last call stays until it is removed, so that one that is emptied now
-    and then causes no writes. Reads directories: call it in a thread.
+    and then causes no writes. The limit leaves out no `marked` volume, as the managers would take that for
+    empty. Reads directories: call it in a thread.
     """
     sizes: dict[str, int] = {}
     for volume in _in_folders(volumes):
+        if len(sizes) >= MAX_REPORTED and volume.name not in marked:
+            continue
         if known.get(volume.name) == volume.created_at or _holds_anything(volume.path):
             sizes[volume.name] = volume.created_at
-        if len(sizes) == MAX_REPORTED:
-            break
     return sizes
 
 

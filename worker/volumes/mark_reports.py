@@ -13,7 +13,7 @@ from cluster.objects import Task, TaskStatus
 from cluster.objects.data_claim import DataMark
 from cluster.seams import SECOND, Clock
 from cluster.states import TaskState
-from cluster.volumes.local_data import MAX_REPORTED, SET_ASIDE
+from cluster.volumes.local_data import SET_ASIDE
 from cluster.volumes.task_data import data_of
 from worker.volumes import claimed, marks, refill
 from worker.volumes.foreign import probed
@@ -23,6 +23,9 @@ from worker.volumes.store import VolumeStore
 _FULL_LOOK_INTERVAL = 30 * SECOND
 """So often the node looks for disks that a person has mounted or taken away."""
 _TIMEOUT_SECONDS = 10.0
+_REPORT_BYTES = 768 << 10
+"""Guarded data takes at most so much of the node's description, which must fit into one write."""
+_BYTES_BESIDE_NAMES = 100
 
 
 class MarkReports:
@@ -36,6 +39,8 @@ class MarkReports:
         self._seen_tasks: dict[str, dict[str, DataMark]] = {}
         self._next_full_look = clock.monotonic()
         self._pending: set[str] = set()
+        self._unfilled_until: dict[str, int] = {}
+        """Until these times, each refresh looks for the first files of data that was just marked."""
 
     async def refresh(self, tasks: Iterable[tuple[Task, TaskStatus]] = ()) -> bool:
         """Bring `marks` up to date, and return whether it has changed."""
@@ -44,7 +49,13 @@ class MarkReports:
         self._pending.update(name for name, _ in volumes ^ self._volumes)
         self._volumes = volumes
         while self._store.marks_changed:
-            self._pending.add(self._store.marks_changed.pop())
+            self._unfilled_until[self._store.marks_changed.pop()] = (
+                self._clock.monotonic() + _FULL_LOOK_INTERVAL
+            )
+        for source, until in self._unfilled_until.copy().items():
+            self._pending.add(source)
+            if until <= self._clock.monotonic():
+                self._unfilled_until.pop(source, None)
         if self._clock.monotonic() >= self._next_full_look:
             self._next_full_look = self._clock.monotonic() + _FULL_LOOK_INTERVAL
             self._pending.update(self._sources_in_sight())
@@ -52,7 +63,7 @@ class MarkReports:
             await _briefly(self._look_at_pending)
         found = [(source, mark) for source, mark in self._found.copy().items() if mark]
         found.sort(key=_importance, reverse=True)
-        before, self.marks = self.marks, dict(found[:MAX_REPORTED])
+        before, self.marks = self.marks, _within_bound(found)
         return self.marks != before
 
     def _sources_in_sight(self) -> list[str]:
@@ -79,12 +90,16 @@ class MarkReports:
         place = place_of(self._store, source)
         if place is None or marks.record_of(self._store, place) is None:
             self._found.pop(source, None)
+            self._unfilled_until.pop(source, None)
             return
         try:
             with opened(self._store, place) as folder:
                 refill.settle(self._store, place, folder)
                 self._found[source] = marks.present_mark(self._store, place, folder)
+                if marks.note_names(self._store, place, folder):
+                    self._unfilled_until.pop(source, None)
         except (ShoalError, OSError):
+            self._unfilled_until.pop(source, None)
             self._found[source] = None
 
     async def _mark_running(self, tasks: Iterable[tuple[Task, TaskStatus]]) -> None:
@@ -102,6 +117,17 @@ class MarkReports:
             record, given = marks.record_of(self._store, place), task.data_marks.get(place.source)
             if record is None or (given and all(each.identity != given.identity for each in record.marks)):
                 claimed.mark(self._store, place, task)
+
+
+def _within_bound(found: Iterable[tuple[str, DataMark]]) -> dict[str, DataMark]:
+    """Return the first marks that fit. A volume's name is also listed with its creation and its last use."""
+    room, fitting = _REPORT_BYTES, {}
+    for source, mark in found:
+        room -= 3 * len(source.encode()) + _BYTES_BESIDE_NAMES
+        if room < 0:
+            break
+        fitting[source] = mark
+    return fitting
 
 
 def _importance(entry: tuple[str, DataMark]) -> tuple[bool, int]:

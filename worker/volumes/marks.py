@@ -7,6 +7,8 @@ ahead of its data, which would make the data look like an older copy. All functi
 import hashlib
 import logging
 import os
+from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 import msgspec
@@ -17,7 +19,7 @@ from cluster.objects.data_claim import DataMark
 from cluster.system.state_files import json_of, make_folder, read_or_report, write_durably
 from cluster.volumes.marks import Copy, renewed, reported
 from worker.volumes import mark_attributes
-from worker.volumes.places import Place, is_blank
+from worker.volumes.places import LOST_AND_FOUND, Place, is_blank
 from worker.volumes.store import MARK_RECORD, VolumeStore
 
 log = logging.getLogger("shoal.volumes")
@@ -27,6 +29,7 @@ _HOST_RECORDS = ".marks"
 _MOUNT_POINTS = ".mount-points"
 """0.3.0 left a file in this folder for each source that was a mount point."""
 _EMPTIED_AT_BOOT = ("/run/", "/dev/")
+_NAMES_KEPT = 32
 
 
 class MarkRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,6 +45,8 @@ class MarkRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The data's top folder had this ctime (ns)."""
     home_inode: int = 0
     """A plain volume's folder had this inode. Another one shows that the record was copied with the data."""
+    names: tuple[str, ...] = ()
+    """These were in the data's top folder. They tell files that were put back from stray ones."""
 
 
 def record_of(store: VolumeStore, place: Place) -> MarkRecord | None:
@@ -86,7 +91,32 @@ def _examine(store: VolumeStore, place: Place, folder: Path) -> Copy:
         of_host=place.of_host,
         unmounted=bool(record.mount_point) and not os.path.ismount(record.mount_point),
         changed=changed_at > record.changed_at,
+        familiar=bool(carried) or _has_half_of(record.names, folder),
     )
+
+
+def _has_half_of(names: tuple[str, ...], folder: Path) -> bool:
+    return bool(names) and 2 * sum(os.path.lexists(folder / name) for name in names) >= len(names)
+
+
+def _names_in(folder: Path) -> tuple[str, ...]:
+    if not folder.is_dir():
+        return ()
+    with os.scandir(folder) as entries:
+        names = [entry.name for entry in islice(entries, _NAMES_KEPT)]
+    return tuple(sorted(name for name in names if name != LOST_AND_FOUND and name.isprintable()))
+
+
+def note_names(store: VolumeStore, place: Place, folder: Path) -> bool:
+    """Record the names in a folder that carries its latest mark. Return False if that has no files yet."""
+    record = record_of(store, place)
+    if record is None or not record.attached or record.marks[-1] not in mark_attributes.read(folder):
+        return True
+    names = _names_in(folder)
+    if names and names != record.names:
+        with suppress(OSError):  # on a full disk, the earlier names have to do
+            write_durably(_record_path(store, place), msgspec.json.encode(replace(record, names=names)))
+    return bool(names)
 
 
 def present_mark(store: VolumeStore, place: Place, folder: Path) -> DataMark | None:
@@ -124,6 +154,7 @@ def _write(store: VolumeStore, place: Place, folder: Path, marks: tuple[DataMark
         attached=attached,
         mount_point="" if place.is_block_device else _own_mount_point(store, folder),
         changed_at=folder.stat().st_ctime_ns,
+        names=_names_in(folder),
     )
     if not place.of_host:
         record = replace(record, home_inode=place.path.parent.stat().st_ino)

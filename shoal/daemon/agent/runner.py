@@ -224,7 +224,8 @@ class AgentRunner:
         """Find the local volumes that have content, and whose they are; return whether that has changed."""
         marks_changed = await self._mark_reports.refresh(self.tasks)
         known, volumes = self._local_volumes, self._engine.volumes.all()
-        self._local_volumes = await asyncio.to_thread(with_content, volumes, known) if volumes else {}
+        marked = self._mark_reports.marks
+        self._local_volumes = await asyncio.to_thread(with_content, volumes, known, marked) if volumes else {}
         owners, self._volume_owners = self._volume_owners, (host_volumes(volumes), volume_stacks(volumes))
         empty, self._empty_volumes = self._empty_volumes, without_content(volumes, self._local_volumes)
         used, self._used_volumes = self._used_volumes, last_uses(volumes, self._local_volumes)

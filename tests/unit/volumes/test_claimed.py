@@ -16,9 +16,10 @@ from cluster.seams import SECOND
 from cluster.volumes.marks import Copy, Verdict, judge
 from tests.fakes.clock import ManualClock
 from worker.volumes import claimed, mark_attributes, marks, refill
-from worker.volumes.mark_reports import MarkReports
+from worker.volumes.inventory import with_content
+from worker.volumes.mark_reports import MarkReports, _within_bound
 from worker.volumes.places import place_of
-from worker.volumes.store import VolumeStore
+from worker.volumes.store import Volume, VolumeStore
 
 MARK = DataMark(identity="shop", generation=10, used_at=10)
 LATER = DataMark(identity="shop", generation=20, used_at=20)
@@ -79,11 +80,17 @@ def test_marked_data_looks_empty_and_passes_up_to_its_generation(store, data) ->
     assert mark_attributes.read(folder) == (LATER,)
 
 
-def test_a_blank_disk_waits_until_a_person_puts_files_back(store, data) -> None:
+async def test_a_blank_disk_waits_until_a_person_puts_files_back(store, data) -> None:
     source, folder = data
-    folder.rmdir()
+    reports = MarkReports(store, ManualClock())
+    await reports.refresh()
+    (folder / "rows").touch()
+    await reports.refresh()
+    shutil.rmtree(folder)
     (folder / "lost+found").mkdir(parents=True)
     assert verdict(store, source) is Verdict.BLANK
+    (folder / "stray").touch()
+    assert verdict(store, source) is Verdict.UNFAMILIAR
     (folder / "rows").touch()
     assert verdict(store, source) is Verdict.USABLE
     mark_attributes.attach(folder, OTHER)
@@ -196,3 +203,11 @@ def test_an_empty_mount_point_that_an_earlier_release_noted_is_not_the_folder(st
     assert verdict(store, str(folder)) is Verdict.UNMOUNTED
     (folder / "copied").touch()
     assert verdict(store, str(folder)) is Verdict.USABLE
+
+
+def test_thousands_of_guarded_volumes_are_reported() -> None:
+    names = [f"{number:030}" for number in range(5000)]
+    marked = _within_bound((name, MARK) for name in names)
+    assert 4000 < len(marked) < len(names)
+    volumes = [Volume(name=name, created_at=1) for name in names]
+    assert with_content(volumes, dict.fromkeys(names, 1), marked).keys() == marked.keys()
