@@ -46,10 +46,12 @@ class VolumeTarget(msgspec.Struct, frozen=True, kw_only=True):
     force: bool = False
     origin: str = ""
     """The backup read a local volume on the node with this hostname."""
+    original_device: str | None = None
+    """For a local volume under another name, this is the `device` of the original, or ""."""
 
 
 class Room(msgspec.Struct, frozen=True):
-    """A local volume's place has so many `free` bytes, unless an `obstacle` keeps it from being written.
+    """A volume's place has so many `free` bytes, unless an `obstacle` keeps it from being written.
 
     A node's volumes with the same `disk` share that room.
     """
@@ -57,6 +59,10 @@ class Room(msgspec.Struct, frozen=True):
     free: int = 0
     disk: int = 0
     obstacle: str = ""
+    reserved: int = 0
+    """So many further bytes are free in a replicated volume's own disk image."""
+    hostname: str = ""
+    """The managers have chosen this node for a replicated volume."""
 
 
 class RestoredCopy(msgspec.Struct, frozen=True):
@@ -72,6 +78,8 @@ class CopyMarks(msgspec.Struct, frozen=True):
 
     new: DataMark | None = None
     reported: DataMark | None = None
+    options: dict[str, str] = {}
+    """By these options, the services' mounts put the volume on a device."""
 
 
 class Host(msgspec.Struct, frozen=True):

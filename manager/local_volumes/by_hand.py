@@ -56,10 +56,10 @@ def permit(view: View, change: LocalChange, now: int) -> Permit:
     mark = None
     if (view.claims_on(name) or known_marks(view, name)) and keeps_marks(view.get(Node, change.node_id)):
         mark = successor_mark(view, name, change.node_id if old is None else old, now)
-    return Permit(labels, used_at, mark, _device_options(uses.mounts[name].values()))
+    return Permit(labels, used_at, mark, device_options(uses.mounts[name].values()))
 
 
-def _device_options(mounts: Iterable[Mount]) -> dict[str, str]:
+def device_options(mounts: Iterable[Mount]) -> dict[str, str]:
     """Return the options by which mounts put their volume on a folder or a disk of the node, if any."""
     for settings in filter(None, map(local_settings, mounts)):
         if is_local_device(settings.options) and not any("{{" in each for each in settings.options.values()):

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
@@ -102,9 +103,7 @@ async def write_volume(node: ThisNode, target: VolumeTarget, chunks: AsyncIterat
         order = replace(order, action="import")
     else:
         there = _named(await _survey(node), target)
-        with suppress(OlderManagers):
-            copy = RestoredCopy(target.name, there.node_id, target.origin)
-            order = replace(order, mark=(await calls.COPY_MARKS(node.volumes.managers, copy)).new)
+        order = await _for_local_copy(node, there, target, order)
     async with _ordered(node, there, target.name, order) as link:
         await link.hear(Done)
         async for chunk in chunks:
@@ -123,6 +122,28 @@ async def write_volume(node: ThisNode, target: VolumeTarget, chunks: AsyncIterat
     return done
 
 
+async def _for_local_copy(node: ThisNode, there: Located, target: VolumeTarget, order: Order) -> Order:
+    """Add the copy's mark to an order, and the device that mounts give a new name. Raises ShoalError."""
+    try:
+        known = await calls.COPY_MARKS(
+            node.volumes.managers, RestoredCopy(target.name, there.node_id, target.origin)
+        )
+    except OlderManagers:
+        return order
+    if target.original_device is not None and known.options:
+        device, original = PurePosixPath(known.options["device"]), PurePosixPath(target.original_device)
+        overlaps = bool(target.original_device) and (
+            device.is_relative_to(original) or original.is_relative_to(device)
+        )
+        if overlaps and there.hostname == target.origin:
+            raise Conflict(
+                f"a service puts volume {target.name} on {device}, which has files of the original: choose "
+                "another name"
+            )
+        order = replace(order, options=known.options)
+    return replace(order, mark=known.new)
+
+
 async def _await_report(node: ThisNode, there: Located, name: str, mark: DataMark) -> None:
     """Wait until the managers know of a restored copy, as its claims get the mark that its node reports."""
     copy = RestoredCopy(name, there.node_id)
@@ -137,11 +158,22 @@ async def _await_report(node: ThisNode, there: Located, name: str, mark: DataMar
 
 
 async def room_for(node: ThisNode, target: VolumeTarget) -> Room | None:
-    """Return the room at a local volume's place; None if its node does not say, as one of 0.3.0 can't."""
+    """Return the room at a volume's place; None if its node does not say, as one of 0.3.0 can't."""
     order = Order("room-local", options=target.options, labels=target.labels)
     with suppress(ShoalError):
-        async with _ordered(node, _named(await _survey(node), target), target.name, order) as link:
-            return await link.hear(Room)
+        if target.driver == DRIVER:
+            asked = Locate(target.name, "import", options=target.options)
+            there = replace(await calls.LOCATE(node.volumes.managers, asked), sync=False)
+        else:
+            there = _named(await _survey(node), target)
+        if target.original_device is not None:
+            try:
+                order = await _for_local_copy(node, there, target, order)
+            except Conflict as overlap:
+                return Room(obstacle=str(overlap))
+        async with _ordered(node, there, target.name, order) as link:
+            room = await link.hear(Room)
+        return replace(room, hostname=there.hostname) if target.driver == DRIVER else room
     return None
 
 

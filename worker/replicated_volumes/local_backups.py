@@ -1,6 +1,7 @@
 """A node lists, reads and restores its local volumes for a manager's backup."""
 
 from contextlib import suppress
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -11,6 +12,7 @@ from cluster.seams import Clock
 from cluster.values.stack_label import STACK
 from cluster.volumes.backup import Room
 from cluster.volumes.marks import Verdict
+from cluster.volumes.replicated import DRIVER
 from cluster.volumes.task_data import is_system_path
 from worker.model.task_ids import TASK_LABEL
 from worker.replicated_volumes import archive, disk
@@ -51,20 +53,21 @@ class LocalBackups:
         return (place.is_block_device or not is_the_hosts) and marks.record_of(self._store, place) is not None
 
     async def room(self, link: Link, name: str, order: Order) -> Done:
-        """Send the room at the place to which `write` would unpack an archive."""
+        """Send the room at the place to which a restore would unpack an archive."""
         check_name(name)
         store = self._store
         try:
             for id in self._local.running(name):  # a restore stops only tasks
                 if TASK_LABEL not in self._local.runtime.get(id)[0].labels:
                     raise Conflict(f"container {id[:12]} uses it: run `docker stop {id[:12]}` there")
-            place = self._place(name, order)
-            if own_disk.is_on_own_disk(store, place):
+            if self._local.driver(name) == DRIVER:
+                room = await blocking(_room_in_root, store.root, store.get(name).path)
+            elif own_disk.is_on_own_disk(store, place := self._place(name, order)):
                 labels = store.get(name).labels if self._local.driver(name) else order.labels
                 async with own_disk.files_of(store, place) as folder:
                     room = await blocking(own_disk.room_at, store, place, folder, labels.get(STACK, ""))
             else:
-                room = Room(max(0, disk.spare(store.root)), store.root.stat().st_dev)
+                room = _room_in_root(store.root)
         except ShoalError as error:
             room = Room(obstacle=str(error))
         await link.send_message(room)
@@ -85,7 +88,8 @@ class LocalBackups:
             return
         writers = self._local.writers(name)
         verdict = await blocking(claimed.check, self._store, place)
-        if verdict in (Verdict.UNMOUNTED, Verdict.BLANK):  # an empty archive would become the latest backup
+        # An archive without the data would become the latest backup.
+        if verdict in (Verdict.UNMOUNTED, Verdict.BLANK, Verdict.UNFAMILIAR):
             raise CopyFailed(f"volume {name} {verdict}")
         async with own_disk.files_of(self._store, place) as folder:
             await archive.write(folder, link)
@@ -177,3 +181,12 @@ class LocalBackups:
             raise Conflict(
                 f"volume {name} is in use by container {running[0][:12]}: stop it, or scale its service to 0"
             )
+
+
+def _room_in_root(root: Path, replicated: Path | None = None) -> Room:
+    """Return the room among the volumes, and in the disk image that may be mounted at `replicated`."""
+    room = Room(max(0, disk.spare(root)), root.stat().st_dev)
+    with suppress(OSError):  # a damaged image has no room, and the restore replaces it
+        if replicated is not None and replicated.stat().st_dev != room.disk:
+            return replace(room, reserved=max(0, disk.spare(replicated)))
+    return room

@@ -27,6 +27,7 @@ from manager.api.access import Access
 from manager.backup.holds import restored_mark
 from manager.data.marks import mark_on
 from manager.local_volumes import by_hand
+from manager.local_volumes.catalog import Uses
 from manager.replicated_volumes import operations
 from manager.replicated_volumes.drbd.refill import refilled
 from manager.replicated_volumes.status import status
@@ -106,7 +107,8 @@ async def copy_marks(access: Access, node_id: str, asked: RestoredCopy) -> CopyM
     if not operations.is_manager(view, node_id):
         raise Forbidden("this node is not a manager: type the command on one")
     new = restored_mark(view, asked.name, asked.node_id, asked.origin, access.clock.now())
-    return CopyMarks(new, mark_on(view.get(Node, asked.node_id), asked.name))
+    options = by_hand.device_options(Uses(view).mounts[asked.name].values()) if asked.origin else {}
+    return CopyMarks(new, mark_on(view.get(Node, asked.node_id), asked.name), options)
 
 
 @serves(calls.REPLACE)

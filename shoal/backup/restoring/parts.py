@@ -54,12 +54,14 @@ def target_of(part: VolumePart, name: str, hostname: str, *, force: bool = False
     labels = {
         key: text for key, text in part.labels.items() if name == part.name or not key.startswith(_OWNERS)
     }
+    is_local_copy = part.driver != DRIVER and name != part.name
     return VolumeTarget(
         name=name,
         driver=part.driver,
         hostname=hostname,
         # Nor does it get the device of a local volume, on which the original lies.
-        options={} if part.driver != DRIVER and name != part.name else part.options,
+        options={} if is_local_copy else part.options,
+        original_device=part.options.get("device", "") if is_local_copy else None,
         origin=part.node,
         labels=labels,
         force=force,

@@ -120,10 +120,11 @@ class Preflight:
 
     async def _check_room(self, places: dict[tuple[str, str], str]) -> None:
         needs = []
-        for step in await self._source.local_steps(self._restore) if places else ():
+        for step in (each for each in self._restore.steps if each.kind is StepKind.VOLUME and each.backup):
             part = await self._source.volume(step)
-            target = target_of(part, step.target or step.name, places[step.name, step.host])
-            needs.append(Need(target, part.stored.size))
+            hostname = places.get((step.name, step.host), "")
+            if hostname or part.driver == DRIVER:
+                needs.append(Need(target_of(part, step.target or step.name, hostname), part.stored.size))
         self._proposal.obstacles += await room_obstacles(self._swarm, needs)
 
     async def _rehearse(self, placed: Restore, definitions: Definitions | None) -> Findings:

@@ -1,12 +1,15 @@
-"""A restore asks each node whether it can take its local volumes. Replaced data stays, and frees no room."""
+"""A restore asks each node whether it can take its volumes. Replaced data stays, and frees no room."""
 
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cluster.errors import Conflict
 from cluster.quotas.measures import size_text
 from cluster.volumes.backup import VolumeTarget
+from cluster.volumes.replicated import DRIVER
 from shoal.backup.node import ThisNode
 from shoal.backup.volumes import ask_nodes, room_for
 
@@ -24,13 +27,16 @@ async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflic
     by_disk: dict[tuple[str, int], list[Need]] = defaultdict(list)
     free: dict[tuple[str, int], int] = {}
     for need in needs:
-        hostname = need.target.hostname
         if (room := await room_for(swarm, need.target)) is None:
-            unanswered.add(hostname)
-        elif room.obstacle:
+            if need.target.driver != DRIVER:
+                unanswered.add(need.target.hostname)
+            continue
+        hostname = room.hostname or need.target.hostname
+        if room.obstacle:
             reasons.append(f"volume {need.target.name} can't be written on {hostname}: {room.obstacle}")
         else:
-            by_disk[hostname, room.disk].append(need)
+            placed = Need(replace(need.target, hostname=hostname), max(0, need.size - room.reserved))
+            by_disk[hostname, room.disk].append(placed)
             free[hostname, room.disk] = room.free
     if unanswered:  # a node of 0.3.0 does not tell its room, but answers this
         survey, _ = await ask_nodes(swarm)
@@ -47,8 +53,9 @@ def shortage(needs: Sequence[Need], free: int) -> Conflict | None:
     if (size := sum(each.size for each in needs)) <= max(free, 0):
         return None
     names = ", ".join(each.target.name for each in needs)
+    has_choice = any(each.target.driver != DRIVER for each in needs)
+    or_elsewhere = ", or choose another node with --node" if has_choice else ""
     return Conflict(
         f"{needs[0].target.hostname} has no room for {names}: {size_text(size)} are needed beside the "
-        f"present data, and {size_text(max(free, 0))} are free. Make room there, or choose another "
-        "node with --node"
+        f"present data, and {size_text(max(free, 0))} are free. Make room there{or_elsewhere}"
     )

@@ -397,3 +397,11 @@ async def test_a_stack_does_not_wait_for_an_excluded_volume(shoal: Shell, backup
     restorer.claimed_data.side_effect = lambda _: list(awaited_data(shoal.live.view))
     assert "volume shop_new starts empty" in (await backups.restore("stack shop --node host2", 0)).err
     assert shoal.live.images() == RUNS
+
+
+async def test_a_replicated_volume_needs_room_too(backups: Backups) -> None:
+    backups.take("b2", replace(DATA, kind="replicated", driver="shoal"))
+    backups.room = Room(hostname="host2")
+    assert "host2 has no room for shop_data" in (await backups.restore("volume shop_data")).err
+    backups.room = Room(hostname="host2", reserved=1)
+    await backups.restore("volume shop_data --dry-run", 0)

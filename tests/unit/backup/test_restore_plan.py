@@ -1,19 +1,23 @@
 """A restore's steps follow from the backup, and each service waits for exactly its own data."""
 
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 from msgspec.structs import replace
 
-from cluster.errors import InvalidArgument, NotFound
+from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.rbac import STACK
 from cluster.seams import SECOND
-from cluster.volumes.backup import VolumeSource
+from cluster.volumes.backup import CopyMarks, VolumeSource
+from cluster.volumes.replicated import Located
 from shoal.backup.manifest import Manifest, Missing, VolumePart
 from shoal.backup.restic import Repository, Stored
 from shoal.backup.restoring import parts
 from shoal.backup.restoring.plan import origin, volume_plan, with_users, without
+from shoal.backup.volumes import _for_local_copy
 from tests.unit.backup.runs import STORE
-from worker.replicated_volumes.copying.link import Done
+from worker.replicated_volumes.copying.link import Done, Order
 
 STORED = Stored("snapshot", 1, "digest")
 DATA = VolumePart(name="data", kind="local", node="host1", time=1, stored=STORED, services=("db",))
@@ -93,3 +97,17 @@ async def test_a_copy_under_another_name_is_not_its_stacks(monkeypatch, name, ke
     part = replace(DATA, driver="shoal", labels={STACK: "shop", "tier": "data"})
     await parts.restore_volume(None, Repository(STORE), part, name, None, print, force=False)
     assert written == [kept]
+
+
+async def test_a_copy_gets_the_device_of_its_new_name_but_not_the_original_s(monkeypatch) -> None:
+    async def options_of_copy(original_device: str) -> dict[str, str]:
+        target = parts.target_of(replace(DATA, options={"device": original_device}), "copy", DATA.node)
+        return (await _for_local_copy(Mock(), Located("n", DATA.node), target, Order("write-local"))).options
+
+    mounted = {"o": "bind", "device": "/mnt/new"}
+    monkeypatch.setattr(
+        "cluster.volumes.calls.COPY_MARKS", AsyncMock(return_value=CopyMarks(options=mounted))
+    )
+    assert await options_of_copy("") == await options_of_copy("/mnt/old") == mounted
+    with pytest.raises(Conflict, match="files of the original"):
+        await options_of_copy("/mnt/new/db")
