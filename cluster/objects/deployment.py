@@ -366,3 +366,5 @@ class StackRemoval(StoreObject, frozen=True):
     remnants: tuple[Remnant, ...] = ()
     named: tuple[NamedVolume, ...] | None = None
     """It deletes no volumes but these. None: nobody was shown a list, as at an expiry."""
+    known_on_absent: dict[str, tuple[str, ...]] = {}
+    """Without a list, each of these nodes, which were down, deletes only its known volumes."""

@@ -11,6 +11,7 @@ from cluster.objects.deployment import StepState
 from cluster.spec import ContainerSpec, ServiceSpec
 from cluster.values.stack_label import STACK
 from manager.admission.data_nodes import DataNodes
+from manager.data.last_writes import end_of_writes
 from manager.data.writers import stack_in
 from manager.stacks.inputs import payload_named
 from manager.stacks.records import is_safe, read_stack, write_stack
@@ -27,8 +28,9 @@ def predecessor(view: View, spec: ServiceSpec) -> Service | None:
         return None
     if (present := view.by_name(Service, spec.name)) is not None:
         return present if stack_of(present) == stack else None
-    if removed := read_stack(view, stack).removed_specs.get(spec.name):
-        return _as_service(removed)
+    remembered = read_stack(view, stack)
+    if removed := remembered.removed_specs.get(spec.name):
+        return replace(_as_service(removed), updated_at=remembered.stopped_at.get(spec.name, 0))
     return _last_released(view, stack, spec.name)
 
 
@@ -43,7 +45,7 @@ def keepable_specs(view: View, stack: Stack) -> dict[str, ServiceSpec]:
     }
 
 
-def remember_specs(tx: Transaction, name: str, services: Iterable[Service]) -> None:
+def remember_specs(tx: Transaction, name: str, services: Iterable[Service], now: int) -> None:
     """Record a stack's services that are about to be removed, and drop the records whose data is gone.
 
     A service with inputs is recorded too, as its values may have changed since the last release.
@@ -56,13 +58,17 @@ def remember_specs(tx: Transaction, name: str, services: Iterable[Service]) -> N
         for service, spec in stack.removed_specs.items()
         if service in stack.inputs or _has_left_data(tx, spec)
     }
-    for spec in (each.spec for each in services):
+    stopped_at = dict(stack.stopped_at)
+    for removed in services:
+        spec = removed.spec
         specs.pop(spec.name, None)
         if spec.task_template.mounts or tx.claims_of(spec.name) or spec.name in stack.inputs:
             specs[spec.name] = spec
+            stopped_at[spec.name] = end_of_writes(tx, removed, now)
     specs = _within_bound(tx, specs)
-    if specs != stack.removed_specs:
-        write_stack(tx, replace(stack, removed_specs=specs))
+    stopped_at = {service: time for service, time in stopped_at.items() if service in specs}
+    if (specs, stopped_at) != (stack.removed_specs, stack.stopped_at):
+        write_stack(tx, replace(stack, removed_specs=specs, stopped_at=stopped_at))
 
 
 def _within_bound(view: View, specs: dict[str, ServiceSpec]) -> dict[str, ServiceSpec]:

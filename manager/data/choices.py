@@ -4,9 +4,11 @@ from msgspec.structs import replace
 
 from cluster.objects import DataClaim, Node, NodeDescription, Task
 from cluster.objects.data_claim import DataMark, claim_id, next_generation
+from cluster.volumes.marks import recency
 from cluster.volumes.task_data import Data
+from manager.data.fileless import is_dispensable
 from manager.data.location import holds, is_bound, local_data, location_of
-from manager.data.marks import is_newest, known_marks, mark_on, new_identity, recency
+from manager.data.marks import is_newest, known_marks, mark_on, new_identity
 from manager.data.newest import doubt, has_data_of, holder, is_current, later_copy, recoveries
 from manager.store import Transaction, View
 
@@ -40,6 +42,13 @@ def given_up(view: View, claim: DataClaim) -> DataClaim:
     left = (claim.node_id,) if holds(view, claim) else ()
     abandoned = (*claim.abandoned, *left)[-MAX_KEPT:]
     return replace(claim, node_id="", unconfirmed=(), used=False, abandoned=abandoned)
+
+
+def release_fileless(tx: Transaction, node: Node) -> None:
+    """Give up the image volumes without files of a node that is being removed, as its findings go with it."""
+    for claim in list(tx.claims_at(node.id)):
+        if is_dispensable(tx, node, claim.source) and location_of(tx, claim).node_id == node.id:
+            put(tx, given_up(tx, claim))
 
 
 def chosen(view: View, claim: DataClaim, mark: DataMark | None) -> DataClaim:

@@ -367,6 +367,7 @@ def _is_removed(view: View, claim: DataClaim) -> bool:
 def _may_have(node: Node, name: str) -> bool:
     has = node.description
     reported = name in has.local_volumes or name in has.empty_volumes or name in has.host_volumes
+    reported = reported or mark_on(node, name) is not None
     return reported or node.status.state is not NodeState.READY or len(has.local_volumes) >= MAX_REPORTED
 
 

@@ -23,6 +23,12 @@ def is_older(view: View, service: Service, present: str, other: str) -> bool:
     return max([_last_use(view, other), *other_writes]) < max(_last_use(view, present), stopped_at)
 
 
+def end_of_writes(view: View, service: Service, now: int) -> int:
+    """Return until when a service that is removed `now` may have written."""
+    tasks = filter(started, view.tasks_of_service(service.id))
+    return max((now if writes(task) else task.updated_at for task in tasks), default=service.updated_at)
+
+
 def _writers(view: View, service: Service, source: str) -> list[Task]:
     tasks = filter(started, view.tasks_of_service(service.id))
     return [task for task in tasks if any(each.source == source and each.written for each in data_of(task))]

@@ -121,7 +121,7 @@ def _locate(view: View, task: Task, data: Data) -> Location | None:
 def _reported(view: View, task: Task, data: Data) -> Location | None:
     """Return the node on which a volume without a claim was last used: the slot's own comes first."""
     taken = _ruled_out(view, data)
-    having = (node for node in view.all(Node) if data.source in node.description.local_volumes)
+    having = (node for node in view.all(Node) if _has_volume(view, node, data.source))
     newest = filter(None, (_with_newest_copy(view, node, data.source) for node in having))
     node = max(
         (node for node in newest if node.id not in taken),
@@ -129,6 +129,15 @@ def _reported(view: View, task: Task, data: Data) -> Location | None:
         default=None,
     )
     return Location(data, node.id, node.display_name, node) if node is not None else None
+
+
+def _has_volume(view: View, node: Node, name: str) -> bool:
+    """Nodes report no content of a `device`. Its mark counts if a recovery may have forgotten its claim."""
+    if name in node.description.local_volumes:
+        return True
+    return (
+        mark_on(node, name) is not None and name in node.description.host_volumes and bool(recoveries(view))
+    )
 
 
 def _with_newest_copy(view: View, node: Node, source: str) -> Node | None:

@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from cluster.objects import Node
 from cluster.objects.data_claim import DataMark, next_generation
+from cluster.volumes.marks import recency
 from manager.store import View
 
 
@@ -30,7 +31,7 @@ def known_copies(view: View, source: str, identity: str = "") -> list[Copy]:
     """Return the copies under a name or path, the newest first. With `identity`, only those of that data."""
     copies = [
         Copy(node, source, mark)
-        for node in view.all(Node)
+        for node in view.nodes_with_mark(source)
         if (mark := mark_on(node, source)) is not None and identity in ("", mark.identity)
     ]
     return sorted(copies, key=lambda copy: (*recency(copy.mark), copy.node.created_version), reverse=True)
@@ -39,11 +40,6 @@ def known_copies(view: View, source: str, identity: str = "") -> list[Copy]:
 def newest_copy(view: View, source: str, identity: str = "") -> Copy | None:
     """Return the first of `known_copies`, or None."""
     return next(iter(known_copies(view, source, identity)), None)
-
-
-def recency(mark: DataMark) -> tuple[int, int]:
-    """Return the key that sorts the marks of the same data from old to new."""
-    return mark.generation, mark.used_at
 
 
 def known_marks(view: View, source: str) -> list[DataMark]:

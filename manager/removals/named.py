@@ -9,7 +9,9 @@ from msgspec import UNSET
 from cluster.api.deployments import WantedRemoval
 from cluster.objects import Node, StackRemoval
 from cluster.objects.deployment import NamedVolume, RemovalPhase
+from cluster.states import NodeState
 from cluster.volumes.local_data import creation_time, moved_from
+from manager.deployments.own_volumes import known_on
 from manager.store import View
 
 NOT_NAMED = "it was not among the volumes that the removal named"
@@ -39,9 +41,24 @@ def named_volumes(
     return tuple(volumes.values())[: MAX_REMNANTS * (view.count(Node) + 1)]
 
 
+def known_on_absent(view: View, removal: StackRemoval, last: StackRemoval) -> dict[str, tuple[str, ...]]:
+    """Return what a removal without a list may delete on each node that is down."""
+    if removal.named is not None:
+        return {}
+    known = {}
+    for node in view.all(Node):
+        if node.status.state is NodeState.DOWN:
+            still_due = last.known_on_absent.get(node.id, ()) if node.id in last.nodes else ()
+            names = known_on(view, removal.id, node, removal.own).union(still_due)
+            known[node.id] = tuple(sorted(name[:MAX_TEXT] for name in names))[:MAX_REMNANTS]
+    return known
+
+
 def agreement(removal: StackRemoval, name: str, node_id: str = "", created_at: int = 0) -> NamedVolume | None:
     """Return the entry that lets a removal delete a volume, or None."""
     if removal.named is None:
+        if node_id in removal.known_on_absent and name not in removal.known_on_absent[node_id]:
+            return None
         return NamedVolume(name=name, node_id=node_id, agreed_at=removal.began)
     for each in removal.named:
         if (each.name, each.node_id) == (name, node_id):

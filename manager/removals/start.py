@@ -30,7 +30,7 @@ from manager.deployments.own_volumes import mounted
 from manager.deployments.releases import is_unfinished, newest
 from manager.images.needs import in_use
 from manager.removals.lifetime import with_removed_services
-from manager.removals.named import named_volumes
+from manager.removals.named import known_on_absent, named_volumes
 from manager.stacks.inputs import untracked_inputs
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction, View
@@ -59,7 +59,7 @@ def planned(view: View, stack: str, caller: Caller, wanted: WantedRemoval, now: 
         if wanted.keep_inputs and not new.volumes:
             new = replace(new, keeps_inputs=bool(untracked_inputs(read_stack(view, stack))))
         return new if last.nodes else replace(new, external=tuple(sorted(external)))
-    return replace(
+    new = replace(
         new,
         volumes=True,
         variables=wanted.variables,
@@ -69,6 +69,7 @@ def planned(view: View, stack: str, caller: Caller, wanted: WantedRemoval, now: 
         external=tuple(sorted(external)),
         nodes=tuple(node.id for node in view.all(Node)),
     )
+    return replace(new, known_on_absent=known_on_absent(view, new, last))
 
 
 def begin(tx: Transaction, removal: StackRemoval, caller: Caller, rng: Random) -> None:
@@ -77,7 +78,7 @@ def begin(tx: Transaction, removal: StackRemoval, caller: Caller, rng: Random) -
     stack = removal.id
     tx.create(removal) if tx.get(StackRemoval, stack) is None else tx.update(removal)
     remember_images(tx, stack, tx.of_stack(Service, stack))
-    remember_specs(tx, stack, tx.of_stack(Service, stack))
+    remember_specs(tx, stack, tx.of_stack(Service, stack), removal.since)
     remembered = read_stack(tx, stack)
     if (remaining := _as_removed(tx, remembered, removal)) != remembered:
         write_stack(tx, remaining)
@@ -95,7 +96,7 @@ def _as_removed(view: View, stack: Stack, removal: StackRemoval) -> Stack:
     if stack.expiry is not None and (removal.volumes or not (stack.expiry.volumes or removal.keeps_inputs)):
         stack = replace(stack, expiry=None)
     if removal.volumes:
-        stack = replace(stack, removed_images={}, removed_specs={}, pulled_images={})
+        stack = replace(stack, removed_images={}, removed_specs={}, stopped_at={}, pulled_images={})
     if removal.volumes and (removal.variables or not stack.variables):  # nothing is left to protect
         return replace(stack, project=replace(stack.project, removed_services={}))
     return with_removed_services(stack, [each.spec for each in view.of_stack(Service, stack.id)])

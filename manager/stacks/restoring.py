@@ -15,7 +15,7 @@ from manager.store import Transaction
 def packed(saved: Stack) -> str:
     """Return a backup's stack for `WantedStack.remembered`. Variables go by their own, audited route, and the
     expiry as in any deployment."""
-    carried = replace(saved, variables={}, removed_images={}, removed_specs={}, expiry=None)
+    carried = replace(saved, variables={}, removed_images={}, removed_specs={}, stopped_at={}, expiry=None)
     return base64.b64encode(msgspec.msgpack.encode(carried)).decode()
 
 

@@ -171,6 +171,9 @@ _KEYS: dict[str, dict[str, _Keys]] = {
         MANAGER: _Keys(
             lambda node: (MANAGER,) if node.manager_status is not None else (), attrgetter("manager_status")
         ),
+        REFERENCE: _Keys(
+            lambda node: node.description.data_marks or (), attrgetter("description.data_marks")
+        ),
         CONDITION: _Keys(condition_keys, attrgetter("description", "status.state", "role", "spec.role")),
     },
     AuditRecord.kind: {

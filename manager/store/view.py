@@ -223,6 +223,10 @@ class View:
             return self._indexed(DataClaim, SERVICE, service_name)
         return self._indexed(DataClaim, OWNER, slot_name(service_name, slot))
 
+    def nodes_with_mark(self, source: str) -> Sequence[Node]:
+        """Return the nodes that have reported a mark for a volume's name or a folder's path."""
+        return self._indexed(Node, REFERENCE, source)
+
     def claims_at(self, node_id: str) -> Sequence[DataClaim]:
         """Return the claims whose data is on a node."""
         return self._indexed(DataClaim, NODE, node_id)

@@ -35,6 +35,8 @@ class Stack(StoreObject, frozen=True):
     """The images and logins of removed services, by full name, the oldest first. They are confidential."""
     removed_specs: dict[str, ServiceSpec] = {}
     """The last specs of removed services that have left data or inputs, by full name, the oldest first."""
+    stopped_at: dict[str, int] = {}
+    """The services of `removed_specs` may have written to their data until these times (ns)."""
     variables: dict[str, str] = {}
     """The values of `shoal env`. They are as confidential as secrets, and outlive the services."""
     secret_variables: tuple[str, ...] = ()

@@ -18,6 +18,7 @@ from manager.api.answer import answer
 from manager.api.caller import writes
 from manager.api.membership.quorum import check_quorum_without
 from manager.api.reads import read
+from manager.data.choices import release_fileless
 from manager.explain.drain import Outcome, claimed_data, forecast
 from manager.images.problems import loss
 from manager.store import Transaction, View
@@ -132,6 +133,7 @@ async def delete_node(request: web.Request) -> web.Response:
                 "(on the node: docker swarm leave), or force the removal. "
                 "One that was just switched off is down in seconds"
             )
+        release_fileless(tx, node)
         if (lost := " ".join(filter(None, (claimed_data(tx, node), loss(tx, node.id))))) and not force:
             raise InvalidArgument(
                 f"{lost} To keep the data, bring the node back and run `shoal node update --availability "

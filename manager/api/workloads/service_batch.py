@@ -143,7 +143,7 @@ def _write(
         raise NotFound(f"service {write.id} not found")
     if write.spec is None:
         assert old is not None
-        remove(tx, old)
+        remove(tx, old, request.app[ACCESS].clock.now())
         return WriteOutcome(result="removed", id=write.id)
     version = api_version(request)
     ignored = OPERATIONS["POST /services/create"].check({}, write.spec, version)  # shoald's, for single ones

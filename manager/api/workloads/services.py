@@ -241,17 +241,17 @@ async def delete_service(request: web.Request) -> web.Response:
     what = request.match_info["id"]
 
     def delete(tx: Transaction) -> None:
-        remove(tx, find_service(tx, what))
+        remove(tx, find_service(tx, what), request.app[ACCESS].clock.now())
 
     await writes(request).update_retrying(delete)
     return web.Response()
 
 
-def remove(tx: Transaction, service: Service) -> None:
+def remove(tx: Transaction, service: Service, now: int) -> None:
     """Delete a service. Its stack remembers what a service that returns under its name needs."""
     if service.spec.labels and STACK in service.spec.labels:
         remember_images(unscoped(tx), service.spec.labels[STACK], [service])
-        remember_specs(unscoped(tx), service.spec.labels[STACK], [service])
+        remember_specs(unscoped(tx), service.spec.labels[STACK], [service], now)
     tx.delete(Service, service.id)
 
 

@@ -38,7 +38,7 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
         raise Conflict(changed)
     if step.service is None:
         if (removed := tx.get(Service, step.object_id)) is not None:
-            remember_specs(unscoped(tx), step.stack, [removed])
+            remember_specs(unscoped(tx), step.stack, [removed], context.now)
             tx.delete(Service, step.object_id)
         return []
     deployment, old = context.deployment, tx.get(Service, step.object_id)

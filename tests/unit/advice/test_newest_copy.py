@@ -5,8 +5,10 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
+from cluster.extensions.storage.data import GUARD
 from cluster.objects import DataClaim, Node, Task
 from cluster.objects.data_claim import DataMark
+from cluster.objects.node import FilelessVolume
 from cluster.objects.restore import Restore
 from cluster.protocol.messages import Hello
 from cluster.states import NodeState, Role, TaskState
@@ -230,3 +232,33 @@ async def test_a_new_service_with_volumes_of_two_nodes(shoal: Shell) -> None:
     await shoal.follow(await refused(shoal, code=2), "task move")
     await shoal.live.run(10)
     assert (await deployed(shoal)).keys() == {"db", "kv", "both"}
+
+
+async def test_a_removed_node_holds_no_task_by_a_volume_without_files(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    await succeeds(shoal, STOP)
+    found = FilelessVolume(used_at=shoal.live.clock.now(), settled=True)
+    await describe(shoal, "host1", fileless_volumes={"shop_data": found})
+    await set_state(shoal, "host1", NodeState.DOWN)
+    await succeeds(shoal, "node rm host1")
+    await succeeds(shoal, START)
+    assert nodes(shoal) == ["host2"]
+
+
+async def test_a_device_whose_claim_a_recovery_has_forgotten(shoal: Shell) -> None:
+    await recover(shoal)
+    await connect(shoal, "host1", {})
+    await connect(shoal, "host2", {"shop_data": DataMark(identity="rows", generation=1)})
+    await describe(shoal, "host2", local_volumes={}, host_volumes=("shop_data",))
+    await shoal.live.api.service(
+        "shop_db",
+        Labels={GUARD.label: "true"},
+        TaskTemplate={
+            "ContainerSpec": {
+                "Image": "v1",
+                "Mounts": [{"Type": "volume", "Source": "shop_data", "Target": "/d"}],
+            }
+        },
+    )
+    await shoal.live.run(5)
+    assert nodes(shoal) == ["host2"]

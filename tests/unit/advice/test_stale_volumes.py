@@ -18,6 +18,7 @@ from tests.unit.advice.shop import (
     write,
 )
 from tests.unit.deployments.command_line import Shell
+from tests.unit.deployments.live import remove
 
 RENAMED = DB.replace("data:", "new:")
 
@@ -69,3 +70,17 @@ async def test_a_local_volume_beside_a_replicated_one(shoal: Shell, words: str) 
     said = await shoal(f"{DEPLOY} -p other")
     assert said.code == 0
     assert "can't fail over" not in said.out + said.err
+
+
+@pytest.mark.parametrize("stopped", [False, True])
+async def test_a_removal_does_not_make_a_copy_current(shoal: Shell, stopped: bool) -> None:
+    await deployed(shoal, DB)
+    if stopped:
+        await succeeds(shoal, "compose stop db")
+    await imported(shoal, "shop_new")
+    await remove(shoal.live)
+    write(RENAMED)
+    if not stopped:
+        assert "older data at /d" in (await refused(shoal, DEPLOY)).err
+        await imported(shoal, "shop_new")
+    await succeeds(shoal, DEPLOY)

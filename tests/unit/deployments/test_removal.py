@@ -175,7 +175,7 @@ async def test_a_late_order_spares_what_was_used_since_and_a_failure_keeps_the_n
 ) -> None:
     await live.deploy(db())
     live.silent = {"host2"}
-    await change(live, "host2", NodeState.DOWN)
+    await change(live, "host2", NodeState.DOWN, local_volumes={"shop_data": 1, "shop_stuck": 1})
     await remove(live, Volumes=True)
     await change(live, "host2")
     stuck = replace(DATA, name="shop_stuck")
@@ -236,3 +236,13 @@ async def test_a_named_volume_goes_although_it_has_just_moved(live: Live) -> Non
     live.volumes = {"host1": [replace(moved, name="shop_data-moved-20260102-120000-0000")], "host2": [moved]}
     await remove(live, Volumes=True, OnlyVolumes={"host1": ["shop_data"]})
     assert live.volumes == {"host1": [], "host2": []}
+
+
+async def test_without_a_list_a_node_that_returns_deletes_only_what_was_known(live: Live) -> None:
+    await live.deploy(db())
+    await change(live, "host2", NodeState.DOWN, local_volumes={"shop_data": 1})
+    await remove(live, Volumes=True)
+    live.volumes["host2"] = [DATA, unknown := replace(DATA, name="shop_unknown")]
+    await change(live, "host2")
+    await live.run(2)
+    assert live.volumes["host2"] == [unknown]
