@@ -163,7 +163,7 @@ async def room_for(node: ThisNode, target: VolumeTarget) -> Room | None:
     with suppress(ShoalError):
         if target.driver == DRIVER:
             asked = Locate(target.name, "import", options=target.options)
-            there = replace(await calls.LOCATE(node.volumes.managers, asked), sync=False)
+            there = await calls.LOCATE(node.volumes.managers, asked)
         else:
             there = _named(await _survey(node), target)
         if target.original_device is not None:

@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -13,8 +14,9 @@ from cluster.objects import Task
 from cluster.objects.data_claim import DataMark
 from cluster.values.stack_label import STACK
 from cluster.volumes.backup import CopyMarks, Host, Survey, VolumeSource, VolumeTarget
+from cluster.volumes.replicated import Located
 from shoal.backup.volumes import list_volumes, read_volume, room_for, write_volume
-from tests.host.replicated_volumes.nodes import fill, tree
+from tests.host.replicated_volumes.nodes import NAME, fill, tree
 from worker.replicated_volumes.copying import patching, rsync, sparse, stamps
 from worker.replicated_volumes.copying.link import Done
 from worker.syscalls import mount
@@ -180,3 +182,10 @@ async def test_a_sparse_file_is_not_written_through_a_link_of_an_earlier_pass(tm
     await rsync.mirror(source, copy, changing=False)
     assert not list(outside.iterdir())
     assert (copy / "in/disk").read_bytes() == (source / "in/disk").read_bytes()
+
+
+async def test_the_room_of_a_replicated_volume_includes_its_image(a, monkeypatch):
+    await a.own(image=True)
+    monkeypatch.setattr("cluster.volumes.calls.LOCATE", AsyncMock(return_value=Located("a", "a")))
+    room = await room_for(a.parts, VolumeTarget(name=NAME, driver="shoal"))
+    assert (room.hostname, room.obstacle, room.free > 0, room.reserved > 0) == ("a", "", True, True)
