@@ -61,7 +61,8 @@ class LocalBackups:
                 if TASK_LABEL not in self._local.runtime.get(id)[0].labels:
                     raise Conflict(f"container {id[:12]} uses it: run `docker stop {id[:12]}` there")
             if self._local.driver(name) == DRIVER:
-                room = await blocking(_room_in_root, store.root, store.get(name).path)
+                image = None if order.sync else store.get(name).path  # sync volumes unpack beside their disk
+                room = await blocking(_room_in_root, store.root, image)
             elif own_disk.is_on_own_disk(store, place := self._place(name, order)):
                 labels = store.get(name).labels if self._local.driver(name) else order.labels
                 async with own_disk.files_of(store, place) as folder:
