@@ -91,7 +91,7 @@ def bring_back_the_volumes(scene: Scene, node: str) -> None:
     listed = scene.shell(command(VOLUMES, "shoal volume ls")).splitlines()
     rows = [re.split(" {2,}", line.strip()) for line in listed if line.startswith("host")]
     lost = {name for _, name, *_, status in rows if status in ("missing", "node down", "node removed")}
-    set_aside = [name for _, name, *_, status in rows if status == "set aside"]
+    set_aside = [name for _, name, *_, status in rows if status in ("set aside", "newest")]
     for volume in map(scene.project.full_name, scene.application.volumes):
         if volume not in lost:
             continue
