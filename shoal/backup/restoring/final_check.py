@@ -25,6 +25,8 @@ from shoal.backup.restoring.plan import CLUSTER
 POLL_SECONDS = 0.25
 BLOCKED_SECONDS = 10.0
 """Nodes have this long to reconnect and to report their data, before a wait for them counts as lasting."""
+CONFIRM_SECONDS = 5.0
+"""Restored managers remember the backup's tasks as running. Their workers have this long to object."""
 _RECOVERIES = "/shoal/backup/restore/recoveries"
 
 
@@ -39,11 +41,12 @@ class Judge:
     """A judge follows the services' recoveries, and says when the wait is over. Times are in seconds. Pure.
 
     Without a `timeout`, the wait may go as long without a further ready task as a deployment's.
+    Success counts once it has lasted for `confirm`.
     """
 
-    def __init__(self, now: float, timeout: float) -> None:
-        self._timeout = timeout
-        self._progressed_at = self._unblocked_at = now
+    def __init__(self, now: float, timeout: float, confirm: float = 0.0) -> None:
+        self._timeout, self._confirm = timeout, confirm
+        self._progressed_at = self._unblocked_at = self._behind_at = now
         self._ready_tasks = 0
         self._first: dict[str, Recovery] = {}
 
@@ -66,7 +69,10 @@ class Judge:
             self._unblocked_at = now
         may_follow = bool(others) and all(each.phase is Phase.FOLLOWING for each in others)
         may_unblock = bool(waiting) and now - self._unblocked_at < BLOCKED_SECONDS
-        if (starting or may_follow or may_unblock) and not self.is_late(now):
+        if behind:
+            self._behind_at = now
+        is_unconfirmed = not behind and now - self._behind_at < self._confirm
+        if (starting or may_follow or may_unblock or is_unconfirmed) and not self.is_late(now):
             return None
         return Verdict(others, waiting)
 
@@ -101,7 +107,9 @@ async def conclude(
             migrated.errors.append("the migrations have not ended in time, and go on: see `shoal service ls`")
     if migrated.errors:
         return {"Errors": migrated.errors, "Warnings": migrated.warnings, "Ready": False}
-    failed, waiting = await await_services(proxy, services, timeout_seconds, report)
+    is_state_only = restore.subject == CLUSTER and not any(step.node_id for step in restore.steps)
+    confirm = CONFIRM_SECONDS if is_state_only else 0.0
+    failed, waiting = await await_services(proxy, services, timeout_seconds, report, confirm)
     has_further_parts = restore.subject == CLUSTER or next_steps or any(each.lacks_image for each in waiting)
     if not has_further_parts:
         failed, waiting = [*failed, *waiting], ()
@@ -114,13 +122,17 @@ async def conclude(
 
 
 async def await_services(
-    proxy: Manager, names: Collection[str], timeout_seconds: float, report: Callable[[str], None]
+    proxy: Manager,
+    names: Collection[str],
+    timeout_seconds: float,
+    report: Callable[[str], None],
+    confirm: float = 0.0,
 ) -> Verdict:
     """Wait until these services are ready, or won't be without a person. Raises ShoalError."""
     if not names:
         return Verdict()
     report(f"waiting for {listed(sorted(names))} to be ready")
-    judge = Judge(time.monotonic(), timeout_seconds)
+    judge = Judge(time.monotonic(), timeout_seconds, confirm)
     while True:
         try:
             recoveries = msgspec.convert(await proxy.call("POST", _RECOVERIES, sorted(names)), list[Recovery])

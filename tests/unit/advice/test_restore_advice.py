@@ -405,3 +405,13 @@ async def test_a_replicated_volume_needs_room_too(backups: Backups) -> None:
     assert "host2 has no room for shop_data" in (await backups.restore("volume shop_data")).err
     backups.room = Room(hostname="host2", reserved=1)
     await backups.restore("volume shop_data --dry-run", 0)
+
+
+def test_tasks_that_restored_managers_only_remember_end_no_wait():
+    ready = [final_check.Recovery(service="db", phase=final_check.Phase.READY)]
+    starting = [final_check.Recovery(service="db", phase=final_check.Phase.STARTING)]
+    judge = final_check.Judge(now=0, timeout=0, confirm=5)
+    assert judge.verdict(ready, now=1) is None
+    assert judge.verdict(starting, now=4) is None
+    assert judge.verdict(ready, now=8) is None
+    assert judge.verdict(ready, now=9) == final_check.Verdict([], [])

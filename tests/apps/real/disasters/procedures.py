@@ -55,7 +55,9 @@ def lost_quorum(scene: Scene, *lost: str) -> None:
 def all_managers_are_gone(scene: Scene, former_id: str, *, rejoining: tuple[str, ...] = ()) -> None:
     """host1, which was the node `former_id`, runs and is in no cluster."""
     restore = _with_share(scene, command(MANAGERS, "sudo shoal restore cluster"))
-    scene.shell(_despite_old_release(scene, restore))
+    printed = scene.shell(_despite_old_release(scene, restore))
+    if scene.application.refuses_newer_schema:
+        assert "The restore is complete" not in printed
     for host in rejoining:
         old_id = scene.cluster.nodes()[host]["ID"]
         scene.shell(command(MANAGERS, "docker swarm leave"), host)
