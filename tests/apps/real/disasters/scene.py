@@ -59,9 +59,10 @@ class Scene:
             self._mount_blank_disk()
         with self._new_tasks_on(self.first):
             self.project.install()
-            self._write()
-            self._back_up()
-            self._write()
+        self._write()
+        self._back_up()  # while no node is paused, or a restore would pause it again
+        self._write()
+        with self._new_tasks_on(self.first):
             self.project.check_out(self.application.version(_NEW_VERSION), *self.application.migration)
             self.project.run(DEPLOY)
             self._write()
