@@ -331,9 +331,9 @@ def _of_report(manager: ManagerHealth, works: bool, now: int) -> Iterator[Proble
         why = f"it runs Shoal {manager.too_old}, which stops at what newer managers have written to the log"
         yield problem(TOO_OLD, f"{silent}: {why}", f"Upgrade Shoal on {name}.")
     elif manager.role == "unreachable":
-        gone = (
-            f" If it is gone for good: docker node demote {name}, docker node rm --force {name}, then join "
-            "another manager."
+        gone = (  # by id, as its replacement may have joined under the same hostname
+            f" If it is gone for good: docker node demote {manager.id}, docker node rm --force {manager.id}, "
+            "then join another manager."
         )
         advice = f"Start its shoald or repair its network.{gone if works else ''}"
         yield problem(UNREACHABLE, f"{silent} ({manager.problem})", advice)

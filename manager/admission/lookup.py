@@ -5,6 +5,7 @@ from typing import TypeVar
 
 from cluster.errors import BadRequest, NotFound
 from cluster.objects import Network, Node, Service, StoreObject, Task
+from cluster.states import NodeState, Role
 from manager.store import View
 from manager.store.node_keys import hostname_key
 
@@ -43,7 +44,20 @@ def find_network(view: View, what: str) -> Network:
 
 def find_node(view: View, what: str) -> Node:
     """Return the node with this id, hostname or id prefix. Raises BadRequest if several have the hostname."""
-    return _find(view, Node, what, view.nodes_with(hostname_key(what)) if what else ())
+    named = view.nodes_with(hostname_key(what)) if what else ()
+    if len(named) > 1 and view.get(Node, what) is None:
+        raise BadRequest(f"node {what} is ambiguous ({len(named)} matches found): {_namesake_advice(named)}")
+    return _find(view, Node, what, named)
+
+
+def _namesake_advice(nodes: Sequence[Node]) -> str:
+    """Name the ids to choose from. A node that is down is mostly the earlier record of a rejoined machine."""
+    advice = "use an id, " + " or ".join(f"{node.id} ({node.status.state})" for node in nodes)
+    for node in nodes:
+        if node.status.state is NodeState.DOWN:
+            demotion = f"`shoal node demote {node.id}` and " if node.spec.role is Role.MANAGER else ""
+            advice += f". To remove the node that is down, run {demotion}`shoal node rm --force {node.id}`"
+    return advice
 
 
 def find_task(view: View, what: str) -> Task:

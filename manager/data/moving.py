@@ -39,7 +39,7 @@ def hindrance(view: View, task: Task, move: DataMove, location: Location) -> str
         return ""
     drained = node.spec.availability is Availability.DRAIN and not move.keeps_tasks
     if move.phase is MovePhase.BLOCKED:
-        state = "is drained" if drained else "does not fit it" if unfit(task.spec, node) else ""
+        state = "is drained" if drained else unfit(task.spec, node).removeprefix("it ")
         return state and f"{location}, which {state}, and can't move: {move.obstacle or move.error}"
     waits = move.phase.excludes_tasks or drained or unfit(task.spec, node) or (task.moves and move.asked)
     return describe(view, move) if waits else ""

@@ -20,8 +20,9 @@ from manager.data.moving import move_of
 from manager.data.newest import awaited_nodes, divergence
 from manager.data.placement import ABANDON, data_rule
 from manager.data.writers import is_twin, other_writers, stack_in, writes
+from manager.explain.constraints import constraint_advice, node_label, unmet_constraints
 from manager.explain.data_copies import claiming_nodes, divergence_advice, replacement_advice, silence_advice
-from manager.explain.formatting import host, place
+from manager.explain.formatting import host, node_argument, place
 from manager.orchestrator.snapshot import age
 from manager.store import View
 
@@ -83,13 +84,14 @@ def advice_for(view: View, task: Task, now: int) -> str:
         )
         if others := sorted(each.display_name for each in silent if each is not node):
             back += f" A newer copy may be on {', '.join(others)}, from which the managers have yet to hear."
-        first = " ".join([back, *replacement_advice(view, there, _successor(view, task, there), now)])
+        first = " ".join([back, *_successor_advice(view, task, there, now)])
     elif node.spec.availability is not Availability.ACTIVE:
-        first = f"`shoal node update --availability active {name}` lets it start there."
+        first = f"`shoal node update --availability active {node_argument(view, node)}` lets it start there."
+        first = f"{constraint_advice(view, task, node)} {first}".lstrip()
     elif len(there) < len(located):
         return _gathering_advice(view, task, located)
     else:
-        first = f"Let node {name} take the task."
+        first = constraint_advice(view, task, node) or f"Let node {name} take the task."
     return f"{first} {abandon_advice(there)}"
 
 
@@ -120,15 +122,30 @@ def missing_data_advice(view: View, task: Task, now: int) -> str:
     return f"{first} {abandon_advice(there, outcome)}" if there else first
 
 
-def _successor(view: View, task: Task, lost: Sequence[Location]) -> str:
-    """Return the hostname of a node for lost data, where it replaces no other task's; or "".
+def _successor_advice(view: View, task: Task, lost: Sequence[Location], now: int) -> list[str]:
+    """Say how lost data is replaced on another node, and before that what keeps the task off that node."""
+    node = _successor(view, task, lost)
+    replacements = replacement_advice(view, lost, node.description.hostname if node else "", now)
+    if node is not None and (advice := constraint_advice(view, task, node)):
+        return ["Otherwise another node must first meet the constraints.", advice, *replacements]
+    return replacements
 
-    A node on which the task may run comes first.
+
+def _successor(view: View, task: Task, lost: Sequence[Location]) -> Node | None:
+    """Return a node for lost data, where it replaces no other task's.
+
+    A node on which the task may run comes first, and then one that only lacks labels.
     """
+
+    def rank(node: Node) -> tuple[bool, bool, bool, int, str]:
+        unmet = unmet_constraints(task, node).values()
+        only_lacks_labels = all(each.equal and node_label(each) for each in unmet)
+        is_replacement = node.display_name == lost[0].hostname
+        return bool(unmet), not only_lacks_labels, not is_replacement, len(unmet), node.display_name
+
     taken = {node_id for each in lost for node_id in claiming_nodes(view, each)}
     free = [node for node in view.all(Node) if available(node) and node.id not in taken]
-    fitting = [node for node in free if not unfit(task.spec, node)]
-    return min((node.description.hostname for node in fitting or free), default="")
+    return min(free, key=rank, default=None)
 
 
 def diverged_data(view: View, service: Service) -> Iterator[LeftData]:

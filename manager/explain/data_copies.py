@@ -18,7 +18,7 @@ from manager.data.marks import Copy, mark_on
 from manager.data.newest import Divergence
 from manager.data.placement import ABANDON
 from manager.data.writers import writes
-from manager.explain.formatting import span
+from manager.explain.formatting import node_argument, span
 from manager.store import View
 
 _MAX_NAMED = 3
@@ -38,7 +38,7 @@ def silence_advice(view: View, silent: Sequence[Node]) -> str:
     if not awaited:
         return "Wait a few seconds, until the former managers have reported or count as down."
     names = ", ".join(sorted(node.display_name for node in awaited))
-    arguments = " ".join(sorted(_argument(view, node) for node in awaited))
+    arguments = " ".join(sorted(node_argument(view, node) for node in awaited))
     return (
         f"Bring {names} back; a node that can't find this manager must leave the swarm and join again. If a "
         f"node is gone for good, remove it, as by `shoal node rm --force {arguments}`: tasks then start on "
@@ -61,7 +61,7 @@ def _choice(view: View, kept: Copy, left: Copy) -> str:
         if writes(task) and not task.lacks_data and any(each.source == left.source for each in data_of(task))
     }
     specs = [service.spec for id in sorted(users) if (service := view.get(Service, id))]
-    nodes = f"--node {_argument(view, left.node)} --to {_argument(view, kept.node)}"
+    nodes = f"--node {node_argument(view, left.node)} --to {node_argument(view, kept.node)}"
     steps = [f"`{ABANDON} {nodes} {shlex.quote(left.source)}`"]
     if specs:
         stopped = " ".join(f"{spec.name}=0" for spec in specs)
@@ -112,7 +112,7 @@ def _other_copies(view: View, lost: Location, now: int) -> Iterator[_Replacement
                 time,
                 f"Node {node.display_name} has another copy of {source}, last taken into use "
                 f"{span(now - time)} ago: to go on with that, run "
-                f"`{ABANDON} --node {lost.hostname} --to {_argument(view, node)} {shlex.quote(source)}`.",
+                f"`{ABANDON} --node {lost.hostname} --to {node_argument(view, node)} {shlex.quote(source)}`.",
             )
 
 
@@ -121,7 +121,7 @@ def _moved_copies(view: View, lost: Location, successor: str, now: int) -> Itera
     source = lost.data.source
     is_up = lost.node is not None and lost.node.status.state is NodeState.READY
     for node in _ready_nodes(view):
-        here = _argument(view, node)
+        here = node_argument(view, node)
         target = f"--node {lost.hostname}" if is_up else f"--node {successor or here} --force"
         for name in node.description.local_volumes:
             if time := _time_of_move(source, name):
@@ -144,9 +144,3 @@ def _time_of_move(source: str, name: str) -> int:
 
 def _ready_nodes(view: View) -> list[Node]:
     return [node for node in view.all(Node) if node.status.state is NodeState.READY]
-
-
-def _argument(view: View, node: Node) -> str:
-    """Return what names a node in a command. A machine that has joined anew shares its hostname."""
-    namesakes = sum(each.display_name == node.display_name for each in view.all(Node))
-    return node.id if namesakes > 1 else node.display_name

@@ -14,7 +14,7 @@ from manager.data.inner_volumes import inner_volumes
 from manager.data.placement import ABANDON
 from manager.data.writers import labels_of
 from manager.explain.data import DataFault, LeftData, advice_for, diverged_data, two_servers, unguarded_faults
-from manager.explain.formatting import host, place, span
+from manager.explain.formatting import host, node_argument, place, span
 from manager.failover.awaited import Waiting
 from manager.failover.data_node import LocalData, keeps_to_data
 from manager.failover.delay import pinned
@@ -43,7 +43,8 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
     has_data = bool(guarded) or has_local_volumes(task) or follows_task(task)
     waits = f"node {name} is down{' and has its data' if has_data else ''}: the task waits for it"
     drain = guarded or (
-        f"If node {name} is gone for good, `shoal node update --availability drain {name}` ends the wait."
+        f"If node {name} is gone for good, "
+        f"`shoal node update --availability drain {node_argument(view, node)}` ends the wait."
     )
     until = now + delay - view.downtimes.get(node.id, now - node.status.down_at)
     if delay == NEVER:

@@ -3,6 +3,7 @@
 from cluster.objects import Node, Task
 from cluster.seams import SECOND
 from manager.store import View
+from manager.store.node_keys import hostname_key
 
 
 def span(nanoseconds: int) -> str:
@@ -28,6 +29,12 @@ def host(view: View, node_id: str) -> str:
     """Return a node's hostname, or its id when it has none or is gone."""
     node = view.get(Node, node_id)
     return node.display_name if node is not None else node_id
+
+
+def node_argument(view: View, node: Node) -> str:
+    """Return what names a node in a command. A machine that has joined anew shares its hostname."""
+    namesakes = view.nodes_with(hostname_key(node.description.hostname))
+    return node.id if len(namesakes) > 1 else node.display_name
 
 
 def place(task: Task) -> str:

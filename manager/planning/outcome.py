@@ -19,6 +19,7 @@ from manager.admission.data_loss import Level
 from manager.images.problems import unavailable
 from manager.orchestrator.jobs.job import is_job, never_ran
 from manager.planning.comparison import compared
+from manager.planning.existing_data import existing_data
 from manager.planning.proposal import Applied, Refused
 from manager.planning.simulation import Simulation
 from manager.planning.volumes import doubtful_binds, left_over, not_shared, planned_losses, unknown
@@ -171,6 +172,7 @@ def outcome(before: View, simulation: Simulation, applied: Applied) -> Outcome:
             *applied.warnings,
             *(each.message for level, each in losses if level < refused),
             *unavailable(simulation.view, applied.services),
+            *existing_data(before, simulation.view, applied.services),
             *left_over(before, simulation.view, applied.services),
             *not_shared(simulation.view, applied.services),
             *doubtful_binds(before, simulation.view, applied.services),

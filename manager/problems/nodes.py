@@ -15,7 +15,7 @@ from cluster.values.problem import Area, Kind, Level, Problem
 from cluster.values.quantities import amount
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
-from manager.explain.formatting import host, place, sentence, span
+from manager.explain.formatting import host, node_argument, place, sentence, span
 from manager.orchestrator.give_up import joined_anew
 from manager.problems.snapshot import Detector
 from manager.store import View
@@ -154,7 +154,7 @@ def _awaits_vote(node: Node) -> bool:
     return node.spec.role is Role.MANAGER and node.manager_status is None
 
 
-def _promotion(node: Node) -> Iterator[Problem]:
+def _promotion(view: View, node: Node) -> Iterator[Problem]:
     if not _awaits_vote(node):
         return
     name = node.display_name
@@ -167,7 +167,9 @@ def _promotion(node: Node) -> Iterator[Problem]:
             "start its shoald with --advertise-addr"
         )
     text = f"Node {name} was promoted, and is no manager yet: {advice}."
-    yield of_node(node, NO_VOTE, "promotion", text, f"`shoal node demote {name}` undoes it.")
+    yield of_node(
+        node, NO_VOTE, "promotion", text, f"`shoal node demote {node_argument(view, node)}` undoes it."
+    )
 
 
 def node_problems(view: View, seen: View, observed: Observed, now: int) -> Iterator[Problem]:
@@ -179,7 +181,7 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
     yield from _parted(view, observed)
     for node in nodes:
         if node.status.state is NodeState.READY:
-            yield from _promotion(node)
+            yield from _promotion(view, node)
             yield from _disk_full(node)
             yield from _ingress_blocked(node)
             yield from _certificate(node, observed, now)
@@ -188,7 +190,7 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
             yield from _room(seen, node, used)
         if (availability := node.spec.availability) is not Availability.ACTIVE:
             text = f"Node {node.display_name} takes no new tasks: its availability is {availability}."
-            advice = f"`shoal node update --availability active {node.display_name}` changes that."
+            advice = f"`shoal node update --availability active {node_argument(view, node)}` changes that."
             yield of_node(node, UNAVAILABLE, "availability", text, advice)._replace(expected=True)
 
 

@@ -57,6 +57,33 @@ def doomed_on(view: View, removal: StackRemoval, node: Node) -> set[str]:
     }
 
 
+def dropped_deletions(view: View, node: Node) -> str:
+    """Return a warning about the volumes that a node will not delete once it is removed; or ""."""
+    pending = (removal for removal in view.all(StackRemoval) if node.id in removal.nodes)
+    names = {name for removal in pending for name in _still_due(view, removal, node)}
+    if not names:
+        return ""
+    return (
+        f"Node {node.display_name} has not deleted its volumes of removed stacks, and no longer will. If the "
+        "machine joins again, a new stack of the same name goes on with their data. To delete them, run "
+        f"`docker volume rm {' '.join(sorted(names))}` on that machine."
+    )
+
+
+def _still_due(view: View, removal: StackRemoval, node: Node) -> set[str]:
+    """Once a removal has ended, only its own lists have the volumes of a node that is down."""
+    names = {each.name for each in removal.named or () if each.node_id == node.id}
+    names.update(removal.known_on_absent.get(node.id, ()), doomed_on(view, removal, node))
+    settled = (
+        each.name for each in removal.remnants if each.node_id == node.id and each.fate is not Fate.DOOMED
+    )
+    return {
+        name
+        for name in names.difference(settled, removal.external)
+        if not is_only_copy(name) and not is_used_by_others(view, removal.id, name)
+    }
+
+
 def hindrance(view: View, removal: StackRemoval, node_id: str) -> str:
     """Return why a node can't do its part now, or ""."""
     node = view.get(Node, node_id)

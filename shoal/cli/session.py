@@ -3,6 +3,7 @@
 import importlib
 import os
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -156,7 +157,7 @@ class Session:
 
         Raises:
             NotFound: there is none.
-            InvalidArgument: several bear the name.
+            ShoalError: several bear the name.
         """
         if name == "self":
             own = str(self.engine.get("/info").get("Swarm", {}).get("NodeID", ""))
@@ -170,6 +171,9 @@ class Session:
         matches = named or [n for n in nodes if n["ID"].startswith(name)]
         if not matches:
             raise NotFound(f"no node {name!r}: `shoal node ls` shows them")
+        if len(named) > 1:
+            with suppress(NotFound):
+                self.engine.get(f"/nodes/{name}")  # the managers refuse that, and name the ids to use
         if len(matches) > 1:
             raise InvalidArgument(f"{name!r} means {len(matches)} nodes: use an id from `shoal node ls`")
         return str(matches[0]["ID"])

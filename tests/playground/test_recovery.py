@@ -67,7 +67,8 @@ def test_health_names_the_silent_and_the_next_step(hosts: Cluster) -> None:
         told = shoal(hosts, "host2", "cluster", "health")
         assert told.returncode == 4
         assert f"host3 ({hosts.address('host3')}:2377) does not answer" in told.stdout
-        assert "docker node demote host3" in told.stdout
+        (lost,) = (each["ID"] for each in found["Managers"] if each["Hostname"] == "host3")
+        assert f"docker node demote {lost}" in told.stdout
         warned = eventually("docker info warns", lambda: hosts.client("host1").api.info()["Warnings"])
         assert "one more that fails" in warned[0]
     finally:

@@ -21,6 +21,7 @@ from manager.api.reads import read
 from manager.data.choices import release_fileless
 from manager.explain.drain import Outcome, claimed_data, forecast
 from manager.images.problems import loss
+from manager.removals.nodes import dropped_deletions
 from manager.store import Transaction, View
 from manager.store.format import check_may_manage
 
@@ -120,7 +121,7 @@ async def delete_node(request: web.Request) -> web.Response:
             break
         await access.clock.sleep(100 * MILLISECOND)
 
-    def delete(tx: Transaction) -> str:
+    def delete(tx: Transaction) -> list[str]:
         node = find_node(tx, what)
         if node.role is Role.MANAGER or node.spec.role is Role.MANAGER:
             raise InvalidArgument(
@@ -139,10 +140,11 @@ async def delete_node(request: web.Request) -> web.Response:
                 f"{lost} To keep the data, bring the node back and run `shoal node update --availability "
                 f"drain {node.id}`. `shoal node rm --force {node.id}` removes the node all the same."
             )
+        warnings = [each for each in (lost, dropped_deletions(tx, node)) if each]
         cluster = cluster_of(tx)
         tx.update(replace(cluster, removed_nodes=(*cluster.removed_nodes, node.id)))
         tx.delete(Node, node.id)
-        return lost
+        return warnings
 
-    lost = await writes(request).update_retrying(delete)
-    return answer({"Warnings": [lost]}) if lost else web.Response()
+    warnings = await writes(request).update_retrying(delete)
+    return answer({"Warnings": warnings}) if warnings else web.Response()

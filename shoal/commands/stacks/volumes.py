@@ -183,7 +183,7 @@ def _remove_with_volumes(
         print_warnings(
             *(
                 f"node {node} deletes its volumes and logs of stack {plan.stack} later, as {why}. Until then "
-                "it gets no task of a stack of that name"
+                "it gets no task of a stack of that name. If you remove the node first, they stay on its disk"
                 for node, why in ended.nodes.items()
             )
         )

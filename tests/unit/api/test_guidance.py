@@ -84,7 +84,7 @@ def test_one_silent_manager_of_three_is_danger_as_the_next_one_stops_writes() ->
     assert found.status == "danger"
     assert found.quorum.may_fail == 0
     assert "host3 (192.0.2.3:2377) does not answer (no answer within 2 s)" in found.problems[0]
-    assert "docker node demote host3, docker node rm --force host3" in found.problems[0]
+    assert "docker node demote c, docker node rm --force c," in found.problems[0]
     assert "if one more fails" in found.problems[1]
 
 

@@ -87,7 +87,10 @@ async def test_two_nodes_of_one_hostname_are_ambiguous(api: Api) -> None:
     await api.node("w1", "same")
     await api.node("w2", "same")
     status, problem = await api("GET", "/nodes/same")
-    assert (status, problem["message"]) == (400, "node same is ambiguous (2 matches found)")
+    assert status == 400
+    assert (
+        problem["message"] == "node same is ambiguous (2 matches found): use an id, w1 (ready) or w2 (ready)"
+    )
 
 
 async def update_node(api: Api, id: str, **changes: object) -> tuple[int, Any]:
