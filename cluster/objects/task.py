@@ -54,6 +54,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     deadline: int = 0  # by its node's clock, when a job's task is stopped as failed; 0: never
     loopback: tuple[int, ...] = ()  # those of the others that listen only on a loopback address
     missing_data: tuple[str, ...] = ()  # those of its `claimed_data` that it waits for
+    data_verdicts: dict[str, str] = {}  # for each of these, the name of the node's `Verdict`
     databases: dict[str, str] = {}  # by a mount's source, the server whose data the node has seen there
     embedded_database: bool = False  # the node has seen one, such as SQLite, which replicas may share
     finishing: bool = False  # it has got its stop signal, and has a long grace period to end in

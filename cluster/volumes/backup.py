@@ -63,6 +63,8 @@ class Room(msgspec.Struct, frozen=True):
     """So many further bytes are free in a replicated volume's own disk image."""
     hostname: str = ""
     """The managers have chosen this node for a replicated volume."""
+    vacant_mount_point: str = ""
+    """The volume's disk was mounted there, and none is now."""
 
 
 class RestoredCopy(msgspec.Struct, frozen=True):

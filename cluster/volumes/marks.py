@@ -33,6 +33,8 @@ class Copy:
     """The data has these marks. Where it can't carry any, the recorded ones stand in."""
     recorded: tuple[DataMark, ...] = ()
     """The node has given these marks to the data in this place, the latest last."""
+    missed_renewal: bool = False
+    """The node has renewed the marks since this copy was made, as a task went on writing."""
     empty: bool = False
     of_host: bool = False
     """It is a folder or disk of the host, which several owners may mount, and no plain volume."""
@@ -58,7 +60,9 @@ def judge(copy: Copy | None, wanted: DataMark | None) -> Verdict:
     wanted = wanted or (copy.recorded[-1] if copy.recorded else DataMark())
     carried, recorded = _of(wanted.identity, copy.carried), _of(wanted.identity, copy.recorded)
     if carried is not None:
-        is_behind_record = recorded is not None and recency(carried) < recency(recorded)
+        is_behind_record = recorded is not None and (
+            recency(carried) < recency(recorded) or (carried == recorded and copy.missed_renewal)
+        )
         return Verdict.OLDER if is_behind_record or carried.generation < wanted.generation else Verdict.USABLE
     if recorded is None:  # as with the data of 0.3.0 and earlier
         if copy.recorded and not copy.of_host:

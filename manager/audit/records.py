@@ -253,6 +253,14 @@ def describe_change(old: StoreObject | None, new: StoreObject | None) -> Iterato
         old.abandoned if isinstance(old, DataClaim) else ()
     ):
         yield f"its data on {(old if isinstance(old, DataClaim) else new).hostname} was given up"
+    elif (
+        isinstance(old, DataClaim)
+        and isinstance(new, DataClaim)
+        and old.used
+        and new.node_id
+        and not new.used
+    ):
+        yield f"what {new.hostname} has now was chosen as its data"
     elif isinstance(new or old, Variables):
         before, after = (each.values if isinstance(each, Variables) else {} for each in (old, new))
         yield from (f"{name} was set" for name in after if after[name] != before.get(name))

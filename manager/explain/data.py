@@ -11,7 +11,8 @@ from cluster.extensions.storage.data import GUARD, SHARED, is_guarded
 from cluster.objects import DataClaim, Node, Service, Task
 from cluster.states import Availability, NodeState
 from cluster.volumes.databases import database_in, undeclared_data
-from cluster.volumes.task_data import Data, DataKind, data_of, mount_key
+from cluster.volumes.marks import Verdict
+from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, mount_key
 from manager.constraint.enforcer import available, unfit
 from manager.data.databases import one_replica_advice, sharing_advice
 from manager.data.gathering import gathering_moves
@@ -25,6 +26,14 @@ from manager.explain.data_copies import claiming_nodes, divergence_advice, repla
 from manager.explain.formatting import host, node_argument, place
 from manager.orchestrator.snapshot import age
 from manager.store import View
+
+_PUT_BACK = "Put the data back or mount its disk."
+_WAYS_BACK: dict[Verdict | None, str] = {
+    Verdict.UNMOUNTED: "Mount its disk, or a replacement. The other ways are only for a disk that is gone.",
+    Verdict.OLDER: "Put back the copy that was used last: it may be on another disk, or beneath this one.",
+    Verdict.OTHER: "Put the service's own disk or folder in the place of this one.",
+}
+_WITH_FILES = frozenset({Verdict.OLDER, Verdict.OTHER, Verdict.UNFAMILIAR})
 
 
 class DataFault(StrEnum):
@@ -51,13 +60,41 @@ def guard_advice(service_name: str) -> str:
     return f"`shoal service update {GUARD.flag_name} {service_name}`"
 
 
-def abandon_advice(located: Sequence[Location], outcome: str = "gets it empty") -> str:
-    """Say how a person goes on without this data."""
+def abandon_outcome(view: View, located: Sequence[Location]) -> str:
+    """Say what a task starts with once this data is given up without `--to`."""
+    if any(_is_awaited_in_place(view, each) for each in located):
+        return "starts with what is there now, be that nothing or older data"
+    if any(_is_of_host(view, each.data) for each in located):
+        return "starts with what its next node has in that folder or device, which is not emptied"
+    return "gets it empty"
+
+
+def _is_awaited_in_place(view: View, location: Location) -> bool:
+    is_up = location.node is not None and location.node.status.state is NodeState.READY
+    return is_up and any(
+        location.data.source in task.status.missing_data and not task.desired_state.stops
+        for task in view.tasks_on_node(location.node_id)
+    )
+
+
+def _is_of_host(view: View, data: Data) -> bool:
+    """Return whether data is a bound folder or a `device`, which no node sets aside."""
+    mounted = [data]
+    for claim in view.claims_on(data.source):
+        if service := view.by_name(Service, claim.service_name):
+            mounted += data_of_spec(service.id, service.spec, claim.slot)
+    has_device = any(each.source == data.source and "device" in each.driver_options for each in mounted)
+    return has_device or data.kind is DataKind.FOLDER
+
+
+def abandon_advice(view: View, located: Sequence[Location], where: str = "on another node") -> str:
+    """Say how a person goes on without this data. A bound folder has to be created `where`."""
     sources = shlex.join(each.data.source for each in located)
     folder = any(each.data.kind is DataKind.FOLDER for each in located)
     return (
-        f"To go on without that data, {'create the folder on another node, and ' * folder}run "
-        f"`{ABANDON} --node {located[0].hostname} {sources}`: the task {outcome}, and nothing is deleted."
+        f"To go on without that data, {f'create the folder {where}, and ' * folder}run "
+        f"`{ABANDON} --node {located[0].hostname} {sources}`: the task {abandon_outcome(view, located)}, "
+        "and nothing is deleted."
     )
 
 
@@ -92,7 +129,7 @@ def advice_for(view: View, task: Task, now: int) -> str:
         return _gathering_advice(view, task, located)
     else:
         first = constraint_advice(view, task, node) or f"Let node {name} take the task."
-    return f"{first} {abandon_advice(there)}"
+    return f"{first} {abandon_advice(view, there)}"
 
 
 def _gathering_advice(view: View, task: Task, located: Sequence[Location]) -> str:
@@ -117,9 +154,24 @@ def _gathering_advice(view: View, task: Task, located: Sequence[Location]) -> st
 def missing_data_advice(view: View, task: Task, now: int) -> str:
     """Say what a user can do for a task whose node lacks its data."""
     there = [each for each in locations(view, task) if each.data.source in task.status.missing_data]
-    first = " ".join(["Put the data back or mount its disk.", *replacement_advice(view, there, "", now)])
-    outcome = "starts with what is there now, be that nothing or older data"
-    return f"{first} {abandon_advice(there, outcome)}" if there else first
+    if not there:
+        return _PUT_BACK
+    reported = task.status.data_verdicts  # nodes of 0.3.0 report none
+    verdicts = [Verdict.__members__.get(reported.get(each.data.source, "")) for each in there]
+    if Verdict.RESTORING in verdicts:
+        return "Wait until the restore or import has ended."
+    sentences = list(dict.fromkeys(_WAYS_BACK.get(verdict, _PUT_BACK) for verdict in verdicts))
+    for location, verdict in zip(there, verdicts, strict=True):
+        sentences += replacement_advice(view, [location], "", now, unmounted=verdict is Verdict.UNMOUNTED)
+    if (node := there[0].node) is not None and _WITH_FILES.intersection(verdicts):
+        name, sources = node_argument(view, node), shlex.join(each.data.source for each in there)
+        sentences.append(
+            f"To go on with the files that are there now, run `{ABANDON} --node {name} --to {name} "
+            f"{sources}`: they then count as the newest copy, and nothing is deleted."
+        )
+    else:
+        sentences.append(abandon_advice(view, there, "if it is missing"))
+    return " ".join(sentences)
 
 
 def _successor_advice(view: View, task: Task, lost: Sequence[Location], now: int) -> list[str]:

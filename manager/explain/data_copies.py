@@ -71,15 +71,18 @@ def _choice(view: View, kept: Copy, left: Copy) -> str:
     return f"To go on with the copy on {kept.node.display_name}, {back}run {', then '.join(steps)}."
 
 
-def replacement_advice(view: View, lost: Sequence[Location], successor: str, now: int) -> list[str]:
+def replacement_advice(
+    view: View, lost: Sequence[Location], successor: str, now: int, *, unmounted: bool = False
+) -> list[str]:
     """Name the backups and other copies that could replace lost data, the most recent first.
 
-    `successor` is the hostname of the node that gets the data, if its own node is gone.
+    `successor` is the hostname of the node that gets the data, if its own node is gone. `unmounted` says
+    that the data's disk is not mounted.
     """
     sentences = []
     for location in lost:
         copies = sorted([*_other_copies(view, location, now), *_moved_copies(view, location, successor, now)])
-        replacements = [*copies[-_MAX_NAMED:], *_backup(view, location, successor, now)]
+        replacements = [*copies[-_MAX_NAMED:], *_backup(view, location, successor, now, force=unmounted)]
         sentences += [each.advice for each in sorted(replacements, reverse=True)]
     return sentences
 
@@ -89,12 +92,14 @@ def claiming_nodes(view: View, location: Location) -> set[str]:
     return {claim.node_id for claim in view.claims_on(location.data.source) if claim.node_id}
 
 
-def _backup(view: View, lost: Location, successor: str, now: int) -> Iterator[_Replacement]:
+def _backup(view: View, lost: Location, successor: str, now: int, *, force: bool) -> Iterator[_Replacement]:
     if lost.data.kind is DataKind.FOLDER:  # backups have no folders
         return
     name = lost.data.source
     origin = f" --from-node {lost.hostname}" if claiming_nodes(view, lost) - {lost.node_id} else ""
     target = f" --node {successor}" if successor else ""
+    if force:
+        target += " --force"
     time = last_backup_of(view, name, lost.node_id, lost.hostname) or 0
     backup = f"For the backup of {span(now - time)} ago" if time else "If it has a backup"
     yield _Replacement(time, f"{backup}, run `shoal restore volume {name}{origin}{target}`.")

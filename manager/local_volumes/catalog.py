@@ -14,6 +14,7 @@ from cluster.volumes.task_data import data_of
 from manager.data.claims import is_used
 from manager.data.copies import last_backup_of
 from manager.data.location import holds, location_of
+from manager.data.marks import keeps_marks, mark_on
 from manager.data.pinning import pinning
 from manager.data.writers import stack_in, writes
 from manager.deployments.own_volumes import Ownership
@@ -79,6 +80,13 @@ class Uses:
         claims = self.view.claims_on(name)
         left = any(node_id in claim.abandoned for claim in claims)
         return left and node_id not in map(self.node_of, claims)
+
+    def is_replaced(self, name: str, node_id: str) -> bool:
+        """Return whether a node no longer finds its mark on idle data, as on a swapped or older disk."""
+        node = self.view.get(Node, node_id)
+        if not keeps_marks(node) or mark_on(node, name) or self.tasks_at(name, node_id):
+            return False
+        return any(each.used and each.mark and each.node_id == node_id for each in self.view.claims_on(name))
 
     def services(self, name: str, node_id: str) -> set[str]:
         """Return the services that use the data on this node, or would: they have it on no other."""
@@ -175,7 +183,7 @@ def _row(
     claims = [each for each in view.claims_on(name) if node_id in (uses.node_of(each), *each.abandoned)]
     origin = match[1] if (match := SET_ASIDE.fullmatch(name)) else ""
     is_absent = listed is None and not (is_folder or unreached or uses.tasks_at(name, node_id))
-    if is_absent or (name, node_id) in uses.awaited:
+    if is_absent or (name, node_id) in uses.awaited or (services and uses.is_replaced(name, node_id)):
         status = Standing.MISSING
     elif services or volume.containers:
         status = Standing.USED

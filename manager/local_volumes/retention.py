@@ -8,7 +8,7 @@ from cluster.states import NodeState
 from cluster.volumes.catalog import Standing
 from cluster.volumes.local_data import SET_ASIDE, creation_time, moved_from
 from manager.data.location import is_replicated, location_of
-from manager.data.marks import is_newest, mark_on
+from manager.data.marks import is_newest, known_copies, mark_on
 from manager.data.newest import divergence, is_current
 from manager.store import View
 
@@ -18,7 +18,7 @@ def idle_standing(view: View, name: str, node_id: str, *, given_up: bool) -> Sta
     node = view.get(Node, node_id)
     if SET_ASIDE.fullmatch(name):
         is_last = node is not None and moved_from(name) and _is_last_of_move(view, node, name)
-        return Standing.NEWEST if is_last else Standing.SET_ASIDE
+        return Standing.NEWEST if is_last and not _is_succeeded(view, node, name) else Standing.SET_ASIDE
     mark = mark_on(node, name)
     diverged = divergence(view, name, node_id)
     if diverged and node_id in (diverged.older.node.id, diverged.newer.node.id):
@@ -56,6 +56,18 @@ def _is_of_removed_services(view: View, name: str, node_id: str) -> bool:
         mark is None or claim.mark is None or claim.mark.identity == mark.identity
         for claim in claims
         if is_current(view, claim) and location_of(view, claim).node_id == node_id
+    )
+
+
+def _is_succeeded(view: View, node: Node | None, name: str) -> bool:
+    """Return whether a node that is up has a later generation of a move's old copy.
+
+    That may stem from an older backup or an empty start, so it does not make the old copy prunable.
+    """
+    mark = mark_on(node, name)
+    return mark is not None and any(
+        copy.node.status.state is NodeState.READY and copy.mark.generation > mark.generation
+        for copy in known_copies(view, moved_from(name), mark.identity)
     )
 
 

@@ -229,7 +229,7 @@ class TaskDriver:
                 self._set(TaskState.READY, "prepared")
         except DataMissing as missing:
             if self.status.error != (error := str(missing)):
-                self._set(TaskState.PREPARING, "waiting", error=error, missing_data=missing.sources)
+                self._set(TaskState.PREPARING, "waiting", error=error, missing=missing)
             await self._unless_stopped(self._clock.sleep(DATA_POLL))
 
     async def _start(self) -> None:
@@ -590,7 +590,7 @@ class TaskDriver:
         error: str = "",
         quote: str = "",
         container: ContainerStatus | None = None,
-        missing_data: tuple[str, ...] = (),
+        missing: DataMissing | None = None,
     ) -> None:
         if container is not None and (began := self.status.container) is not None:
             container = replace(  # only a start finds these out
@@ -607,7 +607,8 @@ class TaskDriver:
             error=error,
             quote=quote,
             reason=reason.value,
-            missing_data=missing_data,
+            missing_data=missing.sources if missing else (),
+            data_verdicts=missing.verdicts if missing else {},
             container=container or self.status.container,
         )
         if self.status.state.terminal:

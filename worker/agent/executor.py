@@ -23,9 +23,12 @@ class NoImage(TaskRejected):
 class DataMissing(ShoalError):
     """The node lacks these `sources` of the task's claimed data. The task waits, and is prepared again."""
 
-    def __init__(self, message: str, sources: tuple[str, ...]) -> None:
+    def __init__(
+        self, message: str, sources: tuple[str, ...], verdicts: dict[str, str] | None = None
+    ) -> None:
         super().__init__(message)
         self.sources = sources
+        self.verdicts = verdicts or {}
 
 
 class TaskFailed(ShoalError):

@@ -110,7 +110,9 @@ class _Handlers:
     def _is_dangling(self, volume: Volume, claimed: Claimed) -> bool:
         """Scripts remove what is listed as dangling, so that leaves out what a prune would keep."""
         return not (
-            volume.driver == DRIVER or self._volumes.users(volume.name) or is_retained(volume, claimed)
+            volume.driver == DRIVER
+            or self._volumes.users(volume.name)
+            or is_retained(self._volumes, volume, claimed)
         )
 
     def _has_cluster(self, request: web.Request) -> bool:
@@ -225,7 +227,11 @@ class _Handlers:
                 continue
             if not (everything or volume.anonymous) or not wanted.labels(volume.labels):
                 continue
-            if volume.damage or self._volumes.users(volume.name) or is_retained(volume, claimed):
+            if (
+                volume.damage
+                or self._volumes.users(volume.name)
+                or is_retained(self._volumes, volume, claimed)
+            ):
                 continue
             size = 0 if volume.mount_options else await asyncio.to_thread(size_of, volume.path)
             try:

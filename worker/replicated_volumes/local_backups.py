@@ -69,6 +69,9 @@ class LocalBackups:
                     room = await blocking(own_disk.room_at, store, place, folder, labels.get(STACK, ""))
             else:
                 room = _room_in_root(store.root)
+            if self._local.driver(name) != DRIVER:
+                vacant = await blocking(marks.vacant_mount_point, store, self._place(name, order))
+                room = replace(room, vacant_mount_point=vacant)
         except ShoalError as error:
             room = Room(obstacle=str(error))
         await link.send_message(room)
@@ -105,13 +108,14 @@ class LocalBackups:
             self._store.refresh(name)
             place, now = self._place(name, order), self._clock.now()
             await self._check_idle(name)
-            verdict = await blocking(claimed.check, self._store, place)
+            await blocking(claimed.check, self._store, place)  # which settles an interrupted restore
+            is_unmounted = bool(await blocking(marks.vacant_mount_point, self._store, place))
             aside = Volume(name=f"{name[:200]}-before-{new_set_aside('restore', now).id}", created_at=now)
             if own_disk.is_on_own_disk(self._store, place):
                 done = await self._refill(link, place, order, aside)
             else:
                 done = await self._exchange(link, place, order, aside.name)
-        if verdict is Verdict.UNMOUNTED:
+        if is_unmounted:
             warning = (
                 f"the disk of volume {name} is not mounted, so the files now lie beneath its mount point"
             )

@@ -20,6 +20,8 @@ from worker.volumes.foreign import probed
 from worker.volumes.places import Place, drop_stale_mount, opened, place_of
 from worker.volumes.store import VolumeStore
 
+_LOCK_SECONDS = 1.0
+
 
 async def unusable_data(store: VolumeStore, task: Task, foreign: Collection[str] = ()) -> dict[str, Verdict]:
     """Return what is wrong with each source of a task's claimed data on which it may not start."""
@@ -67,12 +69,30 @@ async def mark_data(store: VolumeStore, task: Task, sources: Iterable[str]) -> N
 def mark(store: VolumeStore, place: Place, task: Task) -> None:
     """Give the data in a place the mark that a started task has for it. Blocks."""
     given = task.data_marks.get(place.source)
-    written = [data.written for data in data_of(task) if data.source == place.source]
-    if given is not None and (any(written) or not written):  # no spec shows an image's volume
+    if given is not None and _writes(task, place.source):
         given = replace(given, used_at=max(given.used_at, task.created_at))
     # If the disk has just gone, the next task's check says so.
     with store.mark_lock(place.source), suppress(VolumeUnavailable, OSError), opened(store, place) as folder:
         marks.note_start(store, place, folder, given)
+
+
+def renew(store: VolumeStore, tasks: Iterable[Task]) -> None:
+    """Renew the marks of the data that these tasks write, so that earlier copies count as older. Blocks."""
+    for source in sorted({each for task in tasks for each in task.data_marks if _writes(task, each)}):
+        place, lock = place_of(store, source), store.mark_lock(source)
+        if place is None or not lock.acquire(timeout=_LOCK_SECONDS):  # a path that hangs keeps its lock
+            continue
+        try:
+            # On a disk that is full or gone, the last renewal stays valid.
+            with suppress(VolumeUnavailable, OSError), opened(store, place) as folder:
+                marks.renew(store, place, folder)
+        finally:
+            lock.release()
+
+
+def _writes(task: Task, source: str) -> bool:
+    written = [data.written for data in data_of(task) if data.source == source]
+    return any(written) or not written  # no spec shows an image's volume
 
 
 def _place_for(store: VolumeStore, source: str, mount: Mount | None) -> Place | None:

@@ -14,6 +14,7 @@ from cluster.volumes.marks import recency
 
 KEPT_MARKS = 16
 """A folder keeps its newest marks. ext4 has one block for all attributes of a file."""
+_RENEWALS = "renewals"
 _ALL_IDS = ["0", "0", "4294967295"]
 
 
@@ -29,6 +30,8 @@ def read(folder: Path) -> tuple[DataMark, ...]:
     """Return the marks that a folder carries."""
     marks = []
     for name in _names(folder):
+        if name.endswith(_RENEWALS):
+            continue
         with suppress(OSError, msgspec.DecodeError):  # a damaged mark counts as none
             marks.append(msgspec.json.decode(os.getxattr(folder, name), type=DataMark))
     return tuple(marks)
@@ -45,6 +48,21 @@ def attach(folder: Path, mark: DataMark) -> bool:
     except OSError:
         return False
     return True
+
+
+def renewals(folder: Path) -> int:
+    """Return how often a folder's marks were renewed."""
+    with suppress(OSError, ValueError):
+        return int(os.getxattr(folder, prefix() + _RENEWALS))
+    return 0
+
+
+def renew(folder: Path) -> int:
+    """Count one more renewal on the disk, and return the count. Raises OSError."""
+    count = renewals(folder) + 1
+    os.setxattr(folder, prefix() + _RENEWALS, str(count).encode())
+    sync_paths([folder])
+    return count
 
 
 def clear(folder: Path) -> None:

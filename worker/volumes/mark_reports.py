@@ -1,7 +1,7 @@
-"""A node reports the marks of the data that it holds."""
+"""A node reports the marks of the data that it holds, and renews those of data that is being written."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -22,6 +22,7 @@ from worker.volumes.store import VolumeStore
 
 _FULL_LOOK_INTERVAL = 30 * SECOND
 """So often the node looks for disks that a person has mounted or taken away."""
+_RENEWAL_INTERVAL = 60 * SECOND
 _TIMEOUT_SECONDS = 10.0
 _REPORT_BYTES = 768 << 10
 """Guarded data takes at most so much of the node's description, which must fit into one write."""
@@ -38,13 +39,18 @@ class MarkReports:
         self._volumes: set[tuple[str, int]] = set()
         self._seen_tasks: dict[str, dict[str, DataMark]] = {}
         self._next_full_look = clock.monotonic()
+        self._next_renewal = clock.monotonic() + _RENEWAL_INTERVAL
         self._pending: set[str] = set()
         self._unfilled_until: dict[str, int] = {}
         """Until these times, each refresh looks for the first files of data that was just marked."""
 
-    async def refresh(self, tasks: Iterable[tuple[Task, TaskStatus]] = ()) -> bool:
+    async def refresh(self, tasks: Sequence[tuple[Task, TaskStatus]] = ()) -> bool:
         """Bring `marks` up to date, and return whether it has changed."""
         await self._mark_running(tasks)
+        if self._clock.monotonic() >= self._next_renewal:
+            self._next_renewal = self._clock.monotonic() + _RENEWAL_INTERVAL
+            started = (TaskState.STARTING, TaskState.RUNNING)
+            await renew_marks(self._store, [task for task, status in tasks if status.state in started])
         volumes = {(each.name, each.created_at) for each in self._store.all() if not each.anonymous}
         self._pending.update(name for name, _ in volumes ^ self._volumes)
         self._volumes = volumes
@@ -117,6 +123,12 @@ class MarkReports:
             record, given = marks.record_of(self._store, place), task.data_marks.get(place.source)
             if record is None or (given and all(each.identity != given.identity for each in record.marks)):
                 claimed.mark(self._store, place, task)
+
+
+async def renew_marks(store: VolumeStore, tasks: Sequence[Task]) -> None:
+    """Renew the marks of the data that these tasks write. The node's report stays as it is."""
+    if any(task.data_marks for task in tasks):
+        await _briefly(partial(claimed.renew, store, tasks))
 
 
 def _within_bound(found: Iterable[tuple[str, DataMark]]) -> dict[str, DataMark]:

@@ -18,9 +18,10 @@ from cluster.errors import NotFound
 from cluster.objects.data_claim import DataMark
 from cluster.system.state_files import json_of, make_folder, read_or_report, write_durably
 from cluster.volumes.marks import Copy, renewed, reported
+from worker.runtime.mounts.mountinfo import is_mount_point
 from worker.volumes import mark_attributes
 from worker.volumes.places import LOST_AND_FOUND, Place, is_blank
-from worker.volumes.store import MARK_RECORD, VolumeStore
+from worker.volumes.store import MARK_RECORD, Volume, VolumeStore
 
 log = logging.getLogger("shoal.volumes")
 
@@ -47,11 +48,18 @@ class MarkRecord(msgspec.Struct, frozen=True, kw_only=True):
     """A plain volume's folder had this inode. Another one shows that the record was copied with the data."""
     names: tuple[str, ...] = ()
     """These were in the data's top folder. They tell files that were put back from stray ones."""
+    renewals: int = 0
+    """The data has counted at least so many renewals. The managers never learn of these."""
 
 
 def record_of(store: VolumeStore, place: Place) -> MarkRecord | None:
     """Return the record of a place, if a guarded task has started there or data was installed."""
     return _read(_record_path(store, place))
+
+
+def has_record(store: VolumeStore, volume: Volume) -> bool:
+    """Return whether a volume has a record, even a damaged one. Its device is not touched."""
+    return _record_path(store, Place(volume.name, volume.path, volume.mount_options or {})).exists()
 
 
 def bound_paths(store: VolumeStore) -> list[str]:
@@ -84,15 +92,40 @@ def _examine(store: VolumeStore, place: Place, folder: Path) -> Copy:
     copied_together = not (place.of_host or record.mount_point or carried) and (
         record.home_inode != place.path.parent.stat().st_ino
     )
+    has_attributes = record.attached and not copied_together
     return Copy(
-        carried=carried if record.attached and not copied_together else record.marks,
+        carried=carried if has_attributes else record.marks,
         recorded=record.marks,
+        missed_renewal=has_attributes and mark_attributes.renewals(folder) < record.renewals,
         empty=empty,
         of_host=place.of_host,
-        unmounted=bool(record.mount_point) and not os.path.ismount(record.mount_point),
+        unmounted=_is_unmounted(record) and not _is_as_recorded(record, folder),
         changed=changed_at > record.changed_at,
         familiar=bool(carried) or _has_half_of(record.names, folder),
     )
+
+
+def _is_as_recorded(record: MarkRecord, folder: Path) -> bool:
+    """Return whether a folder carries the record's latest mark, and has missed no renewal."""
+    has_mark = record.attached and record.marks[-1] in mark_attributes.read(folder)
+    return has_mark and mark_attributes.renewals(folder) >= record.renewals
+
+
+def _is_unmounted(record: MarkRecord) -> bool:
+    return bool(record.mount_point) and not _has_mount(Path(record.mount_point))
+
+
+def _has_mount(path: Path) -> bool:
+    """`ismount` alone misses a bind mount within one file system."""
+    return os.path.ismount(path) or is_mount_point(path)
+
+
+def vacant_mount_point(store: VolumeStore, place: Place) -> str:
+    """Return where the disk with a place's data was mounted, if neither a disk nor the data is there."""
+    record = record_of(store, place)
+    if record is None or not _is_unmounted(record):
+        return ""
+    return "" if present_mark(store, place, Path(place.device or place.path)) else record.mount_point
 
 
 def _has_half_of(names: tuple[str, ...], folder: Path) -> bool:
@@ -110,7 +143,7 @@ def _names_in(folder: Path) -> tuple[str, ...]:
 def note_names(store: VolumeStore, place: Place, folder: Path) -> bool:
     """Record the names in a folder that carries its latest mark. Return False if that has no files yet."""
     record = record_of(store, place)
-    if record is None or not record.attached or record.marks[-1] not in mark_attributes.read(folder):
+    if record is None or not _is_as_recorded(record, folder):
         return True
     names = _names_in(folder)
     if names and names != record.names:
@@ -138,6 +171,14 @@ def note_start(store: VolumeStore, place: Place, folder: Path, given: DataMark |
         log.warning("can't record the mark of data", extra={"source": place.source, "error": str(error)})
 
 
+def renew(store: VolumeStore, place: Place, folder: Path) -> None:
+    """Outdate all copies that were made of the marked data so far. Raises OSError."""
+    record = record_of(store, place)
+    if record is not None and _is_as_recorded(record, folder):
+        record = replace(record, renewals=mark_attributes.renew(folder))
+        write_durably(_record_path(store, place), msgspec.json.encode(record))
+
+
 def install(store: VolumeStore, place: Place, folder: Path, mark: DataMark | None) -> None:
     """Give a copy that came from elsewhere this mark, in place of all that it has. Raises OSError."""
     mark_attributes.clear(folder)
@@ -155,6 +196,7 @@ def _write(store: VolumeStore, place: Place, folder: Path, marks: tuple[DataMark
         mount_point="" if place.is_block_device else _own_mount_point(store, folder),
         changed_at=folder.stat().st_ctime_ns,
         names=_names_in(folder),
+        renewals=mark_attributes.renewals(folder),
     )
     if not place.of_host:
         record = replace(record, home_inode=place.path.parent.stat().st_ino)
@@ -168,7 +210,7 @@ def _write(store: VolumeStore, place: Place, folder: Path, marks: tuple[DataMark
 def _own_mount_point(store: VolumeStore, folder: Path) -> str:
     """Return where a folder's file system is mounted; "" if the node's records are below that, too."""
     real = folder.resolve()
-    point = next(each for each in (real, *real.parents) if os.path.ismount(each))
+    point = next(each for each in (real, *real.parents) if _has_mount(each))
     return "" if store.root.resolve().is_relative_to(point) else str(point)
 
 

@@ -21,6 +21,7 @@ from manager.api.reads import read
 from manager.data.claims import abandon
 from manager.data.location import Location, holds, is_bound, location_of, locations
 from manager.data.marks import known_copies, mark_on, successor_mark
+from manager.explain.data import abandon_outcome
 from manager.explain.drain import forecast
 from manager.rbac.scoped import unscoped
 from manager.rbac.visible import may_see
@@ -30,7 +31,7 @@ from manager.store.format import check_allows
 
 class _Abandoned(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
     """`Sources` are volumes' names and folders' paths; without any, all that `Node` has is meant. With `To`,
-    tasks go on with what that node has under the same names."""
+    tasks go on with what that node has under the same names; it may be `Node` itself."""
 
     sources: list[str] = []
     node: str = ""
@@ -51,7 +52,7 @@ async def forecast_drain(request: web.Request) -> web.Response:
 async def abandon_data(request: web.Request) -> web.Response:
     """Give data up, so that no task waits for it. Nothing is deleted.
 
-    `Abandoned` lists each `Source` with its `Node`.
+    `Abandoned` lists each `Source` with its `Node`, and as `Outcome` what its task starts with.
     """
     wanted, stacks = await body(request, _Abandoned), caller(request).stacks
 
@@ -62,12 +63,16 @@ async def abandon_data(request: web.Request) -> web.Response:
         target = find_node(tx, wanted.to) if wanted.to else None
         if target is not None and wanted.node and wanted.sources:
             located += _other_copies(tx, located, target)
-        meant = _meant(located, wanted)
-        for each in meant:
+        abandoned = []
+        for each in _meant(located, wanted):
             _check_target(each, target)
+            outcome = (
+                f"goes on with what {target.display_name} has now" if target else abandon_outcome(tx, [each])
+            )
+            abandoned.append({"Source": each.data.source, "Node": each.hostname, "Outcome": outcome})
             mark = successor_mark(tx, each.data.source, each.node_id, request.app[ACCESS].clock.now())
             abandon(tx, each.data.source, each.node_id, target.id if target else "", mark)
-        return [{"Source": each.data.source, "Node": each.hostname} for each in meant]
+        return abandoned
 
     return answer({"Abandoned": await writes(request).update_retrying(write)})
 
@@ -121,10 +126,10 @@ def _check_target(location: Location, target: Node | None) -> None:
     source = location.data.source
     if target is None:
         return
-    if target.id == location.node_id:
-        raise InvalidArgument(f"{source} is on node {target.display_name} already")
     if target.status.state is not NodeState.READY:
         raise FailedPrecondition(f"node {target.display_name} is {target.status.state}")
+    if target.id == location.node_id:  # a node does not report the copy that it has refused
+        return
     has_copy = source in target.description.local_volumes or mark_on(target, source) is not None
     if not source.startswith("/") and not has_copy:
         raise FailedPrecondition(f"node {target.display_name} reports no volume {source} with data")

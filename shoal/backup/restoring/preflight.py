@@ -124,7 +124,8 @@ class Preflight:
             part = await self._source.volume(step)
             hostname = places.get((step.name, step.host), "")
             if hostname or part.driver == DRIVER:
-                needs.append(Need(target_of(part, step.target or step.name, hostname), part.stored.size))
+                target = target_of(part, step.target or step.name, hostname, force=self._asked.force)
+                needs.append(Need(target, part.stored.size))
         self._proposal.obstacles += await room_obstacles(self._swarm, needs)
 
     async def _rehearse(self, placed: Restore, definitions: Definitions | None) -> Findings:

@@ -23,7 +23,7 @@ class Need(NamedTuple):
 
 async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflict]:
     """Return why nodes can't take these volumes. Raises ShoalError."""
-    reasons, unanswered = [], set()
+    reasons, unmounted, unanswered = [], [], set()
     by_disk: dict[tuple[str, int], list[Need]] = defaultdict(list)
     free: dict[tuple[str, int], int] = {}
     for need in needs:
@@ -32,6 +32,8 @@ async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflic
                 unanswered.add(need.target.hostname)
             continue
         hostname = room.hostname or need.target.hostname
+        if room.vacant_mount_point and not need.target.force:
+            unmounted.append(_unmounted(need.target, room.vacant_mount_point))
         if room.obstacle:
             reasons.append(f"volume {need.target.name} can't be written on {hostname}: {room.obstacle}")
         else:
@@ -45,7 +47,15 @@ async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflic
             f"{name} does not answer: bring it back, or name a node with --node" for name in sorted(silent)
         ]
     shortages = (shortage(sharing, free[disk]) for disk, sharing in by_disk.items())
-    return [*(Conflict(reason) for reason in reasons), *filter(None, shortages)]
+    return [*unmounted, *(Conflict(reason) for reason in reasons), *filter(None, shortages)]
+
+
+def _unmounted(target: VolumeTarget, mount_point: str) -> Conflict:
+    return Conflict(
+        f"the disk of volume {target.name} is not mounted at {mount_point} on {target.hostname}, and may "
+        "have newer data than the backup. Mount that disk or its replacement. Go on without a disk only if "
+        "it is gone for good: the files then lie beneath the mount point, and outrank those on the disk"
+    ).unless("--force")
 
 
 def shortage(needs: Sequence[Need], free: int) -> Conflict | None:

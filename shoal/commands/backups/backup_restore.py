@@ -26,7 +26,7 @@ _RESUME = "shoal restore resume"
 _BACKUP = one("--backup", "The backup's id (default: the newest)")
 _IN_A_CLUSTER = options(
     one("--repository", "Read this repository instead of the cluster's own"),
-    flag("-f --force", "Replace replicated volumes whose node is down; its machine must be off"),
+    flag("-f --force", "Go on if a volume's disk is gone, or a replicated one's node is down and off"),
 )
 _COMMON = options(
     click.option(

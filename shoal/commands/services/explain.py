@@ -16,6 +16,7 @@ from shoal.commands.service_names import only_as_typed, resolved
 
 _WIDTH = 100
 _SENTENCE_END = re.compile(r"(?<=\.) (?=[A-Z`])")
+_AGE = re.compile(r"[\d.]+ \w+ ago")
 _SECTIONS = (
     ("Why", "why"),
     ("Problems", "listed"),
@@ -84,13 +85,17 @@ def move(session: Session, name: str, node: str) -> None:
 def _with_problems(report: Json) -> Json:
     """Return a report with a line for each of its problems, without the sentences that it has already."""
     parts = (report, *report.get("Tasks", ()))
-    printed = " ".join(text for part in parts for key, _ in _SECTIONS for text in part.get(key) or ()).lower()
+    printed = _comparable(
+        " ".join(text for part in parts for key, _ in _SECTIONS for text in part.get(key) or ())
+    )
     lines, advice = [], list(report.get("Advice") or ())
 
     def new(text: str) -> list[str]:
         nonlocal printed
-        sentences = [each for each in _SENTENCE_END.split(text) if each.lower().rstrip(".") not in printed]
-        printed += text.lower()
+        sentences = [
+            each for each in _SENTENCE_END.split(text) if _comparable(each).rstrip(".") not in printed
+        ]
+        printed += _comparable(text)
         return sentences
 
     for problem in report.get("ProblemDetails", ()):
@@ -101,6 +106,11 @@ def _with_problems(report: Json) -> Json:
         lines.append(" ".join((*sentences, problem_mark(problem, time.time_ns()))))
         advice += new(problem["Advice"])
     return report | {"Problems": lines, "Advice": advice}
+
+
+def _comparable(text: str) -> str:
+    """A problem is worded at another moment than the report, so their ages differ."""
+    return _AGE.sub("", text.lower())
 
 
 def _print_sections(report: Json) -> None:

@@ -68,7 +68,7 @@ class Terminal:
         await self._call("POST", "/shoal/data/abandon", {"Sources": sources, "Node": node, "To": to})
 
     async def _restore_volume(
-        self, name: str, node: tuple[str, ...] = (), from_node: str | None = None
+        self, name: str, node: tuple[str, ...] = (), from_node: str | None = None, force: bool = False
     ) -> None:
         # The backup may also have copies that were given up. A person means the one that the service used.
         parts = (each for each in self._daemon.backups[-1].volumes if each.name == name)
@@ -77,7 +77,7 @@ class Terminal:
         self._world.ledger.chosen = {latest(tables)}
         nodes = {old: new for old, _, new in (each.rpartition("=") for each in node)}
         restorer = Restorer(self._daemon, lambda line: self._world.story.note("restore", line))
-        outcome = await restorer.volume(name, VolumeRequest(nodes=nodes, from_node=from_node))
+        outcome = await restorer.volume(name, VolumeRequest(nodes=nodes, from_node=from_node, force=force))
         if outcome["Errors"] or outcome["AbsentNodes"]:
             raise Unavailable(f"the restore is not finished: {outcome}")
 

@@ -7,7 +7,9 @@ from cluster.errors import Conflict
 from cluster.objects import TaskStatus
 from cluster.states import NodeState, TaskState
 from cluster.volumes.catalog import LocalChange
+from cluster.volumes.marks import Verdict
 from manager.local_volumes.by_hand import permit
+from shoal.commands.services.explain import _with_problems
 from tests.support.advice import write_advised_yaml
 from tests.unit.advice.shop import DB, DEPLOY, FILE, deployed, fill, nodes, refused, running, set_state, write
 from tests.unit.deployments.command_line import Ended, Shell
@@ -80,6 +82,24 @@ async def test_a_folder_on_a_drained_node(shoal: Shell, words: str, node: str) -
     assert nodes(shoal) == [node]
 
 
+@pytest.mark.parametrize("verdict", [Verdict.OLDER, Verdict.OTHER])
+async def test_another_copy_in_the_data_s_place(shoal: Shell, verdict: Verdict) -> None:
+    await deployed(shoal, DB)
+    verdicts = {"shop_data": verdict.name}
+    waiting = TaskStatus(state=TaskState.PREPARING, data_verdicts=verdicts, missing_data=("shop_data",))
+    shoal.live.amend = lambda task, status: (
+        waiting if task.claimed_data and not (task.running_at or task.desired_state.stops) else status
+    )
+    for count in (0, 1):
+        await shoal(f"service scale -d shop_db={count}")
+        await shoal.live.run(3)
+    explained = await shoal("service explain shop_db")
+    assert "mount its disk" not in explained.out
+    await shoal.follow(explained, "--to host1")
+    await shoal.live.run(10)
+    assert nodes(shoal) == ["host1"]
+
+
 async def test_a_volume_that_another_node_has(shoal: Shell) -> None:
     await deployed(shoal, DB)
     await fill(shoal, "host2", "shop_data")
@@ -150,3 +170,11 @@ async def test_a_constraint_away_from_a_folder(shoal: Shell) -> None:
     await shoal.follow(await refused(shoal))
     await running(shoal)
     assert nodes(shoal) == ["host2"]
+
+
+def test_advice_is_not_repeated_with_another_age(monkeypatch) -> None:
+    monkeypatch.setattr("shoal.commands.services.explain.problem_mark", lambda *_: "")
+    advice = "For the backup of {} ago, run `shoal restore volume data`."
+    problem = {"Key": "", "Text": "", "Advice": advice.format("119 s")}
+    report = {"ID": "db", "Advice": [advice.format("2 min")], "ProblemDetails": [problem]}
+    assert _with_problems(report)["Advice"] == report["Advice"]

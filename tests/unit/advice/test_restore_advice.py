@@ -366,6 +366,15 @@ async def test_the_backup_with_a_dump_is_named(backups: Backups) -> None:
     assert advised_command(str(refusal), "dump") == "shoal backup dump b1 db db.dump"
 
 
+async def test_a_disk_that_is_not_mounted(backups: Backups) -> None:
+    backups.room = Room(free=2, vacant_mount_point="/mnt/db")
+    refusal = await backups.restore("volume shop_data --detach")
+    assert "is not mounted at /mnt/db on host1" in refusal.err
+    assert not backups.written
+    await backups.follow(refusal)
+    assert backups.written
+
+
 async def test_a_node_without_room(backups: Backups) -> None:
     backups.take("b2", DATA, replace(DATA, name="shop_new"))
     backups.room = Room(obstacle="mount its disk")

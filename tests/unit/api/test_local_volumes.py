@@ -272,6 +272,14 @@ def test_only_data_that_is_known_to_be_spare_is_unused_or_pruned() -> None:
     assert standing(moved, node(1, moved), node(2, NAME)) == ("set aside", True)
     for lost in (node(2), node(2, NAME, state=NodeState.DOWN), described(node(2), local_volumes={NAME: 99})):
         assert standing(moved, node(1, moved), lost) == ("newest", False)
+    imported = described(rival, local_volumes={NAME: 99})
+    assert standing(moved, described(node(1, moved), data_marks={moved: mark}), imported) == (
+        "set aside",
+        False,
+    )
+    stopped = service(), claim("n1", mark=mark, used=True)
+    assert standing(NAME, holder, *stopped) == ("ok", False)
+    assert standing(NAME, described(holder, data_marks={}), *stopped) == ("missing", False)  # a swapped disk
 
 
 @pytest.mark.parametrize(

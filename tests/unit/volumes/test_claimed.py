@@ -10,15 +10,17 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster.objects import Task
+from cluster.objects import Task, TaskStatus
 from cluster.objects.data_claim import DataMark
 from cluster.seams import SECOND
+from cluster.states import TaskState
 from cluster.volumes.marks import Copy, Verdict, judge
 from tests.fakes.clock import ManualClock
 from worker.volumes import claimed, mark_attributes, marks, refill
 from worker.volumes.inventory import with_content
 from worker.volumes.mark_reports import MarkReports, _within_bound
 from worker.volumes.places import place_of
+from worker.volumes.pruning import NO_ANSWER, is_retained
 from worker.volumes.store import Volume, VolumeStore
 
 MARK = DataMark(identity="shop", generation=10, used_at=10)
@@ -107,6 +109,8 @@ def test_an_earlier_copy_with_its_attributes_is_older(store, data) -> None:
 @pytest.mark.parametrize("failing", [(os, "setxattr"), (marks, "write_durably")])
 def test_a_write_that_fails_causes_no_wait(store, data, monkeypatch, failing) -> None:
     monkeypatch.setattr(*failing, Mock(side_effect=OSError("no space")))
+    claimed.renew(store, [Task(id="t", data_marks={data[0]: MARK})])
+    assert verdict(store, data[0]) is Verdict.USABLE
     start(store, data[0], LATER)
     assert verdict(store, data[0], LATER) is Verdict.USABLE
 
@@ -211,3 +215,31 @@ def test_thousands_of_guarded_volumes_are_reported() -> None:
     assert 4000 < len(marked) < len(names)
     volumes = [Volume(name=name, created_at=1) for name in names]
     assert with_content(volumes, dict.fromkeys(names, 1), marked).keys() == marked.keys()
+
+
+async def test_a_copy_from_the_middle_of_a_run_is_older(store, data, tmp_path) -> None:
+    source, folder = data
+    task, clock = Task(id="t", data_marks={source: MARK}), Mock(monotonic=lambda: 0)
+    reports = MarkReports(store, clock)
+    await reports.refresh()
+    snapshot = shutil.copytree(folder, tmp_path / "snapshot")
+    clock.monotonic = lambda: 60 * SECOND
+    assert not await reports.refresh([(task, TaskStatus(state=TaskState.RUNNING))])
+    assert verdict(store, source) is Verdict.USABLE
+    snapshot.replace(folder)
+    claimed.renew(store, [task])  # the snapshot does not catch up
+    assert verdict(store, source) is Verdict.OLDER
+    start(store, source, LATER)
+    assert verdict(store, source, LATER) is Verdict.USABLE
+
+
+def test_the_record_protects_data_whose_bind_mount_is_gone(store, data, monkeypatch) -> None:
+    source, folder = data
+    with monkeypatch.context() as mounted:
+        mounted.setattr(marks, "is_mount_point", lambda path: path == folder)
+        start(store, source)
+        mark_attributes.clear(folder)
+        assert not marks.vacant_mount_point(store, place_of(store, source))  # a blank replacement
+    assert verdict(store, source) is Verdict.UNMOUNTED
+    assert marks.vacant_mount_point(store, place_of(store, source)) == str(folder)
+    assert is_retained(store, store.get("device"), NO_ANSWER) == (source == "device")

@@ -83,6 +83,7 @@ from worker.runtime.oci import OCIRuntime
 from worker.volumes.bound_folder import prepare_folders
 from worker.volumes.claimed import mark_data, unusable_data
 from worker.volumes.foreign import foreign_mounts
+from worker.volumes.mark_reports import renew_marks
 from worker.volumes.mounts import anonymous_targets, resolve_mounts
 from worker.volumes.slot_volumes import slot_volume_names, with_folders, with_slot_volumes
 from worker.volumes.store import VolumeStore
@@ -169,7 +170,10 @@ class TaskExecutor:
         if lost := await unusable_data(self.volumes, task, foreign):
             kinds = {each: DataKind.FOLDER if each.startswith("/") else DataKind.VOLUME for each in lost}
             what = ", ".join(f"its {kinds[each]} {each} {why}" for each, why in lost.items())
-            raise DataMissing(f"it waits for its data on node {self.describe().hostname}: {what}", (*lost,))
+            verdicts = {source: verdict.name for source, verdict in lost.items()}
+            raise DataMissing(
+                f"it waits for its data on node {self.describe().hostname}: {what}", (*lost,), verdicts
+            )
 
     async def _create(
         self, task: Task, spec: ContainerSpec, image: Image, template: Template, access: Access
@@ -342,6 +346,8 @@ class TaskExecutor:
         identifier = container_id(task.id)
         state = await self.runtime.wait(identifier)
         fenced = self.following.fenced(task) if state.exit_code == _KILLED else ""
+        if task.data_marks:
+            await renew_marks(self.volumes, [task])
         await self.network.remove_sandbox(identifier)
         reason = TaskReason.OUT_OF_MEMORY if state.oom_killed else TaskReason.NONE
         if fenced or state.lost or not state.started_at:  # a power loss may take its record
@@ -355,7 +361,7 @@ class TaskExecutor:
         if state is None:
             await self.network.remove_sandbox(identifier)
             return Ended(ContainerStatus(container_id=identifier))
-        loss = ""
+        loss, was_running = "", state.running
         if state.running and await self.moves.ends(task.id):
             state = await self.runtime.wait(identifier)
         elif state.running:
@@ -371,6 +377,8 @@ class TaskExecutor:
             cut = await self._drainer.stop_and_count(task, partial(self.runtime.stop, identifier, left), left)
             loss = cut_requests_text(cut, grace)
             state = await self.runtime.wait(identifier)
+        if was_running and task.data_marks:  # before the end is reported, after which a copy is complete
+            await renew_marks(self.volumes, [task])
         await self.network.remove_sandbox(identifier)
         return Ended(self._container_status(identifier), _error(state), loss=loss)
 
