@@ -163,15 +163,14 @@ def missing_data_advice(view: View, task: Task, now: int) -> str:
     sentences = list(dict.fromkeys(_WAYS_BACK.get(verdict, _PUT_BACK) for verdict in verdicts))
     for location, verdict in zip(there, verdicts, strict=True):
         sentences += replacement_advice(view, [location], "", now, unmounted=verdict is Verdict.UNMOUNTED)
+    first = " ".join(sentences)
     if (node := there[0].node) is not None and _WITH_FILES.intersection(verdicts):
         name, sources = node_argument(view, node), shlex.join(each.data.source for each in there)
-        sentences.append(
-            f"To go on with the files that are there now, run `{ABANDON} --node {name} --to {name} "
+        return (
+            f"{first} To go on with the files that are there now, run `{ABANDON} --node {name} --to {name} "
             f"{sources}`: they then count as the newest copy, and nothing is deleted."
         )
-    else:
-        sentences.append(abandon_advice(view, there, "if it is missing"))
-    return " ".join(sentences)
+    return f"{first} {abandon_advice(view, there, 'if it is missing')}"
 
 
 def _successor_advice(view: View, task: Task, lost: Sequence[Location], now: int) -> list[str]:
