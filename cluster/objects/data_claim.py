@@ -1,10 +1,37 @@
 """A data claim says which node has a local volume or bound folder of a service's slot."""
 
+import posixpath
 from collections.abc import Iterable
 from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.service import Served
+from cluster.spec import Mount
+
+_KEPT_USES = 8
+
+
+class DataUse(Record, frozen=True):
+    """At this time (ns), a service's task was sent to write data at this path of its container."""
+
+    service_name: str = ""
+    path: str = ""
+    source: str = ""
+    """The mount had this source, with its templates, so it is the same for all replicas."""
+    at: int = 0
+
+    def is_of(self, mount: Mount) -> bool:
+        """Return whether a mount puts the same data at the same path."""
+        is_same_source = posixpath.normpath(mount.source) == posixpath.normpath(self.source)
+        return is_same_source and posixpath.normpath(mount.target) == self.path
+
+
+def last_uses(uses: Iterable[DataUse]) -> tuple[DataUse, ...]:
+    """Return the last use for each service and path, the latest first."""
+    last: dict[tuple[str, str], DataUse] = {}
+    for use in sorted(uses, key=lambda use: use.at, reverse=True):
+        last.setdefault((use.service_name, use.path), use)
+    return tuple(last.values())[:_KEPT_USES]
 
 
 class DataMark(Record, frozen=True):
@@ -16,9 +43,11 @@ class DataMark(Record, frozen=True):
     """The time (ns) at which this copy became the live one. It is above that of every earlier copy."""
     used_at: int = 0
     """The time (ns) at which the managers created the last task that could write to this copy."""
+    uses: tuple[DataUse, ...] = ()
+    """These are the data's `last_uses`. A node keeps them in its record, and not with the data."""
 
     def is_of_same_copy(self, other: "DataMark | None") -> bool:
-        """Return whether two marks differ at most in the time of the last use."""
+        """Return whether two marks differ at most in their uses."""
         return other is not None and (self.identity, self.generation) == (other.identity, other.generation)
 
 
@@ -63,6 +92,8 @@ class DataClaim(StoreObject, frozen=True):
     """The node was chosen in this `Cluster.generation`. In a later one, the claim may be out of date."""
     read_only: bool = False
     """The slot only reads the volume, so other readers may have copies of their own."""
+    known_uses: dict[str, int] = {}
+    """By path, the time of the service's last `DataUse` that the managers know of, of whatever data."""
 
     @property
     def is_folder(self) -> bool:

@@ -8,7 +8,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
-from cluster.objects.data_claim import DataMark
+from msgspec.structs import replace
+
+from cluster.objects.data_claim import DataMark, last_uses
 
 
 class Verdict(StrEnum):
@@ -84,7 +86,7 @@ def reported(copy: Copy | None) -> DataMark | None:
     if copy is None or not copy.recorded or judge(copy, None) is not Verdict.USABLE:
         return None
     latest = copy.recorded[-1]
-    return _of(latest.identity, copy.carried) or latest
+    return replace(_of(latest.identity, copy.carried) or latest, uses=latest.uses)
 
 
 def renewed(copy: Copy, given: DataMark) -> DataMark:
@@ -94,6 +96,7 @@ def renewed(copy: Copy, given: DataMark) -> DataMark:
         identity=given.identity,
         generation=max(mark.generation for mark in known),
         used_at=max(mark.used_at for mark in known),
+        uses=last_uses(use for mark in known for use in mark.uses),
     )
 
 

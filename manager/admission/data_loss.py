@@ -28,6 +28,7 @@ from manager.admission.data_advice import copy_command, how_to_keep_name, how_to
 from manager.admission.data_nodes import MAX_TOLD, DataNodes, how_to_convert, is_local
 from manager.admission.predecessors import is_copy, predecessor
 from manager.data.last_writes import is_older
+from manager.data.later_mounts import later_mounts_of
 from manager.data.location import holds
 from manager.data.upgrades import is_back
 from manager.data.writers import stack_in
@@ -185,7 +186,10 @@ class _Paths:
 
     def losses(self) -> Iterator[Loss]:
         """Yield the data that is no longer at its path, or hidden there."""
+        later = later_mounts_of(self._view, self._service)
         for path, mount in self._before.items():
+            if path in self._after and any(each.use.is_of(self._after[path]) for each in later):
+                continue  # the service had made this change before the managers were restored
             if mount.source and not self._is_gone(mount):
                 for loss in self._displaced(path, mount):
                     yield loss._replace(at_stake=self._on_nodes(mount, [path]))

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from cluster.errors import FailedPrecondition
 from cluster.objects import Cluster, DataClaim, Node, ReplicatedVolume, Service, Task
-from cluster.objects.data_claim import DataMark, claim_id
+from cluster.objects.data_claim import DataMark, claim_id, last_uses
 from cluster.objects.formats import DATA_GUARD, Format
 from cluster.seams import SECOND
 from cluster.spec import Mount, RestartPolicy
@@ -30,6 +30,7 @@ from manager.data.choices import (
     put,
     unmarked_data,
 )
+from manager.data.later_mounts import later_mounts_of, new_use, note_known
 from manager.data.location import holds, is_bound, is_replicated, local_data, location_of, locations
 from manager.data.marks import mark_on
 from manager.data.placement import data_rule
@@ -46,16 +47,22 @@ def assign(tx: Transaction, task: Task) -> bool:
     if data_rule(tx, task).refusal(task.node_id):
         return False
     claimed = _claimed(tx, task)
-    marks = {}
+    marks, uses = {}, []
     for data in claimed:
         _follow_reports_on(tx, data.source)
-        marks[data.source] = mark_for(tx, task, data)
+        mark = mark_for(tx, task, data)
+        if use := new_use(tx, task, data):
+            uses.append(use)
+            mark = replace(mark, uses=last_uses([use, *mark.uses]))
+        marks[data.source] = mark
     host_name = host_names.host_name_for(tx, task)
     if marks:
         task = replace(task, outdated_data=tuple(each for each in marks if is_outdated(tx, task, each)))
     tx.update(replace(task, claimed_data=_required(tx, task), data_marks=marks, host_name=host_name))
     for data in claimed:
         put(tx, replace(_claim(tx, task, data), mark=marks[data.source]))
+    for use in uses:
+        note_known(tx, use, task.slot)
     return True
 
 
@@ -141,6 +148,10 @@ def installed(tx: Transaction, source: str, node_id: str, mark: DataMark | None)
     for claim in tx.claims_on(source):
         if claim.node_id == node_id:
             put(tx, chosen(tx, claim, mark))
+    for service in tx.services_using(mount_key(Mount(source=source))):
+        for later in later_mounts_of(tx, service):
+            if later.older.source == source:  # a person has filled it, and so has chosen it
+                note_known(tx, later.use)
 
 
 def abandon(tx: Transaction, source: str, node_id: str, to: str = "", mark: DataMark | None = None) -> None:

@@ -4,7 +4,7 @@ import hashlib
 from typing import NamedTuple
 
 from cluster.objects import Node
-from cluster.objects.data_claim import DataMark, next_generation
+from cluster.objects.data_claim import DataMark, last_uses, next_generation
 from cluster.volumes.marks import recency
 from manager.store import View
 
@@ -70,7 +70,8 @@ def successor_mark(view: View, source: str, node_id: str, now: int) -> DataMark:
     known = known_marks(view, source)
     generation = next_generation(known, now)
     identity = _identity_at(view, source, node_id) or new_identity(source, f"{node_id}:{generation}")
-    return DataMark(identity=identity, generation=generation, used_at=generation)
+    uses = last_uses(use for mark in known if mark.identity == identity for use in mark.uses)
+    return DataMark(identity=identity, generation=generation, used_at=generation, uses=uses)
 
 
 def _identity_at(view: View, source: str, node_id: str) -> str:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import DataMove, Node, StackRemoval, Task
 from cluster.volumes.task_data import DataKind, data_of, mount_key
+from manager.data.later_mounts import later_mounts
 from manager.data.location import Location, is_bound, local_data, locations
 from manager.data.moving import group_location, hindrance, move_of
 from manager.data.newest import doubt
@@ -57,8 +58,10 @@ def _of_own_data(view: View, task: Task) -> DataRule:
         return _ANYWHERE
     located = locations(view, task) if is_bound(view, task) else []
     if is_bound(view, task):
-        sources = [each.source for each in local_data(view, task)]
-        if why := doubt(view, sources, located[0].node_id if located else ""):
+        data = local_data(view, task)
+        why = doubt(view, [each.source for each in data], located[0].node_id if located else "")
+        why = why or "; ".join(map(str, later_mounts(view, task.service_name, data)))
+        if why:
             return DataRule(located[0] if located else None, waits=why)
     move = move_of(view, task, located) if view.count(DataMove) and is_bound(view, task) else None
     located = group_location(view, move) if move and not located else located

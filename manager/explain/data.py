@@ -16,13 +16,20 @@ from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, mou
 from manager.constraint.enforcer import available, unfit
 from manager.data.databases import one_replica_advice, sharing_advice
 from manager.data.gathering import gathering_moves
+from manager.data.later_mounts import later_mounts
 from manager.data.location import Location, is_bound, local_data, locations
 from manager.data.moving import move_of
 from manager.data.newest import awaited_nodes, divergence
 from manager.data.placement import ABANDON, data_rule
 from manager.data.writers import is_twin, other_writers, stack_in, writes
 from manager.explain.constraints import constraint_advice, node_label, unmet_constraints
-from manager.explain.data_copies import claiming_nodes, divergence_advice, replacement_advice, silence_advice
+from manager.explain.data_copies import (
+    claiming_nodes,
+    divergence_advice,
+    later_mounts_advice,
+    replacement_advice,
+    silence_advice,
+)
 from manager.explain.formatting import host, node_argument, place
 from manager.orchestrator.snapshot import age
 from manager.store import View
@@ -110,6 +117,8 @@ def advice_for(view: View, task: Task, now: int) -> str:
     for each in located:
         if found := divergence(view, each.data.source, each.node_id):
             return divergence_advice(view, found)
+    if later := list(later_mounts(view, task.service_name, local_data(view, task))):
+        return later_mounts_advice(view, task, later)
     move = move_of(view, task, located) if located else None
     if not located or (move is not None and not move.error and not move.obstacle):
         return ""

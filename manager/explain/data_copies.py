@@ -7,17 +7,18 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from cluster.extensions.autoscaling import replicas
-from cluster.objects import Node, Service
+from cluster.objects import Node, Service, Task
 from cluster.seams import SECOND
 from cluster.states import NodeState
 from cluster.volumes.local_data import last_use
 from cluster.volumes.task_data import DataKind, data_of
 from manager.data.copies import last_backup_of
+from manager.data.later_mounts import LaterMount
 from manager.data.location import Location
 from manager.data.marks import Copy, mark_on
 from manager.data.newest import Divergence
 from manager.data.placement import ABANDON
-from manager.data.writers import writes
+from manager.data.writers import stack_in, writes
 from manager.explain.formatting import node_argument, span
 from manager.store import View
 
@@ -69,6 +70,28 @@ def _choice(view: View, kept: Copy, left: Copy) -> str:
         steps = [f"`shoal service scale {stopped}`", *steps, f"`shoal service scale {started}`"]
     back = "" if kept.node.status.state is NodeState.READY else "bring that node back and "
     return f"To go on with the copy on {kept.node.display_name}, {back}run {', then '.join(steps)}."
+
+
+def later_mounts_advice(view: View, task: Task, later: Sequence[LaterMount]) -> str:
+    """Say how a person chooses between a restored spec's data and what has taken its place since."""
+    if stack_in(task.service_labels):
+        forward = "deploy the present project, with `shoal deploy`"
+    else:
+        mounts = " ".join(f"--mount-add {shlex.quote(_mount_argument(each))}" for each in later)
+        forward = f"run `shoal service update {mounts} {task.service_name}`"
+    back = " and ".join(
+        f"`{ABANDON} --node {node_argument(view, each.copy.node)} {shlex.quote(each.copy.source)}`"
+        for each in later
+    )
+    return (
+        f"To go on with {', '.join(str(each.newer) for each in later)}, {forward}. To go back to "
+        f"{', '.join(str(each.older) for each in later)}, run {back}, which deletes nothing."
+    )
+
+
+def _mount_argument(later: LaterMount) -> str:
+    kind = "bind" if later.newer.kind is DataKind.FOLDER else "volume"
+    return f"type={kind},src={later.use.source},dst={later.use.path}"
 
 
 def replacement_advice(

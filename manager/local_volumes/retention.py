@@ -7,6 +7,7 @@ from cluster.objects import Node, Service
 from cluster.states import NodeState
 from cluster.volumes.catalog import Standing
 from cluster.volumes.local_data import SET_ASIDE, creation_time, moved_from
+from manager.data.later_mounts import later_mounts_of
 from manager.data.location import is_replicated, location_of
 from manager.data.marks import is_newest, known_copies, mark_on
 from manager.data.newest import divergence, is_current
@@ -23,6 +24,8 @@ def idle_standing(view: View, name: str, node_id: str, *, given_up: bool) -> Sta
     diverged = divergence(view, name, node_id)
     if diverged and node_id in (diverged.older.node.id, diverged.newer.node.id):
         return Standing.DIVERGED
+    if _is_later_mount(view, name, node_id):
+        return Standing.NEWEST
     if given_up:
         return Standing.GIVEN_UP
     if mark is None or _is_of_removed_services(view, name, node_id):
@@ -32,6 +35,16 @@ def idle_standing(view: View, name: str, node_id: str, *, given_up: bool) -> Sta
         for claim in view.claims_on(name)
     )
     return Standing.NEWEST if is_newest(view, name, node_id) and not was_unmounted else Standing.GIVEN_UP
+
+
+def _is_later_mount(view: View, name: str, node_id: str) -> bool:
+    """Return whether a service has gone on with this copy after the managers' backup."""
+    mark = mark_on(view.get(Node, node_id), name)
+    return any(
+        later.use.source == use.source and is_newest(view, name, node_id)
+        for use in (mark.uses if mark else ())
+        for later in later_mounts_of(view, view.by_name(Service, use.service_name))
+    )
 
 
 def prunable(view: View, node: Node) -> set[str]:

@@ -7,6 +7,7 @@ from functools import cache
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from cluster.objects.data_claim import DataMark
 from cluster.system.state_files import sync_paths
@@ -43,7 +44,7 @@ def attach(folder: Path, mark: DataMark) -> bool:
     try:
         for oldest in others[: 1 - KEPT_MARKS]:
             os.removexattr(folder, _name(oldest))
-        os.setxattr(folder, _name(mark), msgspec.json.encode(mark))
+        os.setxattr(folder, _name(mark), msgspec.json.encode(replace(mark, uses=())))  # room is scarce
         sync_paths([folder])
     except OSError:
         return False

@@ -10,7 +10,7 @@ from cluster.api.documented import documented
 from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
-from cluster.objects import DataClaim, Node, Task
+from cluster.objects import DataClaim, Node, Service, Task
 from cluster.objects.formats import DATA_GUARD
 from cluster.states import NodeState
 from manager.admission.lookup import find_node
@@ -19,6 +19,7 @@ from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.api.reads import read
 from manager.data.claims import abandon
+from manager.data.later_mounts import LaterMount, later_mounts_of, note_known
 from manager.data.location import Location, holds, is_bound, location_of, locations
 from manager.data.marks import known_copies, mark_on, successor_mark
 from manager.explain.data import abandon_outcome
@@ -63,8 +64,17 @@ async def abandon_data(request: web.Request) -> web.Response:
         target = find_node(tx, wanted.to) if wanted.to else None
         if target is not None and wanted.node and wanted.sources:
             located += _other_copies(tx, located, target)
+        later = _later_mounts(tx, stacks) if wanted.sources and target is None else []
+        claimed = {(each.data.source, each.node_id) for each in located}
+        unclaimed = {_key(each): _location(each) for each in later if _key(each) not in claimed}
         abandoned = []
-        for each in _meant(located, wanted):
+        for each in _meant([*located, *unclaimed.values()], wanted):
+            if forgotten := [one for one in later if _key(one) == (each.data.source, each.node_id)]:
+                for one in forgotten:
+                    note_known(tx, one.use)
+                outcome = f"goes back to {forgotten[0].older}"
+                abandoned.append({"Source": each.data.source, "Node": each.hostname, "Outcome": outcome})
+                continue  # the copy stays the newest under its own name, which others may mount
             _check_target(each, target)
             outcome = (
                 f"goes on with what {target.display_name} has now" if target else abandon_outcome(tx, [each])
@@ -86,6 +96,21 @@ def _located(view: View, stacks: tuple[str, ...]) -> list[Location]:
         if is_bound(view, task) and (not stacks or may_see(task, stacks)):
             located += locations(view, task)
     return list({(each.data.source, each.node_id): each for each in located}.values())
+
+
+def _later_mounts(view: View, stacks: tuple[str, ...]) -> list[LaterMount]:
+    """Return the data that keeps the caller's restored services from starting on their older data."""
+    services = (each for each in view.all(Service) if not stacks or may_see(each, stacks))
+    return [later for service in services for later in later_mounts_of(view, service)]
+
+
+def _key(later: LaterMount) -> tuple[str, str]:
+    return later.copy.source, later.copy.node.id
+
+
+def _location(later: LaterMount) -> Location:
+    node = later.copy.node
+    return Location(later.newer, node.id, node.display_name, node)
 
 
 def _other_copies(view: View, located: list[Location], target: Node) -> list[Location]:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from cluster.volumes.marks import Verdict
 from manager.admission import data_loss
 from manager.api.storage import data as data_api
-from manager.data import claims, newest
+from manager.data import claims, newest, placement
 from manager.explain import data as explanations
 from manager.local_volumes import catalog
 from tests.simulator.parts import RECOVERY
@@ -45,6 +45,9 @@ RECOVERY_PLANTS = {
     ),
     "a rollback takes a stale volume": _plant(
         lambda: (data_loss, "is_older", lambda *_: False), "rename", "on older data"
+    ),
+    "a restored spec takes its former volume": _plant(
+        lambda: (placement, "later_mounts", lambda *_: ()), "forget_rename", "on older data"
     ),
     "a prune retains nothing": _plant(
         lambda: (volumes_api, "is_retained", lambda *_: False), "prune", "was pruned"

@@ -28,7 +28,7 @@ from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 
 EVENTS = (
     *("backup", "restore_volume", "restore_state", "drain", "rejoin", "reinstall", "lose_host"),
-    *("blank_disk", "unmounted_disk", "old_disk", "prune", "rollback", "rename"),
+    *("blank_disk", "unmounted_disk", "old_disk", "prune", "rollback", "rename", "forget_rename"),
 )
 """Each is a method of `Life`. A run has all of them, and those in `AGAIN` twice."""
 AGAIN = ("restore_state", "drain")
@@ -93,6 +93,7 @@ class Life:
 
     async def restore_state(self) -> None:
         """Follow "All managers are gone" of disasters.md, with workers that still run."""
+        present = self._volume
         world = self._world
         world.manager.lose_power()
         await asyncio.sleep(self._rng.uniform(1, 10))
@@ -110,8 +111,34 @@ class Life:
                 await self._operator.join(node, "worker")
         await self._await_nodes()
         await self._maybe_prune()
+        if self._volume != present:
+            await self._choose_volume(present)
         await self._recover()
         await self._remove_former_nodes()
+
+    async def forget_rename(self) -> None:
+        """The managers are restored from a backup in which the volume has its former name."""
+        await self.backup()
+        await self._deploy(f"{STACK}_later")
+        if self._rng.random() < 0.3:
+            await self.drain()
+        await self.restore_state()
+        await self.backup()  # later events restore the volume under its present name
+
+    async def _choose_volume(self, present: str) -> None:
+        """The restored service must wait until the operator takes one of the two advised ways."""
+        await asyncio.sleep(STARTS_WITHIN_SECONDS / 3)
+        await self._check_listing()
+        advice = await self._explain()
+        if present not in advice or self._volume not in advice:
+            raise Violation(f"the advice does not name both {self._volume} and {present}: {advice}")
+        way = self._rng.choice(self._ways_out(advice))
+        if way == "shoal deploy":
+            await self._deploy(present, may_be_refused=False)
+        else:
+            older = latest(rows_in(node.folder(self._volume)) for node in self._world.nodes)
+            await self._type(way)
+            self._world.ledger.chosen = {older}
 
     # --- nodes --------------------------------------------------------------------------------------------
 
@@ -248,7 +275,7 @@ class Life:
             await self.drain()
         await self._release("rollback", {}, former)
 
-    async def _deploy(self, volume: str) -> None:
+    async def _deploy(self, volume: str, *, may_be_refused: bool = True) -> None:
         self._releases += 1
         options = {"Labels": {STACK_LABEL: STACK}}
         mount = {"Type": "volume", "Source": volume, "Target": "/data", "VolumeOptions": options}
@@ -256,18 +283,19 @@ class Life:
             "ContainerSpec": {"Image": f"steady:{self._releases}", "Mounts": [mount]},
             "Placement": {"Constraints": ["node.role==worker"]},
         }
-        await self._release(
-            "deployments", {"Services": [{"Spec": {"Name": SERVICE, "TaskTemplate": template}}]}, volume
-        )
+        wanted = {"Services": [{"Spec": {"Name": SERVICE, "TaskTemplate": template}}]}
+        await self._release("deployments", wanted, volume, may_be_refused=may_be_refused)
 
-    async def _release(self, action: str, wanted: dict[str, Any], volume: str) -> None:
+    async def _release(
+        self, action: str, wanted: dict[str, Any], volume: str, *, may_be_refused: bool = True
+    ) -> None:
         """Ask for a release that mounts this volume. If it is refused, take one of the printed ways out."""
         world, path = self._world, f"/shoal/stacks/{STACK}/{action}"
         try:
             await self._call("POST", path, wanted)
         except ShoalError as refusal:
             world.story.note("operator", f"{action} refused: {refusal}")
-            if volume == self._volume:
+            if volume == self._volume or not may_be_refused:
                 raise
             if FLAG in refusal.overrides and self._rng.random() < 0.3:
                 world.story.note("operator", f"adds {FLAG}")

@@ -180,6 +180,34 @@ async def test_a_redeployment_finds_data_that_is_younger_than_the_backup(shoal: 
     assert claimed_marks(shoal)[source].is_of_same_copy(later(marks)[source])
 
 
+@pytest.mark.parametrize("goes_back", [False, True])
+@pytest.mark.parametrize(("old", "new"), [("shop_data", "shop_new"), ("/srv/old", "/srv/new")])
+@pytest.mark.parametrize("in_stack", [False, True])
+async def test_a_mount_that_has_changed_since_the_backup(
+    shoal: Shell, in_stack: bool, old: str, new: str, goes_back: bool
+) -> None:
+    if in_stack:
+        await deployed(shoal, DB.replace("data", old.removeprefix("shop_")))
+    else:
+        mount = f"--mount type={'bind' if '/' in old else 'volume'},src={old},dst=/d"
+        await succeeds(
+            shoal, f"service create -d --no-resolve-image --name shop_db --data-guard {mount} v1:1"
+        )
+    await succeeds(shoal, STOP)
+    await recover(shoal)
+    await connect(shoal, "host1", marks := claimed_marks(shoal))
+    uses = tuple(replace(use, source=new, at=use.at + 1) for use in marks[old].uses)
+    await connect(shoal, "host2", {new: replace(marks[old], identity="new", uses=uses)})
+    await succeeds(shoal, START)
+    assert not nodes(shoal)
+    if in_stack and not goes_back:
+        await deployed(shoal, DB.replace("data", new.removeprefix("shop_")))
+    else:
+        await shoal.follow(await shoal(EXPLAIN), "abandon" if goes_back else "--mount-add")
+    await shoal.live.run(6)
+    assert nodes(shoal) == ["host1" if goes_back else "host2"]
+
+
 async def test_a_rejoined_machine_gets_all_its_claims(shoal: Shell) -> None:
     await deployed(shoal, DB.replace("]", ", '/srv/db:/f']"))
     await succeeds(shoal, STOP)

@@ -1,0 +1,96 @@
+"""A service may have got another volume or folder after the backup from which the managers were restored.
+
+Marks tell what each service has mounted at each path, and claims tell which of these uses the managers know.
+If they have forgotten the last use of a path, only the data of that use is safe to start on.
+"""
+
+import posixpath
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cluster.objects import Node, Service, Task
+from cluster.objects.data_claim import DataUse
+from cluster.volumes.local_data import SET_ASIDE
+from cluster.volumes.task_data import Data, DataKind, data_of_spec
+from manager.data.marks import Copy, recency
+from manager.data.newest import recoveries
+from manager.store import Transaction, View
+
+
+class LaterMount(NamedTuple):
+    """By a `use` that the managers have forgotten, the `copy` has taken the place of the `older` data."""
+
+    older: Data
+    copy: Copy
+    use: DataUse
+
+    @property
+    def newer(self) -> Data:
+        """Return the volume or folder that was used last."""
+        source = self.copy.source
+        return Data(DataKind.FOLDER if source.startswith("/") else DataKind.VOLUME, source)
+
+    def __str__(self) -> str:
+        return (
+            f"its {self.older} has older data: after the managers' backup, the service used {self.newer} "
+            f"on node {self.copy.node.display_name} at {self.use.path}"
+        )
+
+
+def later_mounts(view: View, service_name: str, data: Iterable[Data]) -> Iterator[LaterMount]:
+    """Yield what has taken the place of a service's `data` without the managers' knowledge."""
+    for older in data if recoveries(view) else ():
+        if older.mount is None or not older.written:
+            continue
+        last = _last_use(view, service_name, posixpath.normpath(older.mount.target))
+        if last is None:
+            continue
+        copy, use = last
+        is_same = copy.source == older.source or use.is_of(older.mount)
+        if not is_same and view.claims_of(service_name) and use.at > _known_until(view, use):
+            yield LaterMount(older, copy, use)
+
+
+def later_mounts_of(view: View, service: Service | None) -> list[LaterMount]:
+    """Return the `later_mounts` for a service's spec."""
+    if service is None or not recoveries(view):
+        return []
+    return list(later_mounts(view, service.spec.name, data_of_spec(service.id, service.spec)))
+
+
+def _last_use(view: View, service_name: str, path: str) -> tuple[Copy, DataUse] | None:
+    """Return the last reported use of a service's path, with the newest copy of that data."""
+    uses = (
+        (Copy(node, source, mark), use)
+        for node in view.all(Node)
+        for source, mark in (node.description.data_marks or {}).items()
+        for use in mark.uses
+        if use.service_name == service_name and use.path == path and not SET_ASIDE.fullmatch(source)
+    )
+    return max(uses, key=lambda each: (each[1].at, recency(each[0].mark)), default=None)
+
+
+def _known_until(view: View, use: DataUse) -> int:
+    """Return the time of the last use of the same path that the managers know of."""
+    return max((claim.known_uses.get(use.path, 0) for claim in view.claims_of(use.service_name)), default=0)
+
+
+def new_use(view: View, task: Task, data: Data) -> DataUse | None:
+    """Return the use that a task is about to make of its data; None unless it writes a mount."""
+    if data.mount is None or not data.written:
+        return None
+    path = posixpath.normpath(data.mount.target)
+    # A restored manager's clock may be behind that of the lost ones.
+    last = _last_use(view, task.service_name, path) if recoveries(view) else None
+    at = max(task.created_at, task.status.timestamp, last[1].at + 1 if last else 0)
+    return DataUse(service_name=task.service_name, path=path, source=data.mount.source, at=at)
+
+
+def note_known(tx: Transaction, use: DataUse, slot: int | None = None) -> None:
+    """Record that the managers know of a use, in the claims of one slot or of the whole service."""
+    claims = tx.claims_of(use.service_name) if slot is None else tx.claims_of(use.service_name, slot)
+    for claim in claims:
+        if claim.known_uses.get(use.path, 0) < use.at:
+            tx.update(replace(claim, known_uses=claim.known_uses | {use.path: use.at}))
