@@ -8,6 +8,8 @@ from msgspec.structs import replace
 from cluster.objects import DataMove, Node, ReplicatedVolume, Service, Task
 from cluster.states import NodeState, TaskState
 from cluster.volumes.replicated import volumes_of
+from manager.data.later_mounts import later_mounts_of
+from manager.data.location import is_bound
 from manager.images.problems import unavailable
 from manager.orchestrator.jobs.job import is_job, never_ran
 from manager.orchestrator.readiness import Readiness, failure_text, readiness
@@ -72,6 +74,9 @@ def _phase(view: View, service: Service, state: Readiness) -> tuple[Phase, str]:
     for node in (view.get(Node, task.node_id) for task in tasks if task.running):
         if node is not None and node.status.state not in (NodeState.READY, NodeState.DOWN):
             return Phase.BLOCKED, f"no answer from {node.display_name}"
+    # A node reports its marks before it reports that the remembered task has ended.
+    if (later := later_mounts_of(view, service)) and any(is_bound(view, task) for task in tasks):
+        return Phase.BLOCKED, str(later[0])
     if state.met or state.canary or never_ran(service):
         return Phase.READY, ""
     if state.task is None:

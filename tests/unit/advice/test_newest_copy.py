@@ -6,13 +6,14 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.extensions.storage.data import GUARD
-from cluster.objects import DataClaim, Node, Task
+from cluster.objects import DataClaim, Node, Service, Task
 from cluster.objects.data_claim import DataMark
 from cluster.objects.node import FilelessVolume
 from cluster.objects.restore import Restore
 from cluster.protocol.messages import Hello
 from cluster.states import NodeState, Role, TaskState
 from manager.backup.new_machines import on_new_machines
+from manager.backup.recovery import Phase, recovery_of
 from manager.ca.roles import leave_behind
 from manager.dispatcher.channel import PeerIdentity
 from manager.dispatcher.registration import register
@@ -200,6 +201,9 @@ async def test_a_mount_that_has_changed_since_the_backup(
     await connect(shoal, "host2", {new: replace(marks[old], identity="new", uses=uses)})
     await succeeds(shoal, START)
     assert not nodes(shoal)
+    recovery = recovery_of(shoal.live.view, shoal.live.view.by_name(Service, "shop_db"), 0)
+    assert recovery.phase is Phase.BLOCKED
+    assert new in recovery.text
     if in_stack and not goes_back:
         await deployed(shoal, DB.replace("data", new.removeprefix("shop_")))
     else:
