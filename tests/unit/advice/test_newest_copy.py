@@ -30,7 +30,7 @@ from tests.unit.advice.shop import (
     succeeds,
     write,
 )
-from tests.unit.advice.test_node_advice import by_hand
+from tests.unit.advice.volume_commands import by_hand
 from tests.unit.deployments.command_line import Shell
 
 STOP, START, EXPLAIN = "service scale -d shop_db=0", "service scale -d shop_db=1", "service explain shop_db"

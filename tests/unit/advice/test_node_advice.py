@@ -1,10 +1,6 @@
-"""Advice about nodes, and about data that is on the wrong ones, works when it is followed.
-
-No node has a disk here. `by_hand` takes an import or a removal to the managers as a node's daemon does.
-"""
+"""Advice about nodes, and about data that is on the wrong ones, works when it is followed."""
 
 import inspect
-import shlex
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -15,9 +11,8 @@ from msgspec.structs import replace
 from cluster.errors import Conflict
 from cluster.objects import DataClaim, Node, ReplicatedVolume
 from cluster.states import NodeState, Role
-from cluster.volumes.catalog import LocalChange
 from manager.api.membership.nodes import check_not_the_last
-from manager.local_volumes.by_hand import claimants, follow, permit
+from manager.local_volumes.by_hand import claimants
 from shoal.commands.volumes.volume import volume
 from tests.support.advice import advised_command
 from tests.unit.advice.shop import (
@@ -35,6 +30,7 @@ from tests.unit.advice.shop import (
     succeeds,
     write,
 )
+from tests.unit.advice.volume_commands import by_hand
 from tests.unit.deployments.command_line import Ended, Shell
 from worker.api.volumes import _Handlers
 
@@ -43,21 +39,6 @@ PLAIN = "x-shoal: {defaults: plain}"
 
 def db_on(host: str) -> str:
     return DB.replace("}", f", deploy: {{placement: {{constraints: [node.hostname=={host}]}}}}}}")
-
-
-async def by_hand(shoal: Shell, command: str) -> Ended:
-    verb, *arguments = shlex.split(command.rpartition(" volume ")[2])
-    given = volume.commands[verb].make_context(verb, arguments).params
-    name, node = given.get("name") or given["names"][0], given["node"]
-    change = LocalChange(name=name, node_id=node, remove=verb == "rm", force=given["force"])
-    try:
-        permit(shoal.live.view, change, 0)
-    except Conflict as refusal:
-        return Ended(1, "", str(refusal))
-    await shoal.live.store.update_retrying(lambda tx: follow(tx, change))
-    others = shoal.live.view.get(Node, node).description.local_volumes.keys() - {name}
-    await fill(shoal, node, *others, *([] if change.remove else [name]))
-    return Ended(0, "", "")
 
 
 async def test_the_removal_of_the_last_manager(shoal: Shell) -> None:

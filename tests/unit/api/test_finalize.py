@@ -150,6 +150,7 @@ async def test_a_cluster_of_the_second_release_keeps_what_it_had(api: Api) -> No
             "quotas of the managers' memory",
             "patterns of stacks",
             "stored stacks",
+            "restores into another stack",
         ],
     )
 
@@ -172,7 +173,8 @@ async def test_a_cluster_of_the_third_release_stores_no_deployment_until_it_is_f
         "from Shoal 0.2.0 is not finalized, so you can still go back, and these are off: the limits and "
         "progress of backups, the base domain, deployments and releases, stopping and starting services, "
         "sizes of async volumes, variables in the cluster, the data guard, channels for "
-        "chats other than Slack, quotas of the managers' memory, patterns of stacks, stored stacks. "
+        "chats other than Slack, quotas of the managers' memory, patterns of stacks, stored stacks, "
+        "restores into another stack. "
         "To end it, upgrade m2, "
         "then run `shoal cluster finalize`."
     )
