@@ -65,6 +65,8 @@ class Room(msgspec.Struct, frozen=True):
     """The managers have chosen this node for a replicated volume."""
     vacant_mount_point: str = ""
     """The volume's disk was mounted there, and none is now."""
+    path: str = ""
+    """A volume on its own disk has this device or folder."""
 
 
 class RestoredCopy(msgspec.Struct, frozen=True):

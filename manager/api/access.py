@@ -9,10 +9,12 @@ from cluster.objects import Cluster
 from cluster.protocol.diagnosis import ClusterDiagnosis, DataPath, NodeReport, TraceQuery
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.protocol.registries import RegistryAnswer, RegistryQuestion
+from cluster.protocol.usage import Probe
 from cluster.seams import Clock, Random
 from cluster.telemetry.tracing import Tracer
 from manager.ca.authority import Authority
 from manager.controller.board import Board
+from manager.dispatcher.queries.answers import Heard
 from manager.dispatcher.queries.observed import Observed
 from manager.overview import Overviews
 from manager.store import Store, View
@@ -69,6 +71,9 @@ class Agents(Protocol):
         self, node_id: str, questions: Sequence[RegistryQuestion]
     ) -> Sequence[RegistryAnswer]:
         """Have a node ask registries; only on the leader. There are no answers if the node is silent."""
+
+    def answers(self, node_ids: Collection[str], probes: Mapping[str, Probe]) -> Heard:
+        """Return the routes' recent answers, and ask for new counts and these probes; only on the leader."""
 
     def last_used(self) -> Mapping[str, int]:
         """Return when each user made the latest request to any node (Unix time, ns); only on the leader."""

@@ -247,6 +247,7 @@ ROUTES = (
     Route("GET", "/shoal/backup/restore/record", None, Where.LOCAL, "storage.restore:show"),
     Route("POST", "/shoal/backup/restore/record", None, Where.LEADER, "storage.restore:change"),
     Route("POST", "/shoal/backup/restore/rehearsal", None, Where.LEADER, "storage.restore_checks:rehearse"),
+    Route("POST", "/shoal/backup/restore/members", None, Where.LEADER, "storage.restore_checks:members"),
     Route("POST", "/shoal/backup/restore/recoveries", None, Where.LOCAL, "storage.restore_checks:recoveries"),
     Route("POST", "/shoal/backup/restore/migrations", None, Where.LEADER, "storage.restore:list_migrations"),
     Route("GET", "/shoal/quotas", VIEWER, Where.LOCAL, "security.quotas:list_quotas"),

@@ -43,6 +43,7 @@ def row(deployment: Deployment) -> Release:
         commit=deployment.commit,
         subject=deployment.subject,
         restores=0 if deployment.status is DeploymentStatus.REVERTED else deployment.restores,
+        backup=deployment.backup,
         rolls_back=deployment.rolls_back,
         kept=list(deployment.kept),
         failing=list(deployment.failing),

@@ -19,6 +19,7 @@ from manager.deployments.changes import undone_between_releases
 from manager.deployments.kinds.networks import is_remade
 from manager.deployments.kinds.services import way_back
 from manager.deployments.releases import history, last_good, services_of
+from manager.deployments.restored.rollbacks import undone_job_warnings
 from manager.planning.comparison import listed, printable
 from manager.store import View
 
@@ -83,7 +84,8 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
     mounts = (mount for each in wanted.services for mount in each.spec.task_template.mounts)
     if any(mount.type != "tmpfs" and not mount.read_only for mount in mounts):
         irreversible.append("the data in volumes stays as it is now")
-    return Rollback(release, steps, wanted, irreversible, _outside_warnings(view, services, later))
+    warnings = [*undone_job_warnings(view, release), *_outside_warnings(view, services, later)]
+    return Rollback(release, steps, wanted, irreversible, warnings)
 
 
 def _outside_warnings(

@@ -11,12 +11,13 @@ from cluster.seams import SECOND
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.admission.safe_defaults import takes_traffic
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
-from manager.deployments.judging.routes import suspects
+from manager.deployments.judging.routes import MIN_ERRORS, suspects
 from manager.deployments.judging.way_out import rollback_risk, way_out
 from manager.deployments.kinds.services import interference
 from manager.deployments.members import runs_once
 from manager.deployments.releases import history, in_force, last_good, newest
 from manager.deployments.report import serving
+from manager.dispatcher.queries.answers import Answers
 from manager.explain.formatting import many
 from manager.orchestrator.jobs.job import is_job, is_undone
 from manager.orchestrator.snapshot import group
@@ -102,6 +103,15 @@ def _of_undone_job(job: Service) -> Problem:
     return of_service(job, JOB_UNDONE, "undone", text, advice)
 
 
+def _fails_probes(answers: Answers) -> bool:
+    """Return whether a restore's last probes got server errors, and no visitor was served since."""
+    probes = answers.probes[-MIN_ERRORS:]
+    if len(probes) < MIN_ERRORS or any(status < 500 for _, status in probes):
+        return False
+    visits = answers.latest(_LATEST_REQUESTS, heard_after=probes[0][0])
+    return visits.failed == visits.requests
+
+
 def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     service, stack = standing.service, stack_of(standing.service)
     releases = history(snapshot.view, stack)
@@ -111,8 +121,10 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     needed = _with_dependencies(snapshot.view, service)
     started_at = max(_running_since(snapshot.view, each) for each in needed)
     answers = snapshot.observed.answers[service.id].since(started_at)
-    requests = answers.latest(_LATEST_REQUESTS, heard_after=releases[0].ended_at if releases else 0)
-    if requests.failed < _MIN_ERRORS or not mostly_fail(requests):
+    released_at = releases[0].ended_at if releases else 0
+    requests = answers.latest(_LATEST_REQUESTS, heard_after=released_at)
+    fails_visitors = requests.failed >= _MIN_ERRORS and mostly_fail(requests)
+    if not fails_visitors and not _fails_probes(answers.since(released_at)):
         return None
     name = service.spec.name
     text = f"Service {name} answers most requests with a server error (5xx)."

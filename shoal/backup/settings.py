@@ -7,7 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.api.backup import SetupRequest
-from cluster.errors import FailedPrecondition, InvalidArgument, NotFound
+from cluster.errors import FailedPrecondition, InvalidArgument, NotFound, ShoalError
 from cluster.objects.backup import NOT_SET_UP, Backups, BackupSettings, BackupStore
 from cluster.validation.backup import check_settings
 from shoal.backup.node import Manager
@@ -76,6 +76,8 @@ async def set_up(proxy: Manager, node_id: str, data_root: Path, wanted: SetupReq
             opened, created = await open_store(store, data_root), True
         settings = replace(settings, repository_id=opened.id)
     elif record is not None and record.paused:
+        if settings.node_id not in ("", node_id) and await _has_inherited(proxy, settings, data_root):
+            settings = replace(settings, node_id=node_id)
         await _check_here(proxy, settings, node_id)
     if wanted.store is not None or (wanted.expiry and not settings.store.is_folder):
         is_busy = bool(record and record.running) and old.repository_id == settings.repository_id
@@ -123,6 +125,18 @@ def changed(old: BackupSettings, wanted: SetupRequest, node_id: str) -> BackupSe
     }
     old = replace(old, limits=replace(old.limits, **{name: n for name, n in given.items() if n is not None}))
     return replace(old, keep=keep, **{name: text.strip() for name, text in times.items() if text is not None})
+
+
+async def _has_inherited(proxy: Manager, settings: BackupSettings, data_root: Path) -> bool:
+    """Return whether the folder's manager is gone, and this one has the same repository at the same path."""
+    nodes = await proxy.call("GET", "/nodes")
+    if any(node["ID"] == settings.node_id and node.get("ManagerStatus") for node in nodes):
+        return False
+    try:
+        await open_store(settings.store, data_root, settings.repository_id)
+    except ShoalError:
+        return False
+    return True
 
 
 async def _check_here(proxy: Manager, settings: BackupSettings, node_id: str) -> None:

@@ -18,6 +18,7 @@ from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState, Stage, StepKind, StepState
 from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, RequestUsage
 from cluster.seams import MILLISECOND, SECOND
+from cluster.spec import ServiceSpec
 from cluster.volumes.task_data import data_of_spec
 from manager.admission.safe_defaults import takes_traffic
 from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_while_listening
@@ -43,7 +44,7 @@ _TELL_DOUBT_AFTER = 3 * SECOND
 ERROR_TIMEOUT = 10 * SECOND
 """A route fails once it has answered mostly with errors for this long. Programs need time to reconnect."""
 _FIRST_PROBE_TIMEOUT = 5 * SECOND
-_UNAVAILABLE = (NO_ANSWER, 502, 503, 504)
+UNAVAILABLE = (NO_ANSWER, 502, 503, 504)
 """A server gives these answers while it, or the program behind it, still starts."""
 
 
@@ -75,7 +76,7 @@ class Verdict(NamedTuple):
     warnings: Sequence[str] = ()
 
 
-class _Fault(NamedTuple):
+class Fault(NamedTuple):
     """This keeps a route from passing. It `is_proven` once enough requests have shown it."""
 
     text: str
@@ -166,8 +167,7 @@ class RouteWatch:
         fault = _fault_of_requests(answers)
         if id in self._traffic.probes and self._deployment.routes[id] is not RouteState.UNPROBED:
             # Only the watch's second half shows that visitors are served: old tasks finish requests, too.
-            of_probes = _fault_of_probes(statuses, answers.since(now - watched_for // 2))
-            fault = fault if fault and fault.is_proven else of_probes or fault
+            fault = fault_of(answers, answers.since(now - watched_for // 2))
         if fault is None:
             self._stopwatch.stop(wait)
             if not self._has_counted(watched_for, MIN_COUNTED):
@@ -175,7 +175,7 @@ class RouteWatch:
             return Verdict(warnings=_rejections(step, self._deployment.probed.get(id, NO_ANSWER), statuses))
 
         is_silent = id in self._traffic.probes and not statuses
-        unavailable = is_silent or any(status in _UNAVAILABLE for status in statuses)
+        unavailable = is_silent or any(status in UNAVAILABLE for status in statuses)
         limit, upgrading = self._error_limit(step, statuses, unavailable=unavailable)
         doubted_for = min(watched_for, self._stopwatch.elapsed(wait))
         doubt = RouteDoubt.UPGRADING if upgrading else RouteDoubt.ERRORS
@@ -219,19 +219,25 @@ class RouteWatch:
         )
 
     def _probe(self, step: DeploymentStep) -> None:
-        """Ask for a probe of the service's first route that takes plain HTTP requests, if a task serves."""
-        service, task = self._view.get(Service, step.object_id), serving_task(self._view, step)
-        routes = http_routes(service.spec) if service else ()
-        route = next((e for e in routes if e.hosts and e.protocol == HTTP1 and not e.redirect), None)
-        if route is not None and task is not None:
-            self._traffic.probes[step.object_id] = Probe(
-                node_id=task.node_id,
-                task_id=task.id,
-                port=route.port,
-                host=route.hosts[0].replace("*", "www"),
-                path="/" if route.strip_prefix else route.path,
-                scheme="https" if route.tls else "http",
-            )
+        if probe := probe_of(self._view, step.object_id):
+            self._traffic.probes[step.object_id] = probe
+
+
+def probe_of(view: View, service_id: str) -> Probe | None:
+    """Return a probe of a service's first route that takes plain HTTP requests, if a task serves."""
+    service, task = view.get(Service, service_id), _newest_serving(view, service_id)
+    routes = http_routes(service.spec) if service else ()
+    route = next((e for e in routes if e.hosts and e.protocol == HTTP1 and not e.redirect), None)
+    if route is None or task is None:
+        return None
+    return Probe(
+        node_id=task.node_id,
+        task_id=task.id,
+        port=route.port,
+        host=route.hosts[0].replace("*", "www"),
+        path="/" if route.strip_prefix else route.path,
+        scheme="https" if route.tls else "http",
+    )
 
 
 def has_to_work(view: View, deployment: Deployment, step: DeploymentStep) -> bool:
@@ -243,15 +249,24 @@ def has_to_work(view: View, deployment: Deployment, step: DeploymentStep) -> boo
 
 def serving_task(view: View, step: DeploymentStep) -> Task | None:
     """Return the newest task of a step's service that takes traffic."""
-    tasks = view.tasks_of_service(step.object_id)
+    return _newest_serving(view, step.object_id)
+
+
+def _newest_serving(view: View, service_id: str) -> Task | None:
+    tasks = view.tasks_of_service(service_id)
     serving = (task for task in tasks if task.running and task.status.fit and not on_down_node(view, task))
     return max(serving, key=lambda task: task.created_version, default=None)
 
 
 def _is_watched(step: DeploymentStep) -> bool:
-    if step.service is None or step.follows or not http_routes(step.service):
+    return step.service is not None and not step.follows and has_watched_route(step.service)
+
+
+def has_watched_route(spec: ServiceSpec) -> bool:
+    """Return whether a service has a route, and has not opted out of being judged."""
+    if not http_routes(spec):
         return False
-    return step.service.update_config is None or step.service.update_config.failure_action != "continue"
+    return spec.update_config is None or spec.update_config.failure_action != "continue"
 
 
 def _state_before(requests: RequestUsage, probed: int) -> RouteState:
@@ -262,15 +277,23 @@ def _state_before(requests: RequestUsage, probed: int) -> RouteState:
     return RouteState.UNPROBED if probed in (NO_ANSWER, NOT_SENT) else RouteState.WORKING
 
 
-def _fault_of_requests(answers: Answers) -> _Fault | None:
+def fault_of(answers: Answers, lately: Answers) -> Fault | None:
+    """Return what keeps a probed route from passing. Visitors who were served `lately` outweigh probes."""
+    fault = _fault_of_requests(answers)
+    if fault and fault.is_proven:
+        return fault
+    return _fault_of_probes([status for _, status in answers.probes[-MIN_ERRORS:]], lately) or fault
+
+
+def _fault_of_requests(answers: Answers) -> Fault | None:
     requests = answers.latest(ENOUGH_REQUESTS)
     if not mostly_fail(requests) or _has_recovered(answers):
         return None
     evidence = f"{requests.failed} of its last {requests.requests} requests have failed"
-    return _Fault(f"answers with server errors (5xx): {evidence}", requests.failed >= MIN_ERRORS)
+    return Fault(f"answers with server errors (5xx): {evidence}", requests.failed >= MIN_ERRORS)
 
 
-def _fault_of_probes(statuses: Sequence[int], lately: Answers) -> _Fault | None:
+def _fault_of_probes(statuses: Sequence[int], lately: Answers) -> Fault | None:
     """A probe has to end well. One that ends badly is outweighed by enough visitors who are served."""
     are_bad = [status == NO_ANSWER or status >= 500 for status in statuses]
     visits = lately.latest(ENOUGH_REQUESTS)
@@ -280,7 +303,7 @@ def _fault_of_probes(statuses: Sequence[int], lately: Answers) -> _Fault | None:
     text = "does not answer Shoal's own GET requests"
     if statuses and statuses[-1] != NO_ANSWER:
         text = f"answers with server errors (5xx): Shoal's own GET requests get status {statuses[-1]}"
-    return _Fault(text, sum(are_bad) >= MIN_ERRORS, of_probes=True)
+    return Fault(text, sum(are_bad) >= MIN_ERRORS, of_probes=True)
 
 
 def _await_reports(step: DeploymentStep, waited: int) -> Verdict:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from cluster.api.restore import MigrationReport, MigrationState
 from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
-from cluster.objects import Deployment, JobStatus, Service, Task
+from cluster.objects import Deployment, DeploymentStep, JobStatus, Service, Task
 from cluster.objects.deployment import DeploymentStatus
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import TaskState
@@ -106,13 +106,18 @@ def why_left(view: View, job: Service) -> str:
     servers = [each for each in view.of_stack(Service, stack_of(job)) if not is_job(each)]
     if servers and all(each.stopped for each in servers):  # a stop passes over the jobs that are done
         return "its stack is stopped"
-    for needed in _with_dependencies(view, job, only_required=True):
+    for needed in with_dependencies(view, job, only_required=True):
         subject = "it" if needed is job else f"its dependency {needed.spec.name}"
-        if needed.stopped or (is_replicated(needed) and not replicas(needed)):
+        if is_switched_off(needed):
             return f"{subject} is stopped"
         if runs_once(needed.spec) and _is_taken_back(view, needed):
             return f"{subject} is of a release that has failed or was taken back"
     return ""
+
+
+def is_switched_off(service: Service) -> bool:
+    """Return whether a service is stopped, or scaled to zero."""
+    return service.stopped or (is_replicated(service) and not replicas(service))
 
 
 def _is_taken_back(view: View, job: Service) -> bool:
@@ -120,7 +125,7 @@ def _is_taken_back(view: View, job: Service) -> bool:
 
     Its run may be the very damage that the restore is to repair.
     """
-    releases = history(view, stack_of(job))
+    releases = [each for each in history(view, stack_of(job)) if not _is_failed_retry(view, each)]
     running = in_force(releases)
     by_number = {each.number: each for each in releases}
     while running is not None and running.restores in by_number:
@@ -130,9 +135,30 @@ def _is_taken_back(view: View, job: Service) -> bool:
     if running.backup and all(step.object_id != job.id for step in view.steps_of(running.id)):
         return True
     writer = next((each for each in releases if _has_written(view, each, job)), None)
+    if (
+        writer is not None
+        and writer.status in _GIVEN_UP
+        and not is_repeated(job)
+        and readiness(view, job, COMPLETED).failed
+    ):
+        return True
     if writer is running:
         return running.status in _GIVEN_UP
     return writer is not None and writer.number > running.number
+
+
+def _is_failed_retry(view: View, release: Deployment) -> bool:
+    """Return whether a release has failed without bringing a new version of any service."""
+    if release.status not in _GIVEN_UP or release.backup or release.restores:
+        return False
+    changed = [step for step in view.steps_of(release.id) if step.service and step.changed]
+    return bool(changed) and all(map(_keeps_its_container, changed))
+
+
+def _keeps_its_container(step: DeploymentStep) -> bool:
+    if step.before is None or step.service is None:
+        return False
+    return step.before.spec.task_template.container_spec == step.service.task_template.container_spec
 
 
 def _has_written(view: View, release: Deployment, job: Service) -> bool:
@@ -142,7 +168,7 @@ def _has_written(view: View, release: Deployment, job: Service) -> bool:
 def _jobs(view: View, stack: str) -> list[Service]:
     """Return a stack's jobs in start order: a job needs more services than any job that it waits for."""
     jobs = (each for each in view.of_stack(Service, stack) if runs_once(each.spec))
-    return sorted(jobs, key=lambda job: (len(_with_dependencies(view, job)), job.spec.name))
+    return sorted(jobs, key=lambda job: (len(with_dependencies(view, job)), job.spec.name))
 
 
 def _users(step: RestoreStep) -> tuple[str, ...]:
@@ -157,15 +183,20 @@ def _works_on(view: View, job: Service, step: RestoreStep) -> bool:
 
     A job that names neither a server nor data of its own may call any server of its stack.
     """
-    reached = _with_dependencies(view, job)
+    reached = with_dependencies(view, job)
     if all(map(is_job, reached)) and not data_of_spec(job.id, job.spec):
         return stack_of(job) in stacks_of(view, [step])
     return any(each.spec.name in _users(step) for each in reached)
 
 
 def _undoes(view: View, step: RestoreStep, job: Service) -> bool:
-    """Return whether a step's data lacks the work of a job that counts as completed."""
-    if not _works_on(view, job, step) or not readiness(view, replace(job, stopped=False), COMPLETED).met:
+    """Return whether a step's data lacks the work of a job, or replaces the data on which it has failed."""
+    if not _works_on(view, job, step):
+        return False
+    run = readiness(view, replace(job, stopped=False), COMPLETED)
+    if not run.met and is_repeated(job):  # an earlier restore still owes this run
+        return True
+    if not run.met and (not run.failed or why_left(view, job)):
         return False
     began = (job.job_status or JobStatus()).last_execution
     ends = [task.status.timestamp for task in view.tasks_of_service(job.id) if of_iteration(job, task)]
@@ -177,7 +208,7 @@ def _has_its_data(view: View, job: Service, restore: Restore) -> bool:
     return bool(own) and all(step.done for step in own) and job.spec.name not in restore.held
 
 
-def _with_dependencies(view: View, job: Service, *, only_required: bool = False) -> list[Service]:
+def with_dependencies(view: View, job: Service, *, only_required: bool = False) -> list[Service]:
     """Return a job, and then the services that it waits for, directly or through others."""
     found, seen = [job], {job.id}
     for dependent in found:  # the list grows

@@ -1,4 +1,4 @@
-"""A restore has succeeded only when its services are ready.
+"""A restore has succeeded only when its services and their dependents are ready, and their routes answer.
 
 The wait comes after the restore's record has ended, so it holds up neither backups nor another restore.
 """
@@ -17,6 +17,7 @@ from cluster.objects.restore import Restore
 from cluster.seams import SECOND
 from manager.backup.recovery import Phase, Recovery
 from manager.deployments.judging.deadlines import MAX_CRASHES, TIMEOUT
+from manager.deployments.restored.application import Health, Member, Question
 from manager.planning.comparison import listed
 from shoal.backup.node import Manager
 from shoal.backup.restoring import migrations
@@ -27,6 +28,11 @@ BLOCKED_SECONDS = 10.0
 """Nodes have this long to reconnect and to report their data, before a wait for them counts as lasting."""
 CONFIRM_SECONDS = 5.0
 """Restored managers remember the backup's tasks as running. Their workers have this long to object."""
+BASELINE_SECONDS = 3.0
+"""A route that gives no good answer in this time did not work before the restore."""
+_LEADER_SECONDS = 60.0
+_EARLIER_LEADER = (404, 405)
+_MEMBERS = "/shoal/backup/restore/members"
 _RECOVERIES = "/shoal/backup/restore/recoveries"
 
 
@@ -92,8 +98,9 @@ async def conclude(
     next_steps: Sequence[str],
     timeout_seconds: float,
     report: Callable[[str], None],
+    worked_before: Collection[str] = (),
 ) -> Json:
-    """Wait for a restore's migrations and services, and return the API's fields for the result.
+    """Wait for a restore's migrations, services and routes, and return the API's fields for the result.
 
     Services that wait are no failure in a recovery that has further parts: the nodes of a restored cluster,
     a lost image to build, or the volumes of `next_steps`. Raises ShoalError.
@@ -113,12 +120,93 @@ async def conclude(
     has_further_parts = restore.subject == CLUSTER or next_steps or any(each.lacks_image for each in waiting)
     if not has_further_parts:
         failed, waiting = [*failed, *waiting], ()
+    if not failed and not waiting:
+        members = await _members(proxy, Question(services=frozenset(services)))
+        dependents = {each.service for each in members if each.needs_data}.difference(services)
+        # A dependent that waits for a node or for other data is no fault of this restore.
+        failed, waiting = await await_services(proxy, dependents, timeout_seconds, report)
+    errors, warnings = list(map(described, failed)), list(migrated.warnings)
+    behind = {each.stack or each.service for each in (*failed, *waiting)}
+    for member in await _faulty_routes(proxy, services, behind, worked_before, timeout_seconds, report):
+        text = f"the route of service {member.service} {member.fault}"
+        advice = f"See `shoal service logs {member.service}`"
+        if member.failed_when_released and member.service not in worked_before:
+            warnings.append(f"{text}, and its last deployment saw no good answer either. {advice}")
+        elif member.is_proven or member.route is Health.UNDECIDED:  # the latter: --timeout has passed
+            errors.append(f"{text}. {advice}")
+        else:
+            warnings.append(f"{text}, but too few answers were reported to be sure. {advice}")
     return {
-        "Errors": list(map(described, failed)),
+        "Errors": errors,
         "Waiting": [*map(described, waiting), *next_steps],
-        "Warnings": migrated.warnings,
-        "Ready": not failed and not waiting,
+        "Warnings": warnings,
+        "Ready": not errors and not waiting,
     }
+
+
+async def working_routes(proxy: Manager, services: Collection[str]) -> set[str]:
+    """Return the services whose routes must work after a restore only because they work now.
+
+    A service may use the data without saying so in `depends_on`. Raises ShoalError.
+    """
+    members = await _members(proxy, Question(services=frozenset(services)))
+    unsure = [each for each in members if not each.needs_data or each.failed_when_released]
+    names = {each.service for each in unsure if each.route is not Health.UNWATCHED}
+    watched = await _watch_routes(proxy, services, names, BASELINE_SECONDS)
+    return {each.service for each in watched if each.route is Health.WORKING}
+
+
+async def _faulty_routes(
+    proxy: Manager,
+    services: Collection[str],
+    behind: Collection[str],
+    worked_before: Collection[str],
+    timeout_seconds: float,
+    report: Callable[[str], None],
+) -> list[Member]:
+    """Watch the routes that a restore concerns, except in the stacks that are `behind`."""
+    names = {
+        each.service
+        for each in await _members(proxy, Question(services=frozenset(services)))
+        if each.route is not Health.UNWATCHED and (each.stack or each.service) not in behind
+        if each.needs_data or each.service in worked_before
+    }
+    if names:
+        report(f"checking the routes of {listed(sorted(names))}")
+    return [each for each in await _watch_routes(proxy, services, names, timeout_seconds) if each.fault]
+
+
+async def _watch_routes(
+    proxy: Manager, services: Collection[str], names: Collection[str], timeout_seconds: float
+) -> list[Member]:
+    """Have the routes of `names` probed until each works or fails, or the time is up."""
+    began = time.monotonic()
+    while names:
+        seconds = time.monotonic() - began
+        asked = Question(
+            services=frozenset(services), probed=frozenset(names), watched_for=int(seconds * SECOND)
+        )
+        watched = [each for each in await _members(proxy, asked) if each.service in names]
+        if 0 < timeout_seconds <= seconds or all(each.route is not Health.UNDECIDED for each in watched):
+            return watched
+        await asyncio.sleep(POLL_SECONDS)
+    return []
+
+
+async def _members(proxy: Manager, asked: Question) -> list[Member]:
+    deadline = time.monotonic() + _LEADER_SECONDS
+    while asked.services:
+        try:
+            return msgspec.convert(
+                await proxy.call("POST", _MEMBERS, msgspec.to_builtins(asked)), list[Member]
+            )
+        except ShoalError as error:
+            if error.status in _EARLIER_LEADER:
+                break
+            if error.status != Unavailable.status or time.monotonic() > deadline:
+                raise
+        await asyncio.sleep(POLL_SECONDS)
+    return []
 
 
 async def await_services(

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from cluster.api.restore import StackRequest
 from cluster.engine_json import Json
 from cluster.errors import Conflict, NotFound, ShoalError
+from cluster.extensions.backup import EXCLUDE
 from cluster.objects import Service
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource
@@ -71,6 +72,10 @@ class Preflight:
         if unfinished.waits and unfinished.subject == self._restore.subject and left <= coming:
             self._proposal.replaces_run = unfinished.run
             self._proposal.lines.append(f"this replaces the failed restore from backup {unfinished.backup}")
+        elif self._asked.dry_run and not unfinished.waits:
+            self._proposal.warnings.append(
+                f"this restore can begin only after that of {unfinished.subject}: see `shoal restore status`"
+            )
         else:
             advice = f"run `{unfinished.resume_command}` or `shoal restore abort`"
             self._refuse(Conflict(f"the restore of {unfinished.subject} is not finished: {advice}"))
@@ -209,7 +214,9 @@ class Preflight:
         state = await self._source.state(backup) if definitions else None
         proposal.lines += await migrations.plan_lines(self._swarm.proxy, self._restore, state)
         for step in (each for each in placed if each.kind is StepKind.EMPTY and not each.source):
-            proposal.lines.append(f"service {step.name} gets its dump if its excluded volumes are empty")
+            saved = state.by_name(Service, step.name) if state else None
+            if saved is not None and EXCLUDE.get(saved.spec.labels):
+                proposal.lines.append(f"service {step.name} gets its dump if its excluded volumes are empty")
         if stopping := sorted(self._restore.held & {each["Spec"]["Name"] for each in services}):
             proposal.lines.append(f"these services stop until the data is back: {', '.join(stopping)}")
         kept = [each for each in services if each["Spec"]["Name"] not in findings.rewritten]

@@ -34,7 +34,7 @@ from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import plan as restore_plan
 from shoal.backup.restoring.dump_loader import DumpLoader
-from shoal.backup.restoring.final_check import conclude
+from shoal.backup.restoring.final_check import conclude, working_routes
 from shoal.backup.restoring.into.copier import Copier
 from shoal.backup.restoring.nodes import (
     check_apart,
@@ -70,6 +70,7 @@ class Restorer:
         self.only_waits = False
         """The data is back, and the restorer waits for the services."""
         self._force = False
+        self._worked_before: Collection[str] = ()
         self._dumps = DumpLoader(swarm, self._has_data, report)
         self._copier = Copier(swarm, self._source, report)
 
@@ -249,6 +250,8 @@ class Restorer:
         if asked.dry_run:
             return _planned(proposal)
         restore = replace(proposal.restore, run=_new_run())
+        if not asked.detach:
+            self._worked_before = await working_routes(self._proxy, restore.held)
         return await self._run(restore, proposal.replaces_run, asked, proposal.warnings)
 
     async def _present(self, proposal: Proposal) -> None:
@@ -306,7 +309,7 @@ class Restorer:
                 services = {*services, *part.services}
                 next_steps.append(advice)
         return outcome | await conclude(
-            self._proxy, restore, services, next_steps, asked.timeout, self._report
+            self._proxy, restore, services, next_steps, asked.timeout, self._report, self._worked_before
         )
 
     async def _take(self, step: RestoreStep, node: Json | None) -> str:
@@ -369,7 +372,7 @@ async def abort(swarm: ThisNode) -> list[str]:
     return sorted(restore.held)
 
 
-async def status(swarm: ThisNode) -> Json | None:
+async def status(swarm: ThisNode, *, runs_here: bool = True) -> Json | None:
     """Return the unfinished restore as the API shows it."""
     if (restore := await read_restore(swarm.proxy)) is None:
         return None
@@ -378,9 +381,15 @@ async def status(swarm: ThisNode) -> Json | None:
         for s in restore.steps
     ]
     shown = {"Subject": restore.subject, "Backup": restore.backup, "StoppedBecause": restore.waits}
+    if not restore.waits and not runs_here:
+        shown["Interrupted"] = "maybe" if await _has_other_managers(swarm) else "yes"
     if target := next((step.target for step in restore.steps if step.target), ""):
         shown["Target"] = target
     return shown | {"Steps": steps, "WaitingServices": sorted(restore.held), "Resume": restore.resume_command}
+
+
+async def _has_other_managers(swarm: ThisNode) -> bool:
+    return sum(bool(node.get("ManagerStatus")) for node in await swarm.proxy.call("GET", "/nodes")) > 1
 
 
 def _planned(proposal: Proposal) -> Json:

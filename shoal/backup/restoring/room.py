@@ -15,10 +15,11 @@ from shoal.backup.volumes import ask_nodes, room_for
 
 
 class Need(NamedTuple):
-    """A volume's archive has so many bytes."""
+    """A volume's archive has so many bytes. One on its own disk has a `path`."""
 
     target: VolumeTarget
     size: int
+    path: str = ""
 
 
 async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflict]:
@@ -37,7 +38,9 @@ async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflic
         if room.obstacle:
             reasons.append(f"volume {need.target.name} can't be written on {hostname}: {room.obstacle}")
         else:
-            placed = Need(replace(need.target, hostname=hostname), max(0, need.size - room.reserved))
+            placed = Need(
+                replace(need.target, hostname=hostname), max(0, need.size - room.reserved), room.path
+            )
             by_disk[hostname, room.disk].append(placed)
             free[hostname, room.disk] = room.free
     if unanswered:  # a node of 0.3.0 does not tell its room, but answers this
@@ -62,7 +65,7 @@ def shortage(needs: Sequence[Need], free: int) -> Conflict | None:
     """Return the refusal of volumes that share a disk with too few `free` bytes."""
     if (size := sum(each.size for each in needs)) <= max(free, 0):
         return None
-    names = ", ".join(each.target.name for each in needs)
+    names = ", ".join(each.target.name + (f" in {each.path}" if each.path else "") for each in needs)
     has_choice = any(each.target.driver != DRIVER for each in needs)
     or_elsewhere = ", or choose another node with --node" if has_choice else ""
     return Conflict(

@@ -152,7 +152,10 @@ def status(session: Session) -> None:
     if (current := session.engine.get(_PATH)) is None:
         print_line("No restore is under way.")
         return
-    print_line(f"Restoring {current['Subject']} from backup {current['Backup']}.")
+    subject, interrupted = f"{current['Subject']} from backup {current['Backup']}", current.get("Interrupted")
+    print_line(
+        f"The restore of {subject} was interrupted." if interrupted == "yes" else f"Restoring {subject}."
+    )
     rows = [
         [s["Kind"], s["Name"], s["Node"], "done" if s["Done"] else "pending", s.get("Backup", "")]
         for s in current["Steps"]
@@ -161,6 +164,10 @@ def status(session: Session) -> None:
     print_line(f"Waiting services: {', '.join(current['WaitingServices']) or 'none'}")
     if current["StoppedBecause"]:
         print_line(f"Stopped: {current['StoppedBecause']}", f"{_next(current)}.")
+    elif interrupted == "maybe":
+        print_line(f"Unless it runs on another manager, it was interrupted: {_next(current)}.")
+    elif interrupted:
+        print_line(f"{_next(current)}.")
 
 
 @restore.command()

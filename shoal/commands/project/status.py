@@ -95,8 +95,11 @@ def _with_causes(problems: list[Json], stack: str) -> list[Json]:
 
 
 def _shown(releases: list[Release]) -> list[Release]:
-    """Return the newest release and, if that is not deployed, the last one that was."""
-    deployed = [each for each in releases if each.status == "deployed"]
+    """Return the newest release and, if that is not deployed, the last one that was.
+
+    A restore counts even if it has failed, as nothing takes it back.
+    """
+    deployed = [each for each in releases if each.status == "deployed" or each.backup]
     return releases[:1] + [each for each in deployed[:1] if each is not releases[0]]
 
 

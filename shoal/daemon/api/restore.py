@@ -50,10 +50,13 @@ class _Handlers:
 
     @documented(returns=Json)
     async def status(self, _: web.Request) -> web.Response:
-        """Show the unfinished restore, or null."""
+        """Show the unfinished restore, or null.
+
+        If this manager does not work on it, `Interrupted` is yes, or maybe where another manager could.
+        """
         from shoal.backup.restoring.restorer import status
 
-        return answer(await status(self._swarm))
+        return answer(await status(self._swarm, runs_here=self._writing() is not None))
 
     @documented(returns=Json)
     async def abort(self, _: web.Request) -> web.Response:
@@ -74,25 +77,31 @@ class _Handlers:
         further nodes or volumes. A dry run ends with the id of the `Backup` that it has planned for.
         """
         asked = await body(request, VolumeRequest)
-        return await self._stream(request, lambda each: each.volume(request.match_info["name"], asked))
+        return await self._stream(
+            request, lambda each: each.volume(request.match_info["name"], asked), dry_run=asked.dry_run
+        )
 
     @documented(body=StackRequest, returns=_LINES)
     async def stack(self, request: web.Request) -> web.StreamResponse:
         """Restore a stack from a backup. The answer is as for a volume."""
         asked = await body(request, StackRequest)
-        return await self._stream(request, lambda each: each.stack(request.match_info["name"], asked))
+        return await self._stream(
+            request, lambda each: each.stack(request.match_info["name"], asked), dry_run=asked.dry_run
+        )
 
     @documented(body=IntoRequest, returns=_LINES)
     async def into(self, request: web.Request) -> web.StreamResponse:
         """Restore a stack's data into another stack. The answer is as for a volume."""
         asked = await body(request, IntoRequest)
-        return await self._stream(request, lambda each: each.into(request.match_info["name"], asked))
+        return await self._stream(
+            request, lambda each: each.into(request.match_info["name"], asked), dry_run=asked.dry_run
+        )
 
     @documented(body=ClusterRequest, returns=_LINES)
     async def cluster(self, request: web.Request) -> web.StreamResponse:
         """Restore a whole cluster, with this node as its only manager. The answer is as for a volume."""
         asked = await body(request, ClusterRequest)
-        return await self._stream(request, lambda each: each.cluster(asked))
+        return await self._stream(request, lambda each: each.cluster(asked), dry_run=asked.dry_run)
 
     @documented(body=ContinueRequest, returns=_LINES)
     async def resume(self, request: web.Request) -> web.StreamResponse:
@@ -101,16 +110,18 @@ class _Handlers:
         return await self._stream(request, lambda each: each.resume(asked, asked.without))
 
     async def _stream(
-        self, request: web.Request, work: Callable[["Restorer"], Awaitable[Json]]
+        self, request: web.Request, work: Callable[["Restorer"], Awaitable[Json]], *, dry_run: bool = False
     ) -> web.StreamResponse:
         """Do the work beside the answer, so that a slow or absent client does not hold it up."""
         from shoal.backup.restoring.restorer import Restorer
 
-        if self._writing() is not None:
+        if not dry_run and self._writing() is not None:
             raise Conflict("a restore is running on this manager: see `shoal restore status`")
         lines: asyncio.Queue[Json | None] = asyncio.Queue()
-        self._restorer = restorer = Restorer(self._swarm, lambda text: lines.put_nowait({"Status": text}))
-        self._work = running = asyncio.ensure_future(work(restorer))
+        restorer = Restorer(self._swarm, lambda text: lines.put_nowait({"Status": text}))
+        running = asyncio.ensure_future(work(restorer))
+        if not dry_run:
+            self._restorer, self._work = restorer, running
         running.add_done_callback(lambda _: lines.put_nowait(None))
         response = web.StreamResponse(headers={"Content-Type": _LINES})
 

@@ -1,5 +1,6 @@
 """A refused restore succeeds once its advice is followed. The repository and the nodes' disks are fakes."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -7,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
-from aiohttp import web
+from aiohttp import ClientSession, web
 from aiohttp.test_utils import TestServer
 from msgspec.structs import replace
 
@@ -116,6 +117,7 @@ async def backups(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         return web.Response(text="OK", headers={"Api-Version": "1.50"})
 
     app.router.add_get("/_ping", ping)
+    app.router.add_get("/{version:.*}shoal/backup/restore", handlers.status)
     for path, handler in (
         ("volumes/{name}", handlers.volume),
         ("stacks/{name}", handlers.stack),
@@ -424,3 +426,52 @@ def test_tasks_that_restored_managers_only_remember_end_no_wait():
     assert judge.verdict(starting, now=4) is None
     assert judge.verdict(ready, now=8) is None
     assert judge.verdict(ready, now=9) == final_check.Verdict([], [])
+
+
+@pytest.mark.parametrize("dry_run_first", [False, True])
+async def test_a_dry_run_and_a_restore_run_side_by_side(backups: Backups, dry_run_first: bool) -> None:
+    has_begun, may_end = asyncio.Event(), asyncio.Event()
+
+    async def hold_the_first(*_: object) -> Room:
+        if has_begun.is_set():
+            return backups.room
+        has_begun.set()
+        await may_end.wait()
+        return Room()
+
+    room.room_for.side_effect = hold_the_first
+    url = backups.host.replace("tcp", "http") + "/shoal/backup/restore/stacks/shop"
+    async with ClientSession() as client, client.post(url, json={"DryRun": dry_run_first}) as first:
+        await has_begun.wait()
+        try:
+            await backups.restore("stack shop --detach" if dry_run_first else "stack shop --dry-run", 0)
+        finally:
+            may_end.set()
+        await first.read()
+
+
+async def test_an_interrupted_restore(shoal: Shell, backups: Backups) -> None:
+    step = RestoreStep(kind=StepKind.VOLUME, name="shop_data", host="host1", backup="b1")
+    record = Restore(run="died", subject="volume shop_data", backup="b1", steps=(step,))
+    await shoal.live.api.ok("POST", RECORD, {"expected": "", "restore": msgspec.to_builtins(record)})
+    assert "can begin only after" in (await backups.restore("stack shop --dry-run", 0)).err
+    status = await backups.restore("status", 0)
+    assert "b1 was interrupted" in status.out
+    await backups.follow(status._replace(err=status.out), "resume")
+    assert backups.written
+
+
+async def test_no_dump_is_promised_without_an_excluded_volume(shoal: Shell, backups: Backups) -> None:
+    for exclude in ("", ", exclude: [/n]"):
+        await deployed(
+            shoal, DB.replace("]", f", 'new:/n'], x-shoal: {{backup: {{dump: a, load: b{exclude}}}}}")
+        )
+        backups.take("b2", DATA)
+        dump = DumpPart(service="shop_db", stack="shop", stored=STORED)
+        backups.manifests["b2"] = replace(backups.manifests["b2"], dumps=(dump,))
+        assert ("gets its dump" in (await backups.restore("stack shop --dry-run", 0)).out) is bool(exclude)
+
+
+async def test_a_full_device_is_named(backups: Backups) -> None:
+    backups.room = Room(path="/mnt/db")
+    assert "no room for shop_data in /mnt/db" in (await backups.restore("stack shop")).err

@@ -20,6 +20,7 @@ from manager.api.access import Managers, Read
 from manager.api.app import engine_app
 from manager.ca.authority import Authority, found_cluster, founding_objects
 from manager.controller.board import Board
+from manager.dispatcher.queries.answers import Heard
 from manager.dispatcher.queries.observed import Observed
 from manager.store import Store, Transaction, View
 from manager.trends.day import Day
@@ -119,6 +120,9 @@ class LoneManager:
         self, node_id: str, questions: Sequence[RegistryQuestion]
     ) -> Sequence[RegistryAnswer]:
         return [self.registry.answer(question) for question in questions]
+
+    def answers(self, node_ids: object, probes: object) -> Heard:
+        return Heard()
 
     def last_used(self) -> dict[str, int]:
         return {}

@@ -1,4 +1,4 @@
-"""After a restore, the folder of backups belongs to a former manager until it is named again."""
+"""After a restore, the folder of backups belongs to a former manager until backups are set up again."""
 
 from pathlib import Path
 from unittest.mock import AsyncMock
@@ -6,9 +6,10 @@ from unittest.mock import AsyncMock
 import msgspec
 import pytest
 
+from cluster.api.backup import SetupRequest
 from cluster.errors import FailedPrecondition
 from cluster.objects.backup import Backups, BackupSettings, BackupStore
-from shoal.backup.settings import open_own
+from shoal.backup.settings import open_own, set_up
 
 
 async def test_the_refusal_names_the_command_that_takes_the_folder_over(tmp_path: Path) -> None:
@@ -20,3 +21,16 @@ async def test_the_refusal_names_the_command_that_takes_the_folder_over(tmp_path
     ]
     with pytest.raises(FailedPrecondition, match="`shoal backup setup FOLDER --passphrase-file FILE`"):
         await open_own(proxy, "new", tmp_path)
+
+
+async def test_a_plain_setup_takes_over_the_same_repository(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    settings = BackupSettings(
+        store=BackupStore(repository=str(tmp_path), passphrase="a long passphrase"), node_id="former"
+    )
+    monkeypatch.setattr("shoal.backup.settings.open_store", AsyncMock())
+    proxy = AsyncMock()
+    proxy.call.side_effect = [msgspec.to_builtins(Backups(settings=settings, paused=True)), [], None]
+    await set_up(proxy, "new", tmp_path, SetupRequest())
+    assert msgspec.convert(proxy.call.call_args.args[2], BackupSettings).node_id == "new"

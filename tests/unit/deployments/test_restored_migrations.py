@@ -1,18 +1,23 @@
 """A restore runs the migrations that its data lacks, or leaves them to the next deployment."""
 
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
+from cluster.api.deployments import Releases, WantedRelease
 from cluster.objects import Task
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import TaskState
+from manager.deployments.rollback import rollback
 from manager.orchestrator.jobs.job import is_undone
-from shoal.backup.restoring import migrations
-from tests.unit.deployments.live import Json, Live, service
+from shoal.backup.restoring import final_check, migrations
+from shoal.commands.project.status import _shown
+from tests.unit.deployments.live import PATH, Json, Live, service
 from tests.unit.deployments.stack_data import restore
+from tests.unit.deployments.test_judging import ROUTE, Ingress, route_errors
 
 RECORD = "/shoal/backup/restore/record"
 DONE = "service_completed_successfully"
@@ -137,3 +142,71 @@ async def test_a_restored_stack_gets_later_migrations_with_the_next_deployment(l
     assert is_undone(live.service("schema"))
     assert (await live.deploy(*shop("v2")))["Status"] == "deployed"
     assert live.starts["schema", "v2"] == 2
+
+
+@pytest.mark.parametrize("retried", [False, True])
+async def test_a_second_restore_runs_the_migration_that_has_failed(live: Live, retried: bool) -> None:
+    plan, usual = backed_up(live), live.amend
+    await live.deploy(*shop("v1"))
+    live.amend = lambda _, s: replace(s, state=TaskState.FAILED) if s.state is TaskState.COMPLETE else s
+    assert (await carry_out(live, plan)).errors
+    if retried:
+        assert (await live.deploy(*shop("v1")))["Status"] != "deployed"
+    live.amend = usual
+    assert "runs again" in (await migrations.plan_lines(Proxy(live), plan))[0]
+    assert await carry_out(live, plan) == ([], [])
+    assert live.starts["rows", "v1"] == 2
+
+
+async def test_a_rollback_warns_only_of_a_release_that_is_newer_than_the_data(live: Live) -> None:
+    await live.deploy(*shop("v1"))
+    await live.deploy(*shop("v2"))
+    state = live.view
+    await live.deploy(*shop("v3"))
+    await restore(live, state)
+    await live.ended({"Number": 4})
+    warnings = [rollback(live.view, "shop", WantedRelease(release=n)).warnings for n in (1, 2, 3)]
+    assert ["undone the work of job shop_schema" in str(each) for each in warnings] == [False, False, True]
+
+    restored, *earlier = msgspec.convert(await live.api.ok("GET", PATH), Releases).releases
+    taken_back = replace(earlier[0], number=5, status="rolled-back")
+    shown = _shown([taken_back, replace(restored, status="failed"), *earlier])
+    assert [each.number for each in shown] == [5, 4]
+
+
+@pytest.mark.parametrize(
+    ("depends_on", "before", "after", "stopped", "is_ready"),
+    [
+        ("web", 500, 200, False, True),
+        ("web", 500, 500, False, False),
+        ("web", 500, 500, True, True),
+        ("", 200, 500, False, False),
+        ("", 500, 500, False, True),
+    ],
+)
+async def test_a_restore_answers_for_the_routes_that_need_its_data(
+    live: Live,
+    monkeypatch: pytest.MonkeyPatch,
+    depends_on: str,
+    before: int,
+    after: int,
+    stopped: bool,
+    is_ready: bool,
+) -> None:
+    monkeypatch.setattr(final_check, "POLL_SECONDS", 0)
+    monkeypatch.setattr(final_check, "time", SimpleNamespace(monotonic=lambda: live.clock.now() / 1e9))
+    labels = ROUTE["Labels"] | ({"shoal.depends-on": depends_on} if depends_on else {})
+    web = service("web", Spec={"Labels": {"shoal.depends-on": "db"}})
+    ingress = await Ingress(live, 0).open(service("db"), web, service("proxy", Spec={"Labels": labels}))
+    live.api.manager.answers = live.ask_routes
+    await live.store.update(lambda tx: tx.update(replace(live.service("web"), stopped=stopped)))
+    plan, lines = backed_up(live, ("shop_db",)), []
+    ingress.status = lambda: before
+    worked = await final_check.working_routes(Proxy(live), plan.held)
+    ingress.status = lambda: after
+    outcome = await final_check.conclude(Proxy(live), plan, plan.held, (), 0, lines.append, worked)
+    assert (outcome["Ready"], outcome["Warnings"]) == (is_ready, [])
+    assert ("shop_web" in str(lines)) is not stopped
+    if not is_ready:
+        assert "status 500" in outcome["Errors"][0]
+        assert "shop_proxy" in await route_errors(live)

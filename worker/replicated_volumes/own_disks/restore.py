@@ -65,7 +65,8 @@ def room_at(store: VolumeStore, place: Place, folder: Path, stack: str) -> Room:
             f"the disk of {store.root} has no room to set its present files aside: make room there, or move "
             f"those files out of {place.device or folder}"
         )
-    return Room(max(0, disk.spare(real)), real.stat().st_dev, "; ".join(obstacles))
+    path = str(place.device or folder)
+    return Room(max(0, disk.spare(real)), real.stat().st_dev, "; ".join(obstacles), path=path)
 
 
 def _lies_in(volume: Volume, place: Place) -> bool:

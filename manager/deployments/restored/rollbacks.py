@@ -1,0 +1,51 @@
+"""A rollback runs no job, so after a restore it may start code whose migration the data lacks. Pure."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from cluster.objects import Deployment, DeploymentStep, Service
+from cluster.objects.deployment import DeploymentStatus
+from cluster.spec import ContainerSpec, ServiceSpec
+from manager.deployments.members import runs_once
+from manager.deployments.releases import history
+from manager.orchestrator.jobs.job import is_undone
+from manager.store import View
+
+
+def undone_job_warnings(view: View, release: Deployment) -> Iterator[str]:
+    """Yield a warning for each job of a release whose work a restore has undone."""
+    for step in view.steps_of(release.id):
+        if step.service and runs_once(step.service) and _lacks_work(view, release, step.service):
+            yield (
+                f"a restore has undone the work of job {step.name} in release {release.number}, and a "
+                "rollback runs no job, so that release may fail on the present data. To run the job too, "
+                "deploy that release's files instead"
+            )
+
+
+def _lacks_work(view: View, release: Deployment, job: ServiceSpec) -> bool:
+    """Follow the data through the later releases. A job's later versions include its work."""
+    present = view.by_name(Service, job.name)
+    if present is not None and is_undone(present) and _program(present.spec) == _program(job):
+        return True
+    versions, is_lacking = [_program(job)], False
+    for later in reversed(history(view, release.stack)):
+        step = _step_of(view, later, job.name) if later.number > release.number else None
+        if step is None or step.service is None:
+            continue
+        if later.backup:
+            is_lacking = _program(step.service) not in versions
+        elif step.changed and step.since:
+            versions.append(_program(step.service))
+            is_lacking = is_lacking and later.status is not DeploymentStatus.DEPLOYED
+    return is_lacking
+
+
+def _step_of(view: View, release: Deployment, name: str) -> DeploymentStep | None:
+    return next((step for step in view.steps_of(release.id) if step.service and step.name == name), None)
+
+
+def _program(job: ServiceSpec) -> ContainerSpec:
+    """Return what tells a job's versions apart. A restore gives each of them the present secrets."""
+    return replace(job.task_template.container_spec or ContainerSpec(), secrets=None)
