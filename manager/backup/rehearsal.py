@@ -110,6 +110,9 @@ def after_stop(view: View, restore: Restore, now: int) -> View:
         is_stopping = task.desired_state.stops and not task.status.state.terminal
         if is_stopping or (task.service_name in held and task.job_iteration is None):
             tx.delete(Task, task.id)
+    if (cluster := tx.cluster()) is not None and cluster.restore is not None:
+        # That restore will have ended, or this one replaces it, so it keeps no task from a node.
+        tx.update(msgspec.structs.replace(cluster, restore=None))
     follow_claims(tx, None, restore)
     return tx.commit(view.index + 1, now)[0] if tx.touched else view
 

@@ -451,10 +451,14 @@ async def test_a_dry_run_and_a_restore_run_side_by_side(backups: Backups, dry_ru
 
 
 async def test_an_interrupted_restore(shoal: Shell, backups: Backups) -> None:
-    step = RestoreStep(kind=StepKind.VOLUME, name="shop_data", host="host1", backup="b1")
+    step = RestoreStep(
+        kind=StepKind.VOLUME, name="shop_data", host="host1", backup="b1", services=("shop_db",)
+    )
     record = Restore(run="died", subject="volume shop_data", backup="b1", steps=(step,))
     await shoal.live.api.ok("POST", RECORD, {"expected": "", "restore": msgspec.to_builtins(record)})
-    assert "can begin only after" in (await backups.restore("stack shop --dry-run", 0)).err
+    plan = await backups.restore("stack shop --dry-run", 0)
+    assert "can begin only after" in plan.err
+    assert "no node" not in plan.err
     status = await backups.restore("status", 0)
     assert "b1 was interrupted" in status.out
     await backups.follow(status._replace(err=status.out), "resume")
