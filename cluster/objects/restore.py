@@ -24,7 +24,18 @@ class StepKind(StrEnum):
     DUMP = "dump"
     """A service loads its dump if they were empty. Otherwise the user is told that it has not."""
     LOGIN = "login"
-    """A database with another stack's data gets its own password back. This needs format 5."""
+    """A database's data is made to accept its service's present login. This needs format 5."""
+
+
+class LoginChange(Record, frozen=True):
+    """The restored data of these `slots` was made with other values of the `variables`."""
+
+    folder: str
+    """The server's official image keeps its data here, which also says what server it is."""
+    variables: tuple[str, ...] = ()
+    old_names: tuple[str, ...] = ()
+    """The data has this user and database. No password is stored."""
+    slots: tuple[int, ...] = ()
 
 
 class RestoreStep(Record, frozen=True):
@@ -55,6 +66,14 @@ class RestoreStep(Record, frozen=True):
     """A volume or dump has the work of the jobs that had completed by this time (ns)."""
     source: str = ""
     """In a restore from another stack, the step reads the backup's part with this key."""
+    login: LoginChange | None = None
+
+    @property
+    def needs_services(self) -> bool:
+        """Return whether the step starts its service, or works in its running tasks."""
+        if self.kind is StepKind.LOGIN:
+            return self.name not in self.services
+        return self.kind in (StepKind.EMPTY, StepKind.DUMP)
 
 
 class Restore(Record, frozen=True):

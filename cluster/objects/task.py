@@ -129,6 +129,8 @@ class OneOff(Record, frozen=True):
     user: str = ""
     window: tuple[int, int] = (0, 0)
     """Its terminal begins with these rows and columns."""
+    for_restore: bool = False
+    """It is a step of the restore for which its service waits."""
 
 
 class Expectation(Record, frozen=True):

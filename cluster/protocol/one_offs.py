@@ -37,6 +37,8 @@ class RunRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fi
     width: _Cells = 0
     slot: int = 1
     no_volumes: bool = False
+    for_restore: bool = False
+    """A restore sets a login in the volumes that it holds. Only an admin may ask for this."""
 
 
 def may_watch(caller: Caller, user: str | None) -> bool:

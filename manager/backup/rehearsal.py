@@ -2,7 +2,7 @@
 
 import hashlib
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -137,16 +137,28 @@ def with_advice(view: View, definitions: Definitions, refusals: Iterable[Refusal
         yield ". ".join(sentences)
 
 
-def settings_of(view: View, service: Service) -> dict[str, str]:
-    """Return a digest of each variable and secret of a service, under a name for people."""
+def settings_of(view: View, service: Service, passwords: Collection[str] = ()) -> dict[str, str]:
+    """Return a digest of each variable and secret of a service, under a name for people.
+
+    Those that have one of the `passwords`, alone or in a URL, are left out.
+    """
+
+    def has_password(value: bytes) -> bool:
+        text = value.decode(errors="replace").rstrip("\n")
+        return any(text == each or f":{each}@" in text for each in passwords)
+
     container = service.spec.task_template.container_spec or ContainerSpec()
-    values = {f"variable {each.partition('=')[0]}": each.encode() for each in container.env or ()}
+    values = {
+        f"variable {each.partition('=')[0]}": each.partition("=")[2].encode() for each in container.env or ()
+    }
     for reference in container.secrets or ():
         if (secret := view.get(Secret, reference.secret_id)) is not None:
             # A rotation may put a secret of another name in the same place.
             place = reference.file.name if reference.file else reference.secret_name
             values[f"secret {place}"] = payload_bytes(secret.spec.data)
-    return {name: hashlib.sha256(value).hexdigest() for name, value in values.items()}
+    return {
+        name: hashlib.sha256(value).hexdigest() for name, value in values.items() if not has_password(value)
+    }
 
 
 def changed_settings(view: View, saved: dict[str, dict[str, str]]) -> dict[str, list[str]]:

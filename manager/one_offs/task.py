@@ -11,6 +11,7 @@ from cluster.spec import ContainerSpec, DriverConfig, HealthConfig, Placement, R
 from cluster.states import RestartCondition, TaskState
 from cluster.template import escaped
 from cluster.validation.container import check_container
+from manager.one_offs.restoring import for_restore
 from manager.one_offs.volumes import with_volumes
 from manager.orchestrator.snapshot import TaskFactory
 from manager.store import View
@@ -37,7 +38,7 @@ def one_off_task(
     )
     task = replace(
         model,
-        one_off=OneOff(user=user, window=(wanted.height, wanted.width)),
+        one_off=OneOff(user=user, window=(wanted.height, wanted.width), for_restore=wanted.for_restore),
         spec=spec,
         spec_version=0,
         service_labels={k: v for k, v in model.service_labels.items() if not k.startswith(_NOT_FOR_ONE_OFFS)},
@@ -47,6 +48,8 @@ def one_off_task(
         held=False,
         trace="",
     )
+    if wanted.for_restore:
+        task = for_restore(view, task, wanted.slot)
     return with_volumes(view, service, task, wanted)
 
 

@@ -10,7 +10,7 @@ from cluster.errors import FailedPrecondition, InvalidArgument
 from cluster.objects import Node, ReplicatedVolume, Service, Task
 from cluster.protocol.one_offs import SHARING_ONE_OFFS, RunRequest
 from cluster.spec import ContainerSpec, Mount, Placement, VolumeOptions
-from cluster.states import NodeState
+from cluster.states import NodeState, TaskState
 from cluster.volumes import replicated
 from cluster.volumes.local_data import local_names, local_volumes, reported_names, started
 from cluster.volumes.sharing import how_to_share, named
@@ -18,6 +18,7 @@ from cluster.volumes.task_data import Data, DataKind, data_of, is_declared
 from manager.data.claims import is_used
 from manager.data.location import holds, location_of
 from manager.data.writers import writes
+from manager.one_offs.restoring import restored_node
 from manager.orchestrator.snapshot import age
 from manager.store import View
 
@@ -51,7 +52,7 @@ def with_volumes(view: View, service: Service, task: Task, wanted: RunRequest) -
             mounts[index] = replace(_by_name(mount), source=name)
             data, writer = (
                 Data(DataKind.VOLUME, name, mounts[index]),
-                _volume_writer(view, service, node, name),
+                _volume_writer(view, service, node, name, is_held=wanted.for_restore),
             )
         else:
             data = Data(DataKind.FOLDER, mount.source, mount)
@@ -105,6 +106,8 @@ def _owner(view: View, name: str) -> str:
 def _local_node(view: View, model: Task) -> Node | None:
     """Return where the slot's last task had these volumes; else the only node that reports data of them;
     else the node with the newest that is still empty."""
+    if model.one_off and model.one_off.for_restore and (restored := restored_node(view, model)):
+        return restored
     ran = (
         each for each in view.tasks_of_service(model.service_id) if each.slot == model.slot and started(each)
     )
@@ -127,10 +130,12 @@ def _local_node(view: View, model: Task) -> Node | None:
     return max(empty, key=lambda pair: pair[0])[1] if empty else None
 
 
-def _volume_writer(view: View, service: Service, node: Node, name: str) -> str:
+def _volume_writer(view: View, service: Service, node: Node, name: str, *, is_held: bool) -> str:
     """Name a task that writes the volume on the node, or one of the service that is about to; or ""."""
     coming = (each for each in view.tasks_of_service(service.id) if not each.desired_state.stops)
     for task in (*view.tasks_on_node(node.id), *coming):
+        if is_held and task.status.state < TaskState.ASSIGNED:  # it waits for the restore
+            continue
         here = task.node_id in ("", node.id) or name in replicated.volumes_of(task)
         if here and not task.status.state.terminal and name in _written(task, node):
             return f"task {task.name}"

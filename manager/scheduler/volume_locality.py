@@ -49,7 +49,7 @@ def nearness(table: NodeTable, task: Task) -> dict[str, int]:
 
 def waits_for(table: NodeTable, task: Task) -> str:
     """Return why the data of a task's volumes is unavailable now, or ""."""
-    if task.service_name in table.restoring:
+    if task.service_name in table.restoring and not (task.one_off and task.one_off.for_restore):
         return RESTORING
     names = volumes_of(task) if table.replicated and follows_task(task) else ()
     volumes = (table.replicated.get(name) for name in names)

@@ -38,6 +38,15 @@ async def read_dump(
     The managers check the command against the service's labels, unless it is Shoal's `own` fixed text.
     """
     request = TunnelRequest("exec", target, wait=True, command=command, dump=not own)
+    async with aclosing(tunnel_output(proxy, request, stdin)) as pieces:
+        async for piece in pieces:
+            yield piece
+
+
+async def tunnel_output(
+    proxy: Manager, request: TunnelRequest, stdin: AsyncIterator[bytes] | None = None
+) -> AsyncGenerator[bytes, None]:
+    """Yield the output of a tunnel's command or one-off. Raises ShoalError unless it exits with 0."""
     async with proxy.tunnel(request) as (link, _):
 
         async def send(data: bytes) -> None:

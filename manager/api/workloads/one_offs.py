@@ -43,6 +43,8 @@ async def create_one_off(request: web.Request) -> web.Response:
     def create(tx: Transaction) -> Json:
         check_allows(tx, TASK_RIGHTS)
         who.require_right("run")
+        if wanted.for_restore:
+            who.require(UserRole.ADMIN)
         service, view = find_service(tx, what), unscoped(tx)
         if wanted.user and not who.may(UserRole.ADMIN):  # only a node knows whom an image's user may become
             raise Forbidden(f"only an admin may choose the user of a one-off: leave out -u {wanted.user}")

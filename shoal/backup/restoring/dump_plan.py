@@ -49,6 +49,8 @@ def dumps_of(backups: Sequence[Manifest]) -> Iterator[tuple[str, DumpPart]]:
 
 def too_early(step: RestoreStep, steps: Sequence[RestoreStep]) -> bool:
     """Return whether a step for a dump or a login has to wait: its service must be free to start."""
+    if step.kind is StepKind.LOGIN and not step.needs_services:
+        return not all(each.done for each in steps if each.kind not in (*_OF_DUMPS, StepKind.LOGIN))
     if step.kind is StepKind.LOGIN:  # a dump may set passwords, too
         return not all(each.done for each in steps if each.kind is not StepKind.LOGIN)
     own = [each for each in steps if each.kind is StepKind.EMPTY and each.name == step.name]

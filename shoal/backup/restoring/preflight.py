@@ -13,11 +13,11 @@ from cluster.objects import Service
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource
 from cluster.volumes.replicated import DRIVER
-from manager.backup.rehearsal import Definitions, Findings, Rehearsal, VolumeCopy, settings_of
+from manager.backup.rehearsal import Definitions, Findings, Rehearsal, VolumeCopy
 from manager.planning.comparison import listed
-from manager.store.tables import stack_of
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import migrations, nodes
+from shoal.backup.restoring.logins.others import settings_to_compare
 from shoal.backup.restoring.parts import target_of
 from shoal.backup.restoring.proposal import Proposal
 from shoal.backup.restoring.room import Need, room_obstacles
@@ -67,7 +67,8 @@ class Preflight:
         """A restore may take the place of a failed one if it brings all data that services wait for."""
         if (unfinished := await read_restore(self._swarm.proxy)) is None:
             return
-        left = {(step.kind, step.name, step.host, step.target) for step in unfinished.steps if not step.done}
+        parts = (step for step in unfinished.steps if not (step.done or step.login))
+        left = {(step.kind, step.name, step.host, step.target) for step in parts}
         coming = {(step.kind, step.name, step.host, step.target) for step in self._restore.steps}
         if unfinished.waits and unfinished.subject == self._restore.subject and left <= coming:
             self._proposal.replaces_run = unfinished.run
@@ -146,17 +147,10 @@ class Preflight:
         return msgspec.convert(findings, Findings)
 
     async def _saved_settings(self) -> dict[str, dict[str, str]]:
-        """Return the settings of the data's services and their stacks, as clients have its passwords too."""
-        data = (step for step in self._restore.steps if step.kind in (StepKind.VOLUME, StepKind.EMPTY))
-        users = {name for step in data for name in step.services}
         state = await self._source.readable_state(await self._source.manifest(self._restore.backup))
         if state is None or self._restore.source:  # another stack's data has not had these settings
             return {}
-        stacks = {stack_of(each) for each in state.all(Service) if each.spec.name in users} - {""}
-        services = (
-            each for each in state.all(Service) if each.spec.name in users or stack_of(each) in stacks
-        )
-        return {each.spec.name: settings_of(state, each) for each in services}
+        return settings_to_compare(self._restore, state, self._proposal.logins)
 
     def _check_services(self, findings: Findings, definitions: Definitions | None) -> None:
         for refusal in findings.refusals:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.objects.restore import Restore
+from shoal.backup.restoring.logins.plan import Login
 
 
 @dataclass
@@ -18,6 +19,8 @@ class Proposal:
     obstacles: list[ShoalError] = field(default_factory=list)
     contested: set[str] = field(default_factory=set)
     """An obstacle says already that these services would have to share their data, so they are not placed."""
+    logins: list[Login] = field(default_factory=list)
+    """Steps set these in services' own data, so their change needs no warning."""
     replaces_run: str = ""
     """The restore takes the place of this run, which has failed."""
 

@@ -36,6 +36,9 @@ from shoal.backup.restoring import plan as restore_plan
 from shoal.backup.restoring.dump_loader import DumpLoader
 from shoal.backup.restoring.final_check import conclude, working_routes
 from shoal.backup.restoring.into.copier import Copier
+from shoal.backup.restoring.login_proposal import propose_logins
+from shoal.backup.restoring.logins.plan import login_lines
+from shoal.backup.restoring.logins.setting import set_login
 from shoal.backup.restoring.nodes import (
     check_apart,
     check_up,
@@ -63,7 +66,10 @@ READY_SECONDS = 60.0
 class Restorer:
     """A restorer serves one request. Its methods raise ShoalError, and return what is left to do."""
 
-    def __init__(self, swarm: ThisNode, report: Callable[[str], None]) -> None:
+    def __init__(
+        self, swarm: ThisNode, report: Callable[[str], None], warn: Callable[[str], None] = lambda _: None
+    ) -> None:
+        self._warn = warn
         self._swarm, self._proxy, self._report = swarm, swarm.proxy, report
         self._source = Source(swarm, self._tell_plan)
         self._has_seen_plan = False
@@ -93,6 +99,8 @@ class Restorer:
             raise with_other_backup(error, other) from None
         outcome = await self.carry_out(Proposal(plan), asked)
         if not outcome["Errors"] or self.only_waits:
+            return outcome
+        if (left := await read_restore(self._proxy)) and left.steps[0].done:  # only its login is left
             return outcome
         # Nothing was replaced. The services may go on, unless they would start on an empty volume.
         is_guarded = any(each.claimed and each.problem for each in present)
@@ -179,10 +187,12 @@ class Restorer:
         state = await self._source.state(backups[0])
         plan = restore_plan.cluster_plan(backups, state)
         proposal = await propose_cluster(self._swarm, self._source, plan, state, asked, options)
+        await propose_logins(self._source, proposal, present=state)
         await self._present(proposal)
         if asked.dry_run:
             return _planned(proposal)
-        plan = replace(plan, run=_new_run(), hosts=asked.nodes)
+        self._tell_warnings(proposal)
+        plan = replace(plan if asked.state_only else proposal.restore, run=_new_run(), hosts=asked.nodes)
         with TemporaryDirectory(prefix="restore.", dir=self._swarm.engine.data_root) as directory:
             file = Path(directory) / "backup"
             await asyncio.to_thread(file.write_bytes, await self._source.sealed(backups[0]))
@@ -245,10 +255,13 @@ class Restorer:
         self, proposal: Proposal, asked: StackRequest, definitions: Definitions | None = None
     ) -> Json:
         """Check a restore in a working cluster and show its plan. Then run it, unless this is a dry run."""
+        if not proposal.restore.source:  # a copy has its logins from the mapping
+            await propose_logins(self._source, proposal, definitions)
         await Preflight(self._swarm, self._source, proposal, asked).check(definitions)
         await self._present(proposal)
         if asked.dry_run:
             return _planned(proposal)
+        self._tell_warnings(proposal)
         restore = replace(proposal.restore, run=_new_run())
         if not asked.detach:
             self._worked_before = await working_routes(self._proxy, restore.held)
@@ -262,8 +275,13 @@ class Restorer:
             if origin := restore_plan.origin(step, restore.backup, manifest, time.time_ns()):
                 self._tell_plan(origin)
         proposal.check()
-        for line in proposal.lines:
+        for line in (*proposal.lines, *login_lines(restore)):
             self._tell_plan(line)
+
+    def _tell_warnings(self, proposal: Proposal) -> None:
+        """Warn before anything stops. The outcome has these warnings, too."""
+        for warning in () if self._has_seen_plan else dict.fromkeys(proposal.warnings):
+            self._warn(warning)
 
     def _tell_plan(self, line: str) -> None:
         if not self._has_seen_plan:
@@ -338,8 +356,9 @@ class Restorer:
         if step.kind in (StepKind.EMPTY, StepKind.DUMP):
             await self._dumps.take(step, manifest, self._source.repository)
             return ""
-        if step.kind is StepKind.LOGIN:
-            await self._copier.set_login(step)
+        if step.login:
+            self._report(f"giving {step.name} its present {', '.join(step.login.variables)}")
+            await set_login(self._proxy, step.name, step.login)
             return ""
         if step.kind is StepKind.IMAGE:
             state = await self._source.state(manifest)

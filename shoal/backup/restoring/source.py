@@ -131,6 +131,12 @@ class Source:
             self._states[manifest.id] = contents.view
         return self._states[manifest.id]
 
+    async def present_state(self) -> View:
+        """Read the present state as a backup does: secrets are compared, and no route shows them."""
+        pieces = self._proxy.download("/shoal/cluster/backup", {"Passphrase": self.passphrase})
+        sealed = io.BytesIO(b"".join([piece async for piece in pieces]))
+        return (await asyncio.to_thread(read_backup, sealed.read, self.passphrase)).view
+
     async def readable_state(self, manifest: Manifest) -> View | None:
         """Return a backup's state, or None if it is damaged. A volume can be restored without it."""
         with contextlib.suppress(ShoalError):

@@ -294,6 +294,7 @@ def _ready(session: Session) -> set[str]:
 
 
 def _follow(session: Session, path: str, body: Json) -> Json:
+    warned: set[str] = set()
     with session.engine.stream("POST", f"{_PATH}/{path}", body=body) as response:
         for line in json_lines(response):
             if "Error" in line:
@@ -301,7 +302,11 @@ def _follow(session: Session, path: str, body: Json) -> Json:
                 error.overrides = tuple(line.get("Overrides", ()))
                 raise error
             if "Status" not in line:
-                print_warnings(*line["Warnings"])
+                print_warnings(*(each for each in line["Warnings"] if each not in warned))
                 return line
-            print_line(line["Status"])
+            if "Warning" in line:
+                warned.add(line["Warning"])
+                print_warnings(line["Warning"])
+            else:
+                print_line(line["Status"])
     raise Unavailable(f"the connection broke off. If the restore is not finished, {_next({}, body)}")

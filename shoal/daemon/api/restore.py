@@ -118,7 +118,11 @@ class _Handlers:
         if not dry_run and self._writing() is not None:
             raise Conflict("a restore is running on this manager: see `shoal restore status`")
         lines: asyncio.Queue[Json | None] = asyncio.Queue()
-        restorer = Restorer(self._swarm, lambda text: lines.put_nowait({"Status": text}))
+        restorer = Restorer(
+            self._swarm,
+            lambda text: lines.put_nowait({"Status": text}),
+            lambda text: lines.put_nowait({"Status": f"warning: {text}", "Warning": text}),
+        )
         running = asyncio.ensure_future(work(restorer))
         if not dry_run:
             self._restorer, self._work = restorer, running

@@ -13,7 +13,7 @@ from aiohttp.test_utils import TestServer
 from msgspec.structs import replace
 
 from cluster.api.restore import ClusterRequest
-from cluster.errors import Conflict, ShoalError
+from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.objects import DataClaim, Task
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import NodeState, TaskState
@@ -96,7 +96,7 @@ async def backups(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         "open_own": AsyncMock(),
         "read_record": AsyncMock(return_value=None),
         "Restorer._has_data": AsyncMock(return_value=False),
-        "Copier._present_state": AsyncMock(side_effect=lambda: shoal.live.view),
+        "Source.present_state": AsyncMock(side_effect=lambda: shoal.live.view),
         "Source.state": AsyncMock(side_effect=lambda chosen: backups.states[chosen.id]),
     }
     for name, fake in fakes.items():
@@ -325,6 +325,33 @@ async def test_a_dry_run_shows_what_is_at_stake(shoal: Shell, backups: Backups) 
     assert "warning: variable PASSWORD of service shop_db changed" in plan.err
     assert "host1 still has volume shop_data with newer data" in plan.err
     assert not backups.written
+
+
+async def test_a_warning_does_not_wait_for_the_outcome(
+    shoal: Shell, backups: Backups, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await deployed(shoal, DB.replace("]", "], environment: {PASSWORD: first}"))
+    backups.take("b2", DATA)
+    await deployed(shoal, DB.replace("]", "], environment: {PASSWORD: second}"))
+    completed = await backups.restore("volume shop_data", 0)
+    monkeypatch.setattr(restorer.Run, "run", AsyncMock(side_effect=Unavailable("no leader")))
+    aborted = await backups.restore("volume shop_data")
+    assert [each.err.count("warning: variable PASSWORD") for each in (aborted, completed)] == [1, 1]
+
+
+async def test_a_failed_login_keeps_the_restore_open(
+    shoal: Shell, backups: Backups, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fail = AsyncMock(side_effect=Unavailable("no answer"))
+    monkeypatch.setattr("shoal.backup.restoring.logins.setting._in_tasks", fail)
+    mounts = "['data:/d', 'data:/var/lib/postgresql']"
+    database = f"db: {{image: v1:1, volumes: {mounts}, environment: {{POSTGRES_PASSWORD: %s}}}}"
+    await deployed(shoal, database % "first")
+    backups.take("b2", DATA)
+    await deployed(shoal, database % "second")
+    failed = await backups.restore("volume shop_data")
+    assert " restore resume --without shop_db`" in failed.err
+    await backups.restore("resume --without shop_db", 0)
 
 
 async def test_a_service_that_crashes_on_the_restored_data(shoal: Shell, backups: Backups) -> None:

@@ -8,18 +8,22 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.api.restore import IntoRequest
-from cluster.errors import Conflict, NotFound
-from cluster.objects.restore import NO_FILES, Restore, StepKind
+from cluster.errors import Conflict, NotFound, ShoalError
+from cluster.objects import Service, Task
+from cluster.objects.restore import NO_FILES, Restore, RestoreStep, StepKind
 from cluster.rbac import STACK
 from manager.api.storage.scheduled_backups import _awaits_restore
+from manager.backup.rehearsal import changed_settings
 from manager.data.host_names import names_of
 from shoal.backup.manifest import DumpPart, Manifest, VolumePart
 from shoal.backup.restic import Stored
 from shoal.backup.restoring.dump_plan import too_early
 from shoal.backup.restoring.into.checks import check, check_stacks
 from shoal.backup.restoring.into.mapping import DataMapping, renamed
-from shoal.backup.restoring.into.sides import Side
+from shoal.backup.restoring.logins.others import settings_to_compare
+from shoal.backup.restoring.logins.plan import login_lines, own_logins, with_logins
 from shoal.backup.restoring.run import write_restore
+from shoal.backup.restoring.sides import Side
 from tests.unit.advice.shop import DEPLOY, FILE, succeeds
 from tests.unit.api.proxy import Proxy
 from tests.unit.deployments.command_line import Shell
@@ -97,7 +101,48 @@ async def test_all_that_is_in_the_way_of_a_copy(shoal: Shell) -> None:
     assert "hush" not in text
     advised = ", ".join(re.findall("under services.db: `(.*?)`", text))
     await deploy(shoal, STAGING, services % ("other", advised, ":ro"))
-    assert check(mapped(shoal, "shop_data"), [], ASKED) == []
+    assert check(mapping := mapped(shoal, "shop_data"), [], ASKED) == []
+    assert mapping.plan().steps[-1].services == ("shop-staging_db", "shop-staging_web")
+
+
+async def test_own_data_gets_the_password_of_the_service_that_has_the_volume_now(shoal: Shell) -> None:
+    services = (
+        "%(db)s: {image: v1:1, volumes: ['data:/var/lib/mysql'], environment: {MYSQL_PASSWORD: %(word)s}},"
+        "%(db)s-other: {image: v1:1, volumes: ['other:/d'], environment: {PASSWORD: %(word)s}},"
+        "web: {image: v1:1, environment: {URL: 'mysql://shop:%(word)s@db'}}"
+    )
+    volumes = "data: {}, other: {}"
+    await deploy(shoal, "shop", services % {"db": "db", "word": "hush"}, volumes)
+    saved = shoal.live.view
+    await succeeds(shoal, "service rm shop_db shop_db-other")
+    await deploy(shoal, "shop", services % {"db": "sql", "word": "newer"}, volumes)
+    present = shoal.live.view
+    data = RestoreStep(kind=StepKind.VOLUME, name="shop_data", backup="b1", services=("shop_sql",))
+    other = replace(data, name="shop_other", services=("shop_sql-other",))
+    restore = Restore(subject="stack shop", backup="b1", run="r", steps=(data, other))
+
+    assert own_logins(restore, {"b1": saved}, saved, saved.all(Service)) == []
+    beside = replace(restore, steps=(replace(data, target="trial"),))
+    assert own_logins(beside, {"b1": saved}, present, present.all(Service)) == []
+    logins = own_logins(restore, {"b1": saved}, present, present.all(Service))
+    plan = with_logins(restore, logins, list(present.all(Service)))
+    assert list(login_lines(plan)) == [
+        "service shop_sql sets its present MYSQL_PASSWORD in the restored data"
+    ]
+    assert plan.held == restore.held
+    assert too_early(plan.steps[-1], plan.steps)
+    assert b"hush" not in msgspec.json.encode(plan)
+    warned = changed_settings(present, settings_to_compare(plan, saved, logins))
+    assert warned == {"shop_sql-other": ["variable PASSWORD"]}
+
+    proxy, run = Proxy(shoal.live.api), ("POST", "/shoal/services/shop_sql/run", {"ForRestore": True})
+    with pytest.raises(ShoalError, match="no restore has to set a login"):
+        await proxy.call(*run)
+    await write_restore(proxy, "", plan)
+    await shoal.live.run(15)
+    created = await proxy.call(*run)
+    spec = shoal.live.view.get(Task, created["ID"]).spec
+    assert (spec.networks, [mount.read_only for mount in spec.mounts]) == (None, [False])
 
 
 async def test_a_volume_that_the_source_has_too(shoal: Shell) -> None:

@@ -2,7 +2,6 @@
 
 import json
 import re
-import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 
@@ -16,12 +15,10 @@ from manager.deployments.judging.earlier_images import has_lower_version
 from manager.orchestrator.replicated import replicas
 from manager.store.tables import stack_of
 from shoal.backup.manifest import DumpPart, VolumePart
-from shoal.backup.restoring.into.logins import MYSQL, Login
 from shoal.backup.restoring.into.mapping import DataMapping
-from shoal.backup.restoring.into.sides import Side, Use, container_of, uses_of
+from shoal.backup.restoring.sides import Side, Use, container_of, secret_files, uses_of, variables_of
 
 _CONFIDENTIAL = re.compile("PASS|SECRET|KEY", re.IGNORECASE)
-_INIT_FILE = "--init-file"
 
 
 def check(mapping: DataMapping, present: Sequence[VolumeSource], asked: IntoRequest) -> list[str]:
@@ -161,44 +158,19 @@ def _host_names(mapping: DataMapping) -> Iterator[str]:
 
 def _logins(mapping: DataMapping) -> Iterator[str]:
     for name, login in mapping.logins.items():
-        if login.server is MYSQL:
-            yield from _mysql_login(mapping, login)
-        elif not replicas(login.service):
+        if login.can_be_set:
+            continue
+        if login.server.offline:
+            names = {key: value for key, value in login.old_names.items() if key in login.differing}
+            yield (
+                f"the copied data has another user or database than service {name}, and its clients "
+                f"must use those. {_edit(mapping, login.service, f'environment: {json.dumps(names)}')}"
+            )
+        else:
             environment = mapping.target.environment
             chosen = f"-e {environment} compose" if environment else f"compose -p {mapping.target.stack}"
             start = f"{chosen} start" if login.service.stopped else f"service scale {name}=1"
             yield f"service {name} must run to get its own password back: first run `shoal {start}`"
-
-
-def _mysql_login(mapping: DataMapping, login: Login) -> Iterator[str]:
-    """Without the source's password, only a file that the server reads at its start can set another."""
-    service, container = login.service, container_of(login.service)
-    if names := {name: value for name, value in login.old_names.items() if name in login.differing}:
-        yield (
-            f"the copied data has another user or database than service {service.spec.name}, and its clients "
-            f"must use those. {_edit(mapping, service, f'environment: {json.dumps(names)}')}"
-        )
-    passwords = [name for name in login.differing if name in MYSQL.passwords]
-    if not passwords or _INIT_FILE in " ".join([*(container.command or ()), *(container.args or ())]):
-        return
-    variables, statements = mapping.target.variables(service), []
-    user = login.old_names["MARIADB_USER"] or login.old_names["MYSQL_USER"]
-    for name in (each for each in passwords if each in variables):
-        for account in ("root@localhost", "root") if "ROOT" in name else (f"'{user}'",):
-            statements.append(
-                f"ALTER USER IF EXISTS {account} IDENTIFIED BY '${{{name}:-$(cat ${name}_FILE)}}';"
-            )
-    # The images also pass the option on while they make a new database, which has no users yet.
-    lines = " ".join(f'"{each}"' for each in statements)
-    script = (
-        f"(test ! -d {MYSQL.folder}/mysql || printf '%s\\n' {lines}) >/tmp/logins.sql; "
-        f"exec docker-entrypoint.sh {shlex.join([*(container.args or ()), f'{_INIT_FILE}=/tmp/logins.sql'])}"
-    )
-    command = json.dumps(["sh", "-c", script.replace("$", "$$")])
-    yield (
-        f"the copied data expects another {' and '.join(passwords)} than service {service.spec.name} has. "
-        f"Let it set its own at each start. {_edit(mapping, service, f'command: {command}')}"
-    )
 
 
 def _other_secrets(mapping: DataMapping) -> Iterator[str]:
@@ -206,8 +178,9 @@ def _other_secrets(mapping: DataMapping) -> Iterator[str]:
     source, target = mapping.source, mapping.target
     old_services = {each.target.service.spec.name: each.source.service for each in mapping.copies}
     settled = {
-        target.variables(login.service).get(name)
+        variables_of(login.service, target.view).get(name)
         for login in mapping.logins.values()
+        if login.can_be_set
         for name in login.server.passwords
     }
     for name, origin in old_services.items():
@@ -223,8 +196,10 @@ def _other_secrets(mapping: DataMapping) -> Iterator[str]:
 
 
 def _secrets(side: Side, service: Service) -> dict[str, str]:
-    variables = {name: value for name, value in side.variables(service).items() if _CONFIDENTIAL.search(name)}
-    files = side.secret_files(service)
+    variables = {
+        name: value for name, value in variables_of(service, side.view).items() if _CONFIDENTIAL.search(name)
+    }
+    files = secret_files(service, side.view)
     return variables | {path: value for path, value in files.items() if value not in variables.values()}
 
 

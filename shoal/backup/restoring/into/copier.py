@@ -1,24 +1,20 @@
 """A copier adds to a restore what it needs to fill one stack from the backup of another."""
 
 import asyncio
-import io
 from collections.abc import Callable, Iterator, Sequence
 
 from cluster.api.restore import IntoRequest
 from cluster.objects.formats import RESTORES_INTO
-from cluster.objects.restore import Restore, RestoreStep, StepKind
-from manager.backup.file import read_backup
-from manager.store import View
+from cluster.objects.restore import Restore
 from manager.store.format import check_allows
 from shoal.backup.manifest import DumpPart, Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring.into.checks import check, check_stacks
-from shoal.backup.restoring.into.logins import set_login
 from shoal.backup.restoring.into.mapping import DataMapping, renamed
-from shoal.backup.restoring.into.sides import Side
 from shoal.backup.restoring.plan import with_users
 from shoal.backup.restoring.proposal import Proposal
 from shoal.backup.restoring.run import PAUSE_SECONDS
+from shoal.backup.restoring.sides import Side
 from shoal.backup.restoring.source import Source
 from shoal.backup.settings import read_record
 from shoal.backup.volumes import list_volumes
@@ -63,21 +59,8 @@ class Copier:
             has_told = True
             await asyncio.sleep(PAUSE_SECONDS)
 
-    async def set_login(self, step: RestoreStep) -> None:
-        """Take a step of the kind LOGIN."""
-        if login := self._mapping.logins.get(step.name):
-            self._report(f"giving {step.name} its own {', '.join(login.differing)}")
-            await set_login(self._swarm.proxy, login)
-
-    async def _present_state(self) -> View:
-        """Read the present state as a backup does: secrets are compared, and no route shows them."""
-        passphrase = self._source.passphrase
-        pieces = self._swarm.proxy.download("/shoal/cluster/backup", {"Passphrase": passphrase})
-        sealed = io.BytesIO(b"".join([piece async for piece in pieces]))
-        return (await asyncio.to_thread(read_backup, sealed.read, passphrase)).view
-
     async def _map(self, backups: Sequence[Manifest], source: str, target: str) -> None:
-        present = await self._present_state()
+        present = await self._source.present_state()
         check_allows(present, RESTORES_INTO)
         saved = await self._source.state(backups[0])
         self._mapping = DataMapping(backups, Side(saved, source), Side(present, target))
@@ -96,7 +79,4 @@ class Copier:
         for step in restore.steps:
             for replica, host_name in step.host_names.items():
                 yield f"{replica} takes the host name {host_name}, under which the data is filed"
-            if step.kind is StepKind.LOGIN:
-                variables = ", ".join(self._mapping.logins[step.name].differing)
-                yield f"service {step.name} sets its own {variables} in the copy, before its clients start"
         yield f"{restore.subject} keeps its services, secrets and variables. Its deployers can read the copy"

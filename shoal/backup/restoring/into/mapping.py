@@ -10,7 +10,6 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.extensions.backup import LOAD, excludes
-from cluster.extensions.depends_on import depends_on
 from cluster.objects import Node
 from cluster.objects.restore import NO_FILES, Restore, RestoreStep, StepKind
 from cluster.rbac import STACK
@@ -19,13 +18,13 @@ from cluster.volumes.replicated import DRIVER
 from cluster.volumes.task_data import DataKind
 from manager.constraint.enforcer import unfit
 from manager.data.host_names import names_of
-from manager.orchestrator.replicated import replicas
 from shoal.backup.manifest import DumpPart, Manifest, VolumePart
 from shoal.backup.restic import Stored
 from shoal.backup.restoring.dump_plan import dumps_of
-from shoal.backup.restoring.into.logins import RABBITMQ, Login, login_of
-from shoal.backup.restoring.into.sides import Side, Use, container_of
+from shoal.backup.restoring.logins.plan import Login, by_service, login_of, not_needed_by, with_logins
+from shoal.backup.restoring.logins.servers import RABBITMQ
 from shoal.backup.restoring.plan import volumes_of
+from shoal.backup.restoring.sides import Side, Use, container_of, variables_of
 
 
 class Copy(NamedTuple):
@@ -45,7 +44,7 @@ class DataMapping:
         self._volumes, self._dumps = list(volumes_of(backups)), list(dumps_of(backups))
         self.pairs = [(origin, use) for use in target.uses if (origin := self._counterpart(use))]
         self.copies = [copy for origin, use in self.pairs if (copy := self._copy(origin, use))]
-        self.logins = self._logins()
+        self.logins = by_service(map(self._login, self.copies))
 
     @property
     def in_one_cluster(self) -> bool:
@@ -57,13 +56,15 @@ class DataMapping:
         """Return the restore. It has no step for definitions, as the target keeps its own."""
         volumes = self._volume_steps()
         local = (each.target for each in self.copies if each.target.data.is_local)
-        return Restore(
+        restore = Restore(
             subject=f"stack {self.target.stack}",
             source=self.source.stack,
             backup=self.backup.id,
-            steps=(*volumes, *self._database_steps()),
+            steps=(*volumes, *self._dump_steps()),
             homes={use.replica: self._host(use) for use in local},
         )
+        logins = [each for each in self.logins.values() if each.can_be_set]
+        return with_logins(restore, logins, self.target.services.values())
 
     def notes(self) -> list[str]:
         """Return a sentence for all data that only one of the stacks will have."""
@@ -118,10 +119,10 @@ class DataMapping:
         dumps = (Copy(origin, use, backup, part) for backup, part in self._dumps if part.service == spec.name)
         return next(dumps, None)
 
-    def _logins(self) -> dict[str, Login]:
-        """Return, by service, the databases whose copied data has other logins than the target uses."""
-        logins = (login_of(self.source, each.source, self.target, each.target) for each in self.copies)
-        return {login.service.spec.name: login for login in logins if login}
+    def _login(self, copy: Copy) -> Login | None:
+        old = variables_of(copy.source.service, self.source.view)
+        new = variables_of(copy.target.service, self.target.view)
+        return login_of(copy.target, old, new, from_dump=isinstance(copy.part, DumpPart))
 
     def _host(self, use: Use) -> str:
         """Return the node of a volume. One that no task has used yet goes where its service can run."""
@@ -154,25 +155,15 @@ class DataMapping:
                 steps[key] = replace(step, host_names=step.host_names | {use.replica: host_name})
         return list(steps.values())
 
-    def _database_steps(self) -> Iterator[RestoreStep]:
-        """Yield the steps that need a running database. Its clients wait for them."""
+    def _dump_steps(self) -> Iterator[RestoreStep]:
+        """Yield the steps that load dumps. The databases' clients wait for them."""
         dumps = {e.target.service.spec.name: e for e in self.copies if isinstance(e.part, DumpPart)}
-        logins = [name for name, each in self.logins.items() if each.server.script and replicas(each.service)]
-        clients = self._not_needed_by([*dumps, *logins])
+        others = not_needed_by([*dumps, *self.logins], self.target.services.values())
+        clients = tuple(each.spec.name for each in others)
         for name, copy in dumps.items():
             step = RestoreStep(kind=StepKind.DUMP, name=name, backup=copy.backup, source=copy.part.key)
             yield replace(step, kind=StepKind.EMPTY, services=(name,))
             yield replace(step, services=clients)
-        for name in logins:
-            yield RestoreStep(kind=StepKind.LOGIN, name=name, backup=self.backup.id, services=clients)
-
-    def _not_needed_by(self, names: Sequence[str]) -> tuple[str, ...]:
-        """Return the target's services other than these and all that they depend on."""
-        others, needed = dict(self.target.services), [self.target.short(name) for name in names]
-        while needed:
-            if service := others.pop(needed.pop(), None):
-                needed += (each.name for each in depends_on(service.spec.labels))
-        return tuple(sorted(each.spec.name for each in others.values()))
 
 
 def renamed(backup: Manifest, steps: Sequence[RestoreStep], target: Side) -> Manifest:

@@ -73,26 +73,29 @@ class Side:
         """Return the name that a service or volume has in the Compose file."""
         return name.removeprefix(f"{self.stack}_")
 
-    def secret_files(self, service: Service) -> dict[str, str]:
-        """Return the contents of a service's secrets, by their paths in its containers."""
-        return {
-            posixpath.join("/run/secrets", each.file.name): self._content(each)
-            for each in container_of(service).secrets or ()
-            if each.file is not None
-        }
 
-    def variables(self, service: Service) -> dict[str, str]:
-        """Return a service's variables. As in the official images, a secret at NAME_FILE stands for NAME."""
-        container, files = container_of(service), self.secret_files(service)
-        variables = {}
-        for name, _, value in (each.partition("=") for each in container.env or ()):
-            variables[name.removesuffix("_FILE")] = files.get(value, value)
-        of_secrets = secret_variables(service.spec.labels, container)
-        return variables | {name: self._content(each) for name, each in of_secrets.items()}
+def secret_files(service: Service, *views: View) -> dict[str, str]:
+    """Return the contents of a service's secrets by their paths, each from the first view that has it."""
+    return {
+        posixpath.join("/run/secrets", each.file.name): _content(each, views)
+        for each in container_of(service).secrets or ()
+        if each.file is not None
+    }
 
-    def _content(self, reference: SecretReference) -> str:
-        secret = self.view.get(Secret, reference.secret_id)
-        return base64.b64decode(secret.spec.data).decode(errors="replace").rstrip("\n") if secret else ""
+
+def variables_of(service: Service, *views: View) -> dict[str, str]:
+    """Return a service's variables. As in the official images, a secret at NAME_FILE stands for NAME."""
+    container, files = container_of(service), secret_files(service, *views)
+    variables = {}
+    for name, _, value in (each.partition("=") for each in container.env or ()):
+        variables[name.removesuffix("_FILE")] = files.get(value, value)
+    of_secrets = secret_variables(service.spec.labels, container)
+    return variables | {name: _content(each, views) for name, each in of_secrets.items()}
+
+
+def _content(reference: SecretReference, views: tuple[View, ...]) -> str:
+    secret = next(filter(None, (view.get(Secret, reference.secret_id) for view in views)), None)
+    return base64.b64decode(secret.spec.data).decode(errors="replace").rstrip("\n") if secret else ""
 
 
 def container_of(service: Service) -> ContainerSpec:

@@ -1,26 +1,15 @@
-"""A database keeps its users in its files, so a copy expects the source's password until it is told another.
+"""A database keeps its users in its files, so restored data expects the backup's password at first.
 
-The scripts run in the target's tasks, and read the target's password there. They get the names of the
-source's user and database, but never its password: whoever deploys the target controls those tasks.
+The scripts run with the service's own variables and secrets, and read the present password there. They get
+the names of the backup's user and database, but never its password: that may be another stack's.
 """
 
-import asyncio
-import json
-import time
-from collections.abc import Mapping
-from contextlib import aclosing
+from collections.abc import Sequence
 from typing import NamedTuple
-from urllib.parse import urlencode
 
-from cluster.errors import ShoalError, Unavailable
-from cluster.objects import Service
 from manager.orchestrator.jobs.job import is_job
-from shoal.backup.dumps import read_dump
-from shoal.backup.node import Manager
-from shoal.backup.restoring.dump_loader import START_SECONDS
-from shoal.backup.restoring.into.sides import Side, Use, container_of
+from shoal.backup.restoring.sides import Use, container_of
 
-_RETRY_SECONDS = 2.0
 _POSTGRES_SCRIPT = r"""
 user=${POSTGRES_USER:-$(cat "${POSTGRES_USER_FILE:-/dev/null}")}
 database=${POSTGRES_DB:-$(cat "${POSTGRES_DB_FILE:-/dev/null}")}
@@ -66,19 +55,73 @@ rabbitmqctl set_user_tags "$user" administrator
 rabbitmqctl add_vhost "$vhost"
 rabbitmqctl set_permissions -p "$vhost" "$user" '.*' '.*' '.*'
 """
+_MYSQL_SCRIPT = r"""
+set -e
+differing=$1; shift
+setting() {
+    for name in "MARIADB_$1" "MYSQL_$1"; do
+        eval "value=\$$name file=\$${name}_FILE"
+        [ -z "$value" ] || { printf %s "$value"; return; }
+        [ -z "$file" ] || { cat "$file"; return; }
+    done
+}
+quoted() {
+    printf "'%s'\n" "$(printf '%s\n' "$1" | sed -e "s/[\\\\']/\\\\&/g" -e '$!s/$/\\n/' | tr -d '\n')"
+}
+alter() {
+    printf 'ALTER USER IF EXISTS %s@%s IDENTIFIED BY %s;\n' "$(quoted "$1")" "$(quoted "$2")" "$(quoted "$3")"
+}
+accepts() {
+    until answer=$(MYSQL_PWD=$2 "$client" --no-defaults -h localhost --protocol=socket -S "$work/socket" \
+            --user="$1" -e 'DO 1' 2>&1); do
+        case $answer in *"ERROR 1"*) echo "$answer" >&2; return 1 ;; esac
+        kill -0 $pid 2>/dev/null || { grep -F '[ERROR]' "$work/log" | grep -v IDENTIFIED >&2; return 1; }
+        sleep 0.5
+    done
+}
+user= root=
+case $differing in *MARIADB_PASSWORD* | *MYSQL_PASSWORD*) user=$(setting USER) ;; esac
+case $differing in *ROOT_PASSWORD*) root=root root_host=$(setting ROOT_HOST) ;; esac
+[ -n "$user$root" ] || exit 0
+server=$(command -v mariadbd || command -v mysqld) client=$(command -v mariadb || command -v mysql)
+work=$(mktemp -d /dev/shm/login.XXXXXX)
+trap 'rm -rf "$work"' EXIT
+{
+    echo "SET NAMES utf8mb4;"
+    echo "SET sql_mode = '', sql_log_bin = 0;"
+    [ -z "$user" ] || alter "$user" % "$(setting PASSWORD)"
+    [ -z "$root" ] || alter root localhost "$(setting ROOT_PASSWORD)"
+    [ -z "$root" ] || alter root "${root_host:-%}" "$(setting ROOT_PASSWORD)"
+} >"$work/init.sql"
+: >"$work/log"
+if [ "$(id -u)" = 0 ]; then chown -R mysql "$work"; set -- "$@" --user=mysql; fi
+"$server" "$@" --init-file="$work/init.sql" --socket="$work/socket" --pid-file="$work/pid" \
+    --skip-networking --skip-log-error --general-log=0 --slow-query-log=0 --event-scheduler=OFF \
+    --loose-skip-slave-start --loose-skip-replica-start --loose-wsrep-on=OFF --loose-mysqlx=OFF \
+    >>"$work/log" 2>&1 &
+pid=$! code=0
+[ -z "$user" ] || accepts "$user" "$(setting PASSWORD)" || code=1
+[ -z "$root" ] || accepts root "$(setting ROOT_PASSWORD)" || code=1
+kill $pid 2>/dev/null
+wait $pid
+exit $code
+"""
+"""Its arguments are the differing variables, as one word, and the options of the service's server."""
 
 
 class Server(NamedTuple):
     """A server's official `images` keep its data in `folder`, and make its users from these variables.
 
-    The `script` sets them again. Its arguments are the source's values of the `names`.
+    The `script` sets them again. Its arguments are the backup's values of the `names`.
     """
 
     images: tuple[str, ...]
     folder: str
     names: tuple[str, ...]
     passwords: tuple[str, ...]
-    script: str = ""
+    script: str
+    offline: bool = False
+    """It lets nobody in without the earlier password, so the script starts its own on the stopped volume."""
 
     def runs_on(self, use: Use) -> bool:
         """Return whether a replica is this server. Clients have the same variables, but not its folder."""
@@ -110,59 +153,20 @@ MYSQL = Server(
     "/var/lib/mysql",
     ("MYSQL_USER", "MYSQL_DATABASE", "MARIADB_USER", "MARIADB_DATABASE"),
     ("MYSQL_PASSWORD", "MYSQL_ROOT_PASSWORD", "MARIADB_PASSWORD", "MARIADB_ROOT_PASSWORD"),
+    _MYSQL_SCRIPT,
+    offline=True,
 )
-"""It has no script, as a running server lets nobody in without the present password."""
+SERVERS = (POSTGRES, RABBITMQ, MYSQL)
 
 
-class Login(NamedTuple):
-    """The target's `service` has other values for the variables `differing` than the source's had."""
-
-    server: Server
-    service: Service
-    differing: tuple[str, ...]
-    old_names: Mapping[str, str]
+def server_of(use: Use) -> Server | None:
+    """Return the known server that writes this data, if there is one."""
+    return next((each for each in SERVERS if each.runs_on(use)), None)
 
 
-def login_of(source: Side, origin: Use, target: Side, use: Use) -> Login | None:
-    """Return how a known server's login differs between the stacks, if it does."""
-    old, new = source.variables(origin.service), target.variables(use.service)
-    for server in (POSTGRES, RABBITMQ, MYSQL):
-        differing = tuple(name for name in server.names + server.passwords if old.get(name) != new.get(name))
-        if differing and server.runs_on(use):
-            old_names = {name: old.get(name, "") for name in server.names}
-            return Login(server, use.service, differing, old_names)
-    return None
-
-
-async def set_login(proxy: Manager, login: Login) -> None:
-    """Run the script in each replica as soon as its server answers. Raises ShoalError.
-
-    It does not wait for health, since a health check may need the new password.
-    """
-    command = ("sh", "-c", login.server.script, "sh", *login.old_names.values())
-    filters = {"service": [login.service.id], "desired-state": ["running"]}
-    path, deadline = "/tasks?" + urlencode({"filters": json.dumps(filters)}), time.monotonic() + START_SECONDS
-    while True:
-        try:
-            if not (tasks := await proxy.call("GET", path)):
-                raise Unavailable(f"service {login.service.spec.name} has no task")
-            for task in tasks:
-                await _run(proxy, task["ID"], command)
-        except ShoalError:
-            if time.monotonic() > deadline:
-                raise
-            await asyncio.sleep(_RETRY_SECONDS)
-        else:
-            return
-
-
-async def _run(proxy: Manager, task_id: str, command: tuple[str, ...]) -> None:
-    try:
-        async with (
-            asyncio.timeout(START_SECONDS),
-            aclosing(read_dump(proxy, task_id, command, own=True)) as out,
-        ):
-            async for _ in out:
-                pass
-    except TimeoutError:
-        raise Unavailable(f"its command did not end within {START_SECONDS:.0f} s") from None
+def mysql_options(command: Sequence[str]) -> Sequence[str]:
+    """Return the options that a service's command gives its server, which may not open the data without."""
+    for index, word in enumerate(command):
+        if word.rpartition("/")[2] in ("mysqld", "mariadbd"):
+            return command[index + 1 :]
+    return command if command and command[0].startswith("-") else ()

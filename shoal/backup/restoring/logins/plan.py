@@ -1,0 +1,140 @@
+"""These functions find the databases whose restored data has another login, and plan their steps. Pure."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cluster.extensions.depends_on import depends_on
+from cluster.objects import Service
+from cluster.objects.restore import LoginChange, Restore, RestoreStep, StepKind
+from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.replicated import replicas
+from manager.store import View
+from manager.store.tables import stack_of
+from shoal.backup.restoring.logins.servers import Server, server_of
+from shoal.backup.restoring.sides import Use, uses_of, variables_of
+
+
+class Login(NamedTuple):
+    """The data of these `slots` was made with the variables `old`. The `service` has `differing` ones."""
+
+    server: Server
+    service: Service
+    differing: tuple[str, ...]
+    old: Mapping[str, str]
+    slots: tuple[int, ...]
+
+    @property
+    def old_names(self) -> dict[str, str]:
+        """Return the names of the user and the database in the data."""
+        return {name: self.old.get(name, "") for name in self.server.names}
+
+    @property
+    def renames(self) -> bool:
+        """Return whether more than passwords differ."""
+        return any(name in self.server.names for name in self.differing)
+
+    @property
+    def can_be_set(self) -> bool:
+        """Return whether the server's script can do its work."""
+        if self.server.offline:
+            return not self.renames
+        is_scaled_to_zero = self.service.spec.mode.replicated is not None and not replicas(self.service)
+        return not (self.service.stopped or is_scaled_to_zero)
+
+
+def login_of(use: Use, old: Mapping[str, str], new: Mapping[str, str], *, from_dump: bool) -> Login | None:
+    """Return how a known server's `new` variables differ from those that its data was made with."""
+    server = server_of(use)
+    if server is None or (server.offline and from_dump):  # a server can't stay stopped and load a dump
+        return None
+    # Images read a password only for an empty volume, so its removal does not ask for an empty one.
+    compared = (*server.names, *(name for name in server.passwords if new.get(name)))
+    differing = tuple(name for name in compared if old.get(name) != new.get(name))
+    return Login(server, use.service, differing, old, (use.place.replica,)) if differing else None
+
+
+def by_service(logins: Iterable[Login | None]) -> dict[str, Login]:
+    """Merge the logins of each service's replicas."""
+    merged: dict[str, Login] = {}
+    for login in filter(None, logins):
+        first = merged.get(login.service.spec.name, login)
+        merged[login.service.spec.name] = first._replace(slots=tuple(sorted({*first.slots, *login.slots})))
+    return merged
+
+
+def restored_uses(
+    steps: Sequence[RestoreStep], view: View, services: Iterable[Service]
+) -> Iterator[tuple[RestoreStep, Use]]:
+    """Yield the written data that each step fills. A volume goes by its name, whatever its service's is."""
+    volumes = {step.name: step for step in steps if step.kind is StepKind.VOLUME and not step.target}
+    dumps = {step.name: step for step in steps if step.kind is StepKind.EMPTY}
+    for service in services:
+        for use in uses_of(view, service, service.spec.name):
+            if use.data.written and (step := volumes.get(use.name) or dumps.get(service.spec.name)):
+                yield step, use
+
+
+def own_logins(
+    restore: Restore, saved: Mapping[str, View], present: View, services: Iterable[Service]
+) -> list[Login]:
+    """Return the passwords to set where services get their own data back.
+
+    `saved` has the backups' states by id. `services` are as they will be after the restore.
+    """
+    made_with = {
+        use.name: variables_of(use.service, state)
+        for backup, state in saved.items()
+        for step, use in restored_uses(restore.steps, state, state.all(Service))
+        if step.backup == backup and server_of(use)
+    }
+    logins = []
+    for step, use in restored_uses(restore.steps, present, services):
+        if use.name in made_with:
+            new = variables_of(use.service, present, *saved.values())  # a restore creates missing secrets
+            logins.append(login_of(use, made_with[use.name], new, from_dump=step.kind is StepKind.EMPTY))
+    # Other clients may still need the earlier user or database, so only a copy has those renamed.
+    return [each for each in by_service(logins).values() if each.can_be_set and not each.renames]
+
+
+def with_logins(restore: Restore, logins: Collection[Login], services: Collection[Service]) -> Restore:
+    """Return a restore with a step for each login. Clients that it stops anyway, and jobs, wait for those."""
+    loaders = [step.name for step in restore.steps if step.kind is StepKind.EMPTY]
+    others = not_needed_by([*loaders, *(each.service.spec.name for each in logins)], services)
+    held, steps = restore.held, list(restore.steps)
+    for login in logins:
+        name, stack = login.service.spec.name, stack_of(login.service)
+        clients = (each for each in others if stack and stack_of(each) == stack)
+        waiting = [each.spec.name for each in clients if each.spec.name in held or is_job(each)]
+        change = LoginChange(
+            folder=login.server.folder,
+            variables=login.differing,
+            old_names=tuple(login.old_names.values()),
+            slots=login.slots,
+        )
+        step = RestoreStep(kind=StepKind.LOGIN, name=name, backup=restore.backup, login=change)
+        if login.server.offline:  # it comes before the steps that need services to run
+            position = sum(not each.needs_services for each in steps)
+            steps.insert(position, replace(step, services=(name, *waiting)))
+        else:
+            steps.append(replace(step, services=tuple(waiting)))
+    return replace(restore, steps=tuple(steps))
+
+
+def not_needed_by(names: Iterable[str], services: Iterable[Service]) -> list[Service]:
+    """Return the services other than those of these names and all that they depend on."""
+    others, needed = {each.spec.name: each for each in services}, list(names)
+    while needed:
+        if service := others.pop(needed.pop(), None):
+            for each in depends_on(service.spec.labels):
+                needed += (f"{stack_of(service)}_{each.name}", each.name)
+    return [others[name] for name in sorted(others)]
+
+
+def login_lines(restore: Restore) -> Iterator[str]:
+    """Yield the plan's line for each login that is still to be set."""
+    for step in restore.steps:
+        if step.login and not step.done:
+            variables = ", ".join(step.login.variables)
+            yield f"service {step.name} sets its present {variables} in the restored data"

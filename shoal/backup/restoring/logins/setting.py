@@ -1,0 +1,87 @@
+"""A step of the kind LOGIN runs its server's script, in the service's tasks or in one-offs."""
+
+import asyncio
+import json
+import time
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from urllib.parse import urlencode
+
+from cluster.engine_json import Json
+from cluster.errors import ShoalError, Unavailable
+from cluster.objects.restore import LoginChange
+from cluster.protocol.one_offs import RUN_TIMEOUT
+from cluster.protocol.tunnels import TunnelRequest
+from cluster.seams import SECOND
+from cluster.values.task_output import quote_of
+from shoal.backup.dumps import CommandFailed, read_dump, tunnel_output
+from shoal.backup.node import Manager
+from shoal.backup.restoring.dump_loader import START_SECONDS
+from shoal.backup.restoring.logins.servers import SERVERS, mysql_options
+from shoal.backup.restoring.run import PAUSE_SECONDS
+
+_RETRY_SECONDS = 2.0
+_PLACEMENT_SECONDS = RUN_TIMEOUT / SECOND / 2
+
+
+async def set_login(proxy: Manager, name: str, change: LoginChange) -> None:
+    """Make the data of the service `name` accept its present login. Raises ShoalError."""
+    server = next(each for each in SERVERS if each.folder == change.folder)
+    shell = ("sh", "-c", server.script, "sh")
+    try:
+        service = await proxy.call("GET", f"/services/{name}")
+        if server.offline:
+            container = service["Spec"]["TaskTemplate"]["ContainerSpec"]
+            options = mysql_options([*(container.get("Command") or ()), *(container.get("Args") or ())])
+            for slot in change.slots:
+                await _in_one_off(proxy, service, slot, (*shell, " ".join(change.variables), *options))
+        else:
+            await _in_tasks(proxy, service, (*shell, *change.old_names))
+    except ShoalError as error:
+        advice = f"To go on with the backup's login, run `shoal restore resume --without {name}`"
+        raise CommandFailed(f"it was not set: {error}. {advice}", quote_of(error)) from error
+
+
+async def _in_tasks(proxy: Manager, service: Json, command: tuple[str, ...]) -> None:
+    """Try until each replica's server answers. A health check can't tell, as it may need the new password."""
+    filters = {"service": [service["ID"]], "desired-state": ["running"]}
+    path, deadline = "/tasks?" + urlencode({"filters": json.dumps(filters)}), time.monotonic() + START_SECONDS
+    while True:
+        try:
+            if not (tasks := await proxy.call("GET", path)):
+                raise Unavailable("the service has no task")
+            for task in tasks:
+                await _await_end(read_dump(proxy, task["ID"], command, own=True))
+        except ShoalError:
+            if time.monotonic() > deadline:
+                raise
+            await asyncio.sleep(_RETRY_SECONDS)
+        else:
+            return
+
+
+async def _in_one_off(proxy: Manager, service: Json, slot: int, command: tuple[str, ...]) -> None:
+    request = {"Entrypoint": command, "Slot": slot, "ForRestore": True}
+    task_id = (await proxy.call("POST", f"/shoal/services/{service['ID']}/run", request))["ID"]
+    deadline = time.monotonic() + _PLACEMENT_SECONDS
+    try:
+        while (status := (await proxy.call("GET", f"/tasks/{task_id}"))["Status"])["State"] in (
+            "new",
+            "pending",
+        ):
+            if time.monotonic() > deadline:
+                raise Unavailable(f"its command was not run: {status.get('Err') or status['Message']}")
+            await asyncio.sleep(PAUSE_SECONDS)
+        await _await_end(tunnel_output(proxy, TunnelRequest("attach", task_id)))
+    finally:
+        with suppress(ShoalError):  # the cluster removes it by itself
+            await proxy.call("DELETE", f"/shoal/runs/{task_id}")
+
+
+async def _await_end(output: AsyncGenerator[bytes, None]) -> None:
+    try:
+        async with asyncio.timeout(START_SECONDS), aclosing(output):
+            async for _ in output:
+                pass
+    except TimeoutError:
+        raise Unavailable(f"its command did not end within {START_SECONDS:.0f} s") from None
