@@ -38,7 +38,7 @@ class Owner:
             running=lambda name: [],
             standalone=lambda name: [],
             groups=lambda ids: [Path("container")],
-            store=SimpleNamespace(users=lambda name: {"container"}, refilling=set()),
+            store=SimpleNamespace(users=lambda name: {"container"}, refilling=set(), unsettled=set()),
             contents=lambda name: SimpleNamespace(
                 error=str, storage="", state=State(), capacity=0, last_size=-1, limit=lambda capacity: None
             ),
