@@ -7,6 +7,7 @@ from typing import ClassVar
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.data_claim import DataMark
 from cluster.objects.ingress import NodeIngress
+from cluster.objects.replicated_volume import ReplicatedData
 from cluster.released.structs import Adaptable
 from cluster.spec import NodeSpec, Platform, Resources
 from cluster.states import NodeState, Role
@@ -153,6 +154,8 @@ class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     """The marks on the node's data, by volume name or bound path; None: its version of Shoal keeps none."""
     fileless_volumes: dict[str, FilelessVolume] = {}
     """These volumes of images have nothing but empty folders and mount points."""
+    replicated_data: dict[str, ReplicatedData] = {}
+    """The node has data of these async volumes. Recovered managers find forgotten volumes by it."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """Return the node's CSI driver of that name, or None."""

@@ -41,6 +41,13 @@ class LeftBehind(Record, frozen=True):
     """The folder's data may be newer than `at`, as with `VolumeCopy.newer`."""
 
 
+class ReplicatedData(Record, frozen=True):
+    """A node's folder of an async volume has this generation's data, as its owner had it or as a copy."""
+
+    generation: int
+    is_copy: bool = False
+
+
 class Failover(Record, frozen=True):
     """A copy took the place of the data. What was written between `copy_at` and `at` is missing; `lost_at` is
     when the owner was marked down. Times are in ns; nodes are named by hostname.
@@ -227,6 +234,8 @@ class ReplicatedVolume(StoreObject, frozen=True, metaclass=Adaptable):
     """A conversion filled the volume from the set-aside data with this id, and nothing has replaced that."""
     capacity: int = 0
     """An async volume's files may take this many bytes: its option `size`, which only grows. 0: no limit."""
+    rediscovered: bool = False
+    """Recovered managers have the owner from the nodes' reports, and don't know which nodes had copies."""
 
     def owned_by(self, node_id: str) -> "ReplicatedVolume":
         """Return the record with another owner, in the next generation."""
@@ -242,6 +251,7 @@ class ReplicatedVolume(StoreObject, frozen=True, metaclass=Adaptable):
             waited=0,
             storage="",
             errors={},
+            rediscovered=False,
         )
 
     def outranking(self, now: int) -> "ReplicatedVolume":

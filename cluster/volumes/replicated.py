@@ -321,6 +321,8 @@ class CopyAssignments(msgspec.Struct, frozen=True):
     moves: tuple[MoveOrder, ...] = ()
     removed_stacks: tuple[str, ...] = ()
     """The node is to report its leftovers of these stacks."""
+    ask_again: bool = False
+    """The managers can't record one of the node's folders until other nodes have reported."""
 
 
 class Verdict(msgspec.Struct, frozen=True):

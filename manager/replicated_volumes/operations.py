@@ -160,7 +160,8 @@ def _has_the_data(view: View, volume: ReplicatedVolume, folder: Folder, node_id:
     """Tell whether a node that is not the owner has the present data all the same.
 
     It is the owner's machine under a new id, as after a leave or a restore of the managers. Or it was to keep
-    a copy, and the data has moved to it since the backup from which the managers were restored.
+    a copy, and the data has moved to it since the backup from which the managers were restored. If the
+    backup does not have the volume, that may be any node.
     """
     if volume.node_id == node_id or folder.owned < volume.generation:
         return False
@@ -170,7 +171,7 @@ def _has_the_data(view: View, volume: ReplicatedVolume, folder: Folder, node_id:
     task = using(view, volume)
     idle = task is None or task.status.state < TaskState.STARTING
     trusted = any(each == node_id or _same(view, each, node_id) for each in holders(volume))
-    return folder.owned > volume.generation and idle and trusted
+    return folder.owned > volume.generation and idle and (trusted or volume.rediscovered)
 
 
 def _was_there(volume: ReplicatedVolume, node: Node) -> bool:

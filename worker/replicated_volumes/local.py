@@ -10,6 +10,7 @@ from typing import ParamSpec, TypeVar
 
 from cluster.cancellation import whole
 from cluster.errors import Conflict, NotFound, ShoalError, Unavailable
+from cluster.objects.replicated_volume import ReplicatedData
 from cluster.volumes import calls
 from cluster.volumes.replicated import DRIVER, FOLDER, REPLICATION, SYNC, Named, OlderManagers
 from worker.replicated_volumes import disk
@@ -85,6 +86,15 @@ class LocalVolumes:
     def all(self) -> list[Volume]:
         """Return the replicated volumes that have a folder here."""
         return [volume for volume in self.store.all() if volume.driver == DRIVER]
+
+    def described(self) -> dict[str, ReplicatedData]:
+        """Return which data of async volumes this node has, by name."""
+        described = {}
+        for volume in self.all():
+            with suppress(ShoalError, OSError):  # it is being removed
+                if not self.is_sync(volume.name) and (state := self.contents(volume.name).state).generation:
+                    described[volume.name] = ReplicatedData(state.generation, is_copy=state.role == "copy")
+        return described
 
     def driver(self, name: str) -> str:
         """Return the driver of this node's volume of that name; "" if it has none."""

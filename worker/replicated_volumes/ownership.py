@@ -105,7 +105,7 @@ class Ownership:
             raise _gone(name)
         if self._local.is_sync(name):
             await self._local.mirrors.mounted(name)
-        elif self._local.contents(name).state.role != "present":
+        elif (state := self._local.contents(name).state).role != "present" or state.handed_over:
             await self.confirm(name)
         return await self._local.open(name)
 

@@ -102,6 +102,7 @@ class ReplicatedVolumes:
         self._assigned = AssignedCopies(local, managers, self._taking, clock)
         self.moves = LocalMoves(local, managers, clock)
         self.removed_stacks = RemovedStacks(local, managers, clock)
+        self.described = local.described
         self.promise = self._assigned.promise
         self._changed, self._owns = asyncio.Event(), asyncio.Event()
         self._polling = asyncio.Lock()
@@ -262,9 +263,8 @@ class ReplicatedVolumes:
     async def _follow_assignments(self) -> None:
         while True:
             self._changed.clear()
-            pause = ASK_EVERY
             try:
-                await self._fetch()
+                pause = RETRY if await self._fetch() else ASK_EVERY
             except ShoalError as error:
                 log.debug(
                     "can't fetch the volume assignments from the managers", extra={"reason": str(error)}
@@ -274,7 +274,8 @@ class ReplicatedVolumes:
                 async with asyncio.timeout(pause / SECOND):
                     await self._changed.wait()
 
-    async def _fetch(self) -> None:
+    async def _fetch(self) -> bool:
+        """Report the folders and follow the answer; return whether the managers want another report soon."""
         answer = await self._assigned.fetch()
         self.gate.learn(answer.names)
         self.moves.follow(answer.moves)
@@ -283,6 +284,7 @@ class ReplicatedVolumes:
             self._local.mirrors.include(answer.sync)
         self._owned = answer.owned
         self._owns.set()
+        return answer.ask_again
 
     async def _mind_owned(self) -> None:
         """Take up the volumes that became this node's without a task, and look after their disks."""

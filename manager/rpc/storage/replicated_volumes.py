@@ -38,7 +38,7 @@ from manager.api.app import Handler, not_done, on_the_leader
 from manager.data_moves import nodes as moves
 from manager.dispatcher.channel import Sessions
 from manager.removals import nodes as removals
-from manager.replicated_volumes import decide, failover, leases, operations
+from manager.replicated_volumes import decide, failover, leases, operations, rediscovery
 from manager.replicated_volumes.nodes import knows_leases, reached
 from manager.replicated_volumes.transfers import Transfers
 from manager.rpc.storage import (
@@ -80,6 +80,8 @@ async def find(access: Access, node_id: str, asked: Use) -> Answer:
     if _is_sync(view, asked):
         return await sync_volumes.use(access, node_id, asked, starts=False)
     volume = view.get(ReplicatedVolume, asked.volume)
+    if volume is None and (wait := rediscovery.obstacle(view, asked.volume)):
+        return wait
     if volume is None or not operations.exists(volume):
         return Answer(wait=decide.hides_data(view, asked.volume, view.get(Task, asked.task_id)))
     return decide.find(view, volume, node_id)
@@ -98,6 +100,8 @@ async def take(access: Access, node_id: str, asked: Use) -> Answer:
         before = tx.get(ReplicatedVolume, asked.volume)
         if before is None:
             records.check_managers(tx)
+            if wait := rediscovery.obstacle(tx, asked.volume):
+                return wait
         known = decide.wanted(before, asked.volume, wants, access.clock.now())
         after, answer = decide.take(tx, known, task, access.clock.now(), asked.copied)
         records.put(tx, before, after)
@@ -140,6 +144,7 @@ async def assignments(access: Access, node_id: str, asked: Ask) -> CopyAssignmen
     volumes = list(view.all(ReplicatedVolume))
     there = (each for each in volumes if node_id in (*each.receivers, *each.folders))
     copies = (decide.assignment(view, volume, node_id) for volume in there)
+    unknown = (each.volume for each in asked.folders if view.get(ReplicatedVolume, each.volume) is None)
     return CopyAssignments(
         duties=tuple(each for each in copies if each is not None),
         owned={each.id: each.generation for each in volumes if _owns(node_id, each)},
@@ -147,6 +152,7 @@ async def assignments(access: Access, node_id: str, asked: Ask) -> CopyAssignmen
         names=tuple(each.id for each in volumes if operations.exists(each)),
         moves=moves.orders(view, node_id),
         removed_stacks=removals.orders(view, node_id),
+        ask_again=any(rediscovery.obstacle(view, name) for name in unknown),
     )
 
 
@@ -175,14 +181,17 @@ def _with_report(view: View, folder: Folder, node_id: str, now: int) -> Replicat
         return None
     known = before = view.get(ReplicatedVolume, folder.volume)
     if known is None:
-        if not folder.present or not allows(view, REPLICATED_VOLUMES) or records.older_managers(view):
+        has_data = folder.present or rediscovery.newest_holder(view, folder.volume) is not None
+        if not has_data or rediscovery.obstacle(view, folder.volume, node_id):
+            return None
+        if not allows(view, REPLICATED_VOLUMES) or records.older_managers(view):
             return None
         try:
             if options(folder.options).size:  # a report at …/sync brings a sync volume back
                 return None
             if options(folder.options).capacity and not allows(view, VOLUME_SIZES):
                 return None
-            known = operations.created(None, folder, node_id, now)
+            known = rediscovery.founded(view, folder, node_id, now)
         except InvalidArgument:  # options of a later version
             return None
     after = operations.reported(view, known, folder, node_id)
@@ -293,7 +302,14 @@ async def copied(access: Access, node_id: str, asked: Copied) -> Recorded:
 @serves(calls.GONE)
 async def gone(access: Access, node_id: str, asked: Named) -> Recorded:
     """Record that a node's folder of a volume is gone."""
-    await records.change(access, asked.volume, lambda _, known: decide.gone(known, node_id))
+
+    def change(tx: Transaction, known: ReplicatedVolume) -> ReplicatedVolume:
+        node = tx.get(Node, node_id)
+        if node is not None and known.id in node.description.replicated_data:
+            tx.update(rediscovery.without_data(node, known.id))
+        return decide.gone(known, node_id)
+
+    await records.change(access, asked.volume, change)
     return Recorded()
 
 

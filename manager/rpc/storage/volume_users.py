@@ -28,7 +28,7 @@ from manager.backup.holds import restored_mark
 from manager.data.marks import mark_on
 from manager.local_volumes import by_hand
 from manager.local_volumes.catalog import Uses
-from manager.replicated_volumes import operations
+from manager.replicated_volumes import operations, rediscovery
 from manager.replicated_volumes.drbd.refill import refilled
 from manager.replicated_volumes.status import status
 from manager.replicated_volumes.survey import survey
@@ -66,7 +66,13 @@ async def mount(access: Access, node_id: str, asked: Mounting) -> Mounted:
         if before is not None and operations.exists(before):
             return operations.mounted(tx, before, node_id)
         folder = Folder(asked.volume, options=asked.options, labels=asked.labels)
-        records.put(tx, before, after := operations.created(before, folder, node_id, access.clock.now()))
+        if before is not None:
+            after = operations.created(before, folder, node_id, access.clock.now())
+        elif obstacle := rediscovery.obstacle(tx, asked.volume, node_id):
+            return Mounted(exists=True, refusal=obstacle.wait)
+        else:
+            after = rediscovery.founded(tx, folder, node_id, access.clock.now())
+        records.put(tx, before, after)
         emptied = before is not None and node_id in before.folders
         return replace(operations.mounted(tx, after, node_id), empty=emptied)
 

@@ -357,6 +357,7 @@ class AgentRunner:
             host_volumes=self._volume_owners[0],
             volume_stacks=self._volume_owners[1],
             fileless_volumes=self._fileless.report,
+            replicated_data=self._volumes.described(),
             disk_full=self._disk_full,
             stopping=self._stopping,
             volumes_closed=self._volumes_closed,

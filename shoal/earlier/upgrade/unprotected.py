@@ -25,7 +25,7 @@ BOOKKEEPING = {
     "Node": "description status",
     "ReplicatedVolume": (
         "address ahead converted_from delay errors failovers hostname in_use left_behind lost_at "
-        "mirror_ended obsolete removed_in size skipped storage unfinished waited"
+        "mirror_ended obsolete rediscovered removed_in size skipped storage unfinished waited"
     ),
     "Service": (
         "allows_empty_volumes former_logins job_status previous_sent_objects previous_spec rollout "

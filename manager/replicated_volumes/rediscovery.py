@@ -1,0 +1,65 @@
+"""Managers from a backup have no record of an async volume that was created later. Pure.
+
+Nodes describe their folders as they connect. Once all have connected, the record begins on the node with the
+newest data. Until then nothing else may begin a volume of that name.
+"""
+
+from msgspec.structs import replace
+
+from cluster.objects import Node, ReplicatedVolume
+from cluster.states import NodeState
+from cluster.volumes.replicated import Answer, Folder
+from manager.data.newest import recoveries, silent_nodes
+from manager.replicated_volumes import operations
+from manager.store import View
+
+
+def newest_holder(view: View, name: str) -> Node | None:
+    """Return the node with the newest data of a volume, if the managers may have forgotten the volume."""
+
+    def rank(node: Node) -> tuple[int, bool, bool, str]:
+        data = node.description.replicated_data[name]
+        return data.generation, not data.is_copy, node.status.state is NodeState.READY, node.id
+
+    nodes = view.all(Node) if recoveries(view) else ()
+    holders = (node for node in nodes if node.status.reported and name in node.description.replicated_data)
+    return max(holders, key=rank, default=None)
+
+
+def obstacle(view: View, name: str, founder_id: str = "") -> Answer | None:
+    """Return why a volume without a record can't begin yet. The founder offers its own folder for that."""
+    holder, absent = newest_holder(view, name), silent_nodes(view)
+    if holder is not None and holder.status.state is NodeState.DOWN:
+        absent.append(holder)
+    unknown = f"the recovered managers don't know volume {name}"
+    if awaited := [node for node in absent if not node.status.presumed_lost]:
+        hosts = ", ".join(sorted(node.display_name for node in awaited))
+        ids = " ".join(sorted(node.id for node in awaited))
+        return Answer(
+            wait=f"{unknown}, and its newest data may be on {hosts}. Bring {hosts} back, or go on with what "
+            f"the other nodes have: `shoal node rm --force {ids}`"
+        )
+    if absent or (holder is not None and holder.id != founder_id):
+        return Answer(wait=f"{unknown} until the nodes have reported: wait a few seconds", pending=True)
+    return None
+
+
+def founded(view: View, folder: Folder, node_id: str, now: int) -> ReplicatedVolume:
+    """Return a volume's first record, for a node that has no `obstacle`. Raises InvalidArgument.
+
+    Forgotten data keeps its generation, so that newer data is recognised if it appears later. A node with
+    only a copy, or with what it has handed over, finds its data outdated in the recorded generation and
+    disowns the volume, as after any move since a backup.
+    """
+    volume = operations.created(None, folder, node_id, now)
+    if (holder := newest_holder(view, folder.volume)) is None:
+        return volume
+    data = holder.description.replicated_data[folder.volume]
+    generation = data.generation - 1 if data.is_copy else data.generation
+    return replace(volume, generation=generation, removed_in=0, rediscovered=True)
+
+
+def without_data(node: Node, name: str) -> Node:
+    """Return a node that has deleted its folder, so that a removed volume does not seem a forgotten one."""
+    others = {each: data for each, data in node.description.replicated_data.items() if each != name}
+    return replace(node, description=replace(node.description, replicated_data=others))
