@@ -20,6 +20,7 @@ from shoal.backup.restic import Repository
 from shoal.backup.restic_process import ResticError
 from shoal.backup.restoring.dump_loader import DumpLoader
 from shoal.backup.restoring.final_check import Judge
+from shoal.backup.restoring.logins.setting import _in_tasks
 from shoal.backup.run import Run
 from tests.unit.backup.runs import HOUR, MINUTE, STORE, Contents, Sink, confirm
 from tests.unit.limits.loop_time import LoopTime
@@ -121,3 +122,10 @@ def test_the_wait_for_restored_services(phase: Phase, seconds: int) -> None:
     assert judge.verdict(behind, now=seconds - 1) is None
     verdict = judge.verdict(behind, now=seconds)
     assert [*verdict.failed, *verdict.waiting] == behind
+
+
+async def test_the_time_for_a_restored_password(time: LoopTime) -> None:
+    setting = asyncio.create_task(_in_tasks(Mock(call=AsyncMock(return_value=[])), {"ID": "db"}, ("true",)))
+    await time.ends_after(300, setting.done)
+    with pytest.raises(Unavailable, match="has no task"):
+        await setting

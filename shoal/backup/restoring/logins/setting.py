@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import time
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from urllib.parse import urlencode
@@ -45,7 +44,8 @@ async def set_login(proxy: Manager, name: str, change: LoginChange) -> None:
 async def _in_tasks(proxy: Manager, service: Json, command: tuple[str, ...]) -> None:
     """Try until each replica's server answers. A health check can't tell, as it may need the new password."""
     filters = {"service": [service["ID"]], "desired-state": ["running"]}
-    path, deadline = "/tasks?" + urlencode({"filters": json.dumps(filters)}), time.monotonic() + START_SECONDS
+    path = "/tasks?" + urlencode({"filters": json.dumps(filters)})
+    deadline = asyncio.get_running_loop().time() + START_SECONDS
     while True:
         try:
             if not (tasks := await proxy.call("GET", path)):
@@ -53,7 +53,7 @@ async def _in_tasks(proxy: Manager, service: Json, command: tuple[str, ...]) -> 
             for task in tasks:
                 await _await_end(read_dump(proxy, task["ID"], command, own=True))
         except ShoalError:
-            if time.monotonic() > deadline:
+            if asyncio.get_running_loop().time() >= deadline:
                 raise
             await asyncio.sleep(_RETRY_SECONDS)
         else:
@@ -63,13 +63,13 @@ async def _in_tasks(proxy: Manager, service: Json, command: tuple[str, ...]) -> 
 async def _in_one_off(proxy: Manager, service: Json, slot: int, command: tuple[str, ...]) -> None:
     request = {"Entrypoint": command, "Slot": slot, "ForRestore": True}
     task_id = (await proxy.call("POST", f"/shoal/services/{service['ID']}/run", request))["ID"]
-    deadline = time.monotonic() + _PLACEMENT_SECONDS
+    deadline = asyncio.get_running_loop().time() + _PLACEMENT_SECONDS
     try:
         while (status := (await proxy.call("GET", f"/tasks/{task_id}"))["Status"])["State"] in (
             "new",
             "pending",
         ):
-            if time.monotonic() > deadline:
+            if asyncio.get_running_loop().time() > deadline:
                 raise Unavailable(f"its command was not run: {status.get('Err') or status['Message']}")
             await asyncio.sleep(PAUSE_SECONDS)
         await _await_end(tunnel_output(proxy, TunnelRequest("attach", task_id)))
