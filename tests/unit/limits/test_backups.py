@@ -124,7 +124,8 @@ def test_the_wait_for_restored_services(phase: Phase, seconds: int) -> None:
     assert [*verdict.failed, *verdict.waiting] == behind
 
 
-async def test_the_time_for_a_restored_password(time: LoopTime) -> None:
+async def test_the_time_for_a_restored_password(time: LoopTime, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("shoal.backup.restoring.logins.setting._RETRY_SECONDS", 0)
     setting = asyncio.create_task(_in_tasks(Mock(call=AsyncMock(return_value=[])), {"ID": "db"}, ("true",)))
     await time.ends_after(300, setting.done)
     with pytest.raises(Unavailable, match="has no task"):
