@@ -19,6 +19,7 @@ class DataUse(Record, frozen=True):
     source: str = ""
     """The mount had this source, with its templates, so it is the same for all replicas."""
     at: int = 0
+    image: str = ""
 
     def is_of(self, mount: Mount) -> bool:
         """Return whether a mount puts the same data at the same path."""
@@ -94,6 +95,8 @@ class DataClaim(StoreObject, frozen=True):
     """The slot only reads the volume, so other readers may have copies of their own."""
     known_uses: dict[str, int] = {}
     """By path, the time of the service's last `DataUse` that the managers know of, of whatever data."""
+    database_image: str = ""
+    """As far as the managers know, a recognised database server last ran on the data with this image."""
 
     @property
     def is_folder(self) -> bool:

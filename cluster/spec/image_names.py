@@ -27,3 +27,10 @@ def repository_of(image: str) -> str:
 def digest_in(image: str) -> str:
     """Return the digest that an image is pinned to, or ""."""
     return image.partition("@")[2]
+
+
+def may_be_same_image(image: str, other: str) -> bool:
+    """Compare two images by their digests, or by their names unless both are pinned."""
+    if digest_in(image) and digest_in(other):
+        return digest_in(image) == digest_in(other)
+    return (tag_name(image) or image) == (tag_name(other) or other)

@@ -147,7 +147,7 @@ def installed(tx: Transaction, source: str, node_id: str, mark: DataMark | None)
     """Record that an import or a restore has put a copy with this mark on the node that the claims name."""
     for claim in tx.claims_on(source):
         if claim.node_id == node_id:
-            put(tx, chosen(tx, claim, mark))
+            put(tx, replace(chosen(tx, claim, mark), database_image=""))
     for service in tx.services_using(mount_key(Mount(source=source))):
         for later in later_mounts_of(tx, service):
             if later.older.source == source:  # a person has filled it, and so has chosen it
@@ -320,6 +320,8 @@ def settle(view: View, service_name: str, now: int) -> Plan:
 
 def _with_served(claim: DataClaim, task: Task | None) -> DataClaim:
     """Return the claim with what its slot's running task serves from the data."""
+    if task is not None and claim.source in task.status.databases:
+        claim = replace(claim, database_image=task.spec.image)
     if task is None or task.status.served is None or all(e.source != claim.source for e in data_of(task)):
         return claim
     if not task.status.served.ports:

@@ -60,7 +60,7 @@ def _of_own_data(view: View, task: Task) -> DataRule:
     if is_bound(view, task):
         data = local_data(view, task)
         why = doubt(view, [each.source for each in data], located[0].node_id if located else "")
-        why = why or "; ".join(map(str, later_mounts(view, task.service_name, data)))
+        why = why or "; ".join(map(str, later_mounts(view, task.service_name, data, task.spec.image)))
         if why:
             return DataRule(located[0] if located else None, waits=why)
     move = move_of(view, task, located) if view.count(DataMove) and is_bound(view, task) else None

@@ -117,7 +117,7 @@ def advice_for(view: View, task: Task, now: int) -> str:
     for each in located:
         if found := divergence(view, each.data.source, each.node_id):
             return divergence_advice(view, found)
-    if later := list(later_mounts(view, task.service_name, local_data(view, task))):
+    if later := list(later_mounts(view, task.service_name, local_data(view, task), task.spec.image)):
         return later_mounts_advice(view, task, later)
     move = move_of(view, task, located) if located else None
     if not located or (move is not None and not move.error and not move.obstacle):

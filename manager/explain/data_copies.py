@@ -74,6 +74,9 @@ def _choice(view: View, kept: Copy, left: Copy) -> str:
 
 def later_mounts_advice(view: View, task: Task, later: Sequence[LaterMount]) -> str:
     """Say how a person chooses between a restored spec's data and what has taken its place since."""
+    if all(each.stale_image for each in later):
+        return _later_image_advice(view, task, later)
+    later = [each for each in later if not each.stale_image]
     if stack_in(task.service_labels):
         forward = "deploy the present project, with `shoal deploy`"
     else:
@@ -86,6 +89,17 @@ def later_mounts_advice(view: View, task: Task, later: Sequence[LaterMount]) -> 
     return (
         f"To go on with {', '.join(str(each.newer) for each in later)}, {forward}. To go back to "
         f"{', '.join(str(each.older) for each in later)}, run {back}, which deletes nothing."
+    )
+
+
+def _later_image_advice(view: View, task: Task, later: Sequence[LaterMount]) -> str:
+    image, node = later[0].use.image, node_argument(view, later[0].copy.node)
+    deploy = "deploy the present project, with `shoal deploy`, or " if stack_in(task.service_labels) else ""
+    sources = shlex.join(each.copy.source for each in later)
+    return (
+        f"To go on with the later image, {deploy}run `shoal service update --image {shlex.quote(image)} "
+        f"{task.service_name}`. To start {task.spec.image} on these files all the same, run "
+        f"`{ABANDON} --node {node} --to {node} {sources}`."
     )
 
 

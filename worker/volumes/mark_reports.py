@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
+import msgspec
 from msgspec.structs import replace
 
 from cluster.errors import ShoalError
@@ -136,6 +137,7 @@ def _within_bound(found: Iterable[tuple[str, DataMark]]) -> dict[str, DataMark]:
     room, fitting = _REPORT_BYTES, {}
     for source, mark in found:
         room -= 3 * len(source.encode()) + _BYTES_BESIDE_NAMES
+        room -= sum(len(msgspec.json.encode(use)) for use in mark.uses)
         if room < 0:
             break
         fitting[source] = mark

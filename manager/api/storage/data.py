@@ -64,7 +64,7 @@ async def abandon_data(request: web.Request) -> web.Response:
         target = find_node(tx, wanted.to) if wanted.to else None
         if target is not None and wanted.node and wanted.sources:
             located += _other_copies(tx, located, target)
-        later = _later_mounts(tx, stacks) if wanted.sources and target is None else []
+        later = [each for each in _later_mounts(tx, stacks) if wanted.sources and _overrules(each, target)]
         claimed = {(each.data.source, each.node_id) for each in located}
         unclaimed = {_key(each): _location(each) for each in later if _key(each) not in claimed}
         abandoned = []
@@ -72,7 +72,7 @@ async def abandon_data(request: web.Request) -> web.Response:
             if forgotten := [one for one in later if _key(one) == (each.data.source, each.node_id)]:
                 for one in forgotten:
                     note_known(tx, one.use)
-                outcome = f"goes back to {forgotten[0].older}"
+                outcome = f"goes back to {forgotten[0].stale_image or forgotten[0].older}"
                 abandoned.append({"Source": each.data.source, "Node": each.hostname, "Outcome": outcome})
                 continue  # the copy stays the newest under its own name, which others may mount
             _check_target(each, target)
@@ -102,6 +102,13 @@ def _later_mounts(view: View, stacks: tuple[str, ...]) -> list[LaterMount]:
     """Return the data that keeps the caller's restored services from starting on their older data."""
     services = (each for each in view.all(Service) if not stacks or may_see(each, stacks))
     return [later for service in services for later in later_mounts_of(view, service)]
+
+
+def _overrules(later: LaterMount, target: Node | None) -> bool:
+    """A later mount is given up without a target. A later image is given up by keeping the data in place."""
+    if later.stale_image:
+        return target is not None and target.id == later.copy.node.id
+    return target is None
 
 
 def _key(later: LaterMount) -> tuple[str, str]:

@@ -21,6 +21,9 @@ def abandon(session: Session, sources: tuple[str, ...], node: str, to: str) -> N
     for each in answer["Abandoned"]:
         print_line(each["Source"])
         outcome = each.get("Outcome", f"goes on with what {to or 'its next node'} has")  # 0.3.0 tells none
+        if to == each["Node"]:
+            eprint(f"{each['Source']} stays on {to} as it is: its task {outcome}")
+            continue
         eprint(
             f"the copy of {each['Source']} that was last used on {each['Node']} is given up, and not "
             f"deleted: its task {outcome}"

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.objects import Task, TaskStatus
-from cluster.objects.data_claim import DataMark
+from cluster.objects.data_claim import DataMark, DataUse
 from cluster.seams import SECOND
 from cluster.states import TaskState
 from cluster.volumes.marks import Copy, Verdict, judge
@@ -213,6 +213,8 @@ def test_thousands_of_guarded_volumes_are_reported() -> None:
     names = [f"{number:030}" for number in range(5000)]
     marked = _within_bound((name, MARK) for name in names)
     assert 4000 < len(marked) < len(names)
+    use = DataUse(service_name="shop_db", path="/data", source=names[0], image=f"redis:8@sha256:{'a' * 64}")
+    assert 2000 < len(_within_bound((name, DataMark(uses=(use,))) for name in names)) < 2500
     volumes = [Volume(name=name, created_at=1) for name in names]
     assert with_content(volumes, dict.fromkeys(names, 1), marked).keys() == marked.keys()
 
