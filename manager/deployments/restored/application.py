@@ -34,6 +34,8 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
     services: frozenset[str]
     probed: frozenset[str] = frozenset()
     watched_for: int = 0
+    data_as_of: int = 0
+    """The oldest of the restored data was saved at this time. It is 0 for the data of another stack."""
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,6 +45,8 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     stack: str = ""
     needs_data: bool = False
     """It has restored data, or depends on a service that has."""
+    needs_restart: bool = False
+    """It may have migrated the data at its start, and the restored data is older than that start."""
     route: Health = Health.UNWATCHED
     fault: str = ""
     is_proven: bool = False
@@ -67,10 +71,17 @@ def probe_for(view: View, service: Service) -> Probe | None:
 
 def member_of(view: View, service: Service, asked: Question, answers: Answers, now: int) -> Member:
     """Return how a server stands to a restore, and what its route's `answers` say."""
+    needed = with_dependencies(view, service)
+    needs_data = any(each.spec.name in asked.services for each in needed)
+    runs_on = service.spec.name not in asked.services
+    has_migration_job = any(map(is_job, needed))
+    tasks = view.tasks_of_service(service.id)
+    started_later = any(task.running and task.running_at >= asked.data_as_of for task in tasks)
     member = Member(
         service=service.spec.name,
         stack=stack_of(service),
-        needs_data=any(each.spec.name in asked.services for each in with_dependencies(view, service)),
+        needs_data=needs_data,
+        needs_restart=needs_data and runs_on and started_later and not has_migration_job,
     )
     if probe_for(view, service) is None:
         return member

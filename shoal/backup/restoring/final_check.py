@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from cluster.engine_json import Json
 from cluster.errors import ShoalError, Unavailable
-from cluster.objects.restore import Restore
+from cluster.objects.restore import Restore, StepKind
 from cluster.seams import SECOND
 from manager.backup.recovery import Phase, Recovery
 from manager.deployments.judging.deadlines import MAX_CRASHES, TIMEOUT
@@ -120,16 +120,25 @@ async def conclude(
     has_further_parts = restore.subject == CLUSTER or next_steps or any(each.lacks_image for each in waiting)
     if not has_further_parts:
         failed, waiting = [*failed, *waiting], ()
+    warnings = list(migrated.warnings)
     if not failed and not waiting:
+        for name in await servers_to_restart(proxy, restore, services):
+            report(f"restarting {name}")
+            try:
+                await proxy.call("POST", f"/shoal/services/{name}/restart", None)
+            except ShoalError as error:  # as during a deployment
+                warnings.append(f"service {name} was not restarted: {error}. {_restart_advice(name)}")
         members = await _members(proxy, Question(services=frozenset(services)))
         dependents = {each.service for each in members if each.needs_data}.difference(services)
         # A dependent that waits for a node or for other data is no fault of this restore.
         failed, waiting = await await_services(proxy, dependents, timeout_seconds, report)
-    errors, warnings = list(map(described, failed)), list(migrated.warnings)
+    errors = list(map(described, failed))
     behind = {each.stack or each.service for each in (*failed, *waiting)}
     for member in await _faulty_routes(proxy, services, behind, worked_before, timeout_seconds, report):
         text = f"the route of service {member.service} {member.fault}"
         advice = f"See `shoal service logs {member.service}`"
+        if not member.needs_data:
+            advice += f". {_restart_advice(member.service)}"
         if member.failed_when_released and member.service not in worked_before:
             warnings.append(f"{text}, and its last deployment saw no good answer either. {advice}")
         elif member.is_proven or member.route is Health.UNDECIDED:  # the latter: --timeout has passed
@@ -142,6 +151,18 @@ async def conclude(
         "Warnings": warnings,
         "Ready": not errors and not waiting,
     }
+
+
+async def servers_to_restart(proxy: Manager, restore: Restore, services: Collection[str]) -> list[str]:
+    """Return the dependents whose start, and so any migration at their start, the restored data lacks."""
+    data_steps = [step for step in restore.steps if step.kind in (StepKind.VOLUME, StepKind.DUMP)]
+    as_of = min((0 if step.target else step.as_of for step in data_steps), default=0)
+    members = await _members(proxy, Question(services=frozenset(services), data_as_of=as_of))
+    return sorted(each.service for each in members if each.needs_restart)
+
+
+def _restart_advice(name: str) -> str:
+    return f"If it migrates its database when it starts, run `shoal service update --force {name}`"
 
 
 async def working_routes(proxy: Manager, services: Collection[str]) -> set[str]:

@@ -34,7 +34,7 @@ from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import plan as restore_plan
 from shoal.backup.restoring.dump_loader import DumpLoader
-from shoal.backup.restoring.final_check import conclude, working_routes
+from shoal.backup.restoring.final_check import conclude, servers_to_restart, working_routes
 from shoal.backup.restoring.into.copier import Copier
 from shoal.backup.restoring.login_proposal import propose_logins
 from shoal.backup.restoring.logins.plan import login_lines
@@ -258,6 +258,12 @@ class Restorer:
         if not proposal.restore.source:  # a copy has its logins from the mapping
             await propose_logins(self._source, proposal, definitions)
         await Preflight(self._swarm, self._source, proposal, asked).check(definitions)
+        if restarting := await servers_to_restart(self._proxy, proposal.restore, proposal.restore.held):
+            names = ", ".join(restarting)
+            if asked.detach:
+                proposal.warnings.append(f"restart these services if they migrate at their start: {names}")
+            else:
+                proposal.lines.append(f"these services restart, as they may migrate at their start: {names}")
         await self._present(proposal)
         if asked.dry_run:
             return _planned(proposal)

@@ -1,7 +1,8 @@
 """The restore of a cluster is checked on one machine, before there is a manager to ask."""
 
 import os
-from collections.abc import Sequence
+import shlex
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -65,7 +66,21 @@ async def propose_cluster(
         "services get the backup's; with --state-only they keep the data that the machines have"
         for name in sorted(here & {step.name for step in local})
     ]
+    proposal.warnings += left_constraints(state.all(Service), asked.nodes)
     return proposal
+
+
+def left_constraints(services: Iterable[Service], renamed: Mapping[str, str]) -> Iterator[str]:
+    """Yield a warning for each constraint on a hostname whose data `--node OLD=NEW` sends elsewhere."""
+    former = {f"node.hostname=={old}".lower(): new for old, new in renamed.items() if old != new}
+    for service in services:
+        name, placement = service.spec.name, service.spec.task_template.placement
+        for constraint in (placement.constraints if placement else None) or ():
+            if new := former.get(constraint.replace(" ", "").lower()):
+                yield (
+                    f"service {name} will wait, as it requires the node that {new} replaces. After the "
+                    f"restore, run `shoal service update --constraint-rm {shlex.quote(constraint)} {name}`"
+                )
 
 
 def has_survived(step: RestoreStep, intact: Sequence[VolumeSource]) -> bool:

@@ -14,10 +14,11 @@ from cluster.states import TaskState
 from manager.deployments.rollback import rollback
 from manager.orchestrator.jobs.job import is_undone
 from shoal.backup.restoring import final_check, migrations
+from shoal.backup.restoring.whole_cluster import left_constraints
 from shoal.commands.project.status import _shown
+from tests.unit.deployments.ingress import ROUTE, Ingress, route_errors
 from tests.unit.deployments.live import PATH, Json, Live, service
 from tests.unit.deployments.stack_data import restore
-from tests.unit.deployments.test_judging import ROUTE, Ingress, route_errors
 
 RECORD = "/shoal/backup/restore/record"
 DONE = "service_completed_successfully"
@@ -210,3 +211,25 @@ async def test_a_restore_answers_for_the_routes_that_need_its_data(
     if not is_ready:
         assert "status 500" in outcome["Errors"][0]
         assert "shop_proxy" in await route_errors(live)
+
+
+@pytest.mark.parametrize("is_released_later", [False, True])
+async def test_a_server_that_may_migrate_at_its_start_is_restarted(
+    live: Live, monkeypatch: pytest.MonkeyPatch, is_released_later: bool
+) -> None:
+    monkeypatch.setattr(final_check, "POLL_SECONDS", 0)
+    plan, web = backed_up(live, ("shop_db",)), service("web", Spec={"Labels": {"shoal.depends-on": "db"}})
+    await live.deploy(service("db"), web, service("cache"))
+    plan = plan if is_released_later else backed_up(live, ("shop_db",))
+    live.starts.clear()
+    outcome = await final_check.conclude(Proxy(live), plan, plan.held, (), 0, lambda _: None)
+    assert outcome["Ready"]
+    assert [name for name, _ in live.starts] == ["web"] * is_released_later
+
+
+async def test_a_cluster_s_plan_names_the_constraints_on_a_replaced_host(live: Live) -> None:
+    await live.post(service("db", Template={"Placement": {"Constraints": ["node.hostname == host1"]}}))
+    await live.run(1)
+    (warning,) = left_constraints([live.service("db")], {"host1": "host3"})
+    assert "--constraint-rm 'node.hostname == host1' shop_db" in warning
+    assert not list(left_constraints([live.service("db")], {"host2": "host3"}))
