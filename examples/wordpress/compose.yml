@@ -10,8 +10,11 @@ services:
       WORDPRESS_DB_NAME: wordpress
       WORDPRESS_DB_USER: wordpress
       WORDPRESS_DB_PASSWORD: ${DB_PASSWORD:?set it in .env}
+      # The database stores the site's address. Without WP_HOME, a copy in staging sends its logins to production.
       WORDPRESS_CONFIG_EXTRA: |
         define('DISALLOW_FILE_EDIT', true);
+        define('WP_HOME', (empty($$_SERVER['HTTPS']) ? 'http' : 'https') . '://${SITE_HOST}');
+        define('WP_SITEURL', WP_HOME);
     volumes:
       - wordpress:/var/www/html
     depends_on: [db]

@@ -10,16 +10,14 @@ from cluster.objects import DataClaim, Node, Service, Task
 from cluster.objects.data_claim import DataMark
 from cluster.objects.node import FilelessVolume
 from cluster.objects.restore import Restore
-from cluster.protocol.messages import Hello
-from cluster.states import NodeState, Role, TaskState
+from cluster.states import NodeState, TaskState
 from cluster.volumes.databases import EMBEDDED, with_databases
 from manager.backup.new_machines import on_new_machines
 from manager.backup.recovery import Phase, recovery_of
 from manager.ca.roles import leave_behind
 from manager.data.claims import installed
-from manager.dispatcher.channel import PeerIdentity
-from manager.dispatcher.registration import register
 from tests.support.advice import advised_command, advised_commands
+from tests.unit.advice.reports import claimed_marks, connect
 from tests.unit.advice.shop import (
     DB,
     add_node,
@@ -39,21 +37,8 @@ STOP, START, EXPLAIN = "service scale -d shop_db=0", "service scale -d shop_db=1
 READER = DB.replace(":/d", ":/d:ro")
 
 
-def claimed_marks(shoal: Shell) -> dict[str, DataMark]:
-    return {claim.source: claim.mark for claim in shoal.live.view.all(DataClaim)}
-
-
 def later(marks: dict[str, DataMark], by: int = 1) -> dict[str, DataMark]:
     return {source: replace(mark, generation=mark.used_at + by) for source, mark in marks.items()}
-
-
-async def connect(shoal: Shell, name: str, marks: dict[str, DataMark], node_id: str = "") -> None:
-    model = shoal.live.view.get(Node, "host1").description
-    volumes = {source: 1 for source in marks if not source.startswith("/")}
-    hello = Hello(description=replace(model, hostname=name, data_marks=marks, local_volumes=volumes))
-    peer = PeerIdentity(node_id or name, Role.WORKER, f"192.0.2.1{name[-1]}")
-    await shoal.live.store.update(lambda tx: register(tx, peer, hello))
-    await shoal.live.run(2)
 
 
 async def recover(shoal: Shell) -> None:

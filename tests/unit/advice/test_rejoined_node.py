@@ -4,10 +4,12 @@ import pytest
 
 from cluster.objects import Node
 from cluster.states import NodeState
+from tests.unit.advice.reports import claimed_marks, connect
 from tests.unit.advice.shop import DB, DEPLOY, add_node, deployed, fill, nodes, refused, set_state, succeeds
-from tests.unit.advice.test_newest_copy import EXPLAIN, claimed_marks, connect
 from tests.unit.deployments.command_line import Shell
-from tests.unit.deployments.test_removal import remove
+from tests.unit.deployments.live import remove
+
+EXPLAIN = "service explain shop_db"
 
 
 async def lose_host1(shoal: Shell, constraints: str = "node.labels.db==1, node.labels.disk == ssd") -> None:

@@ -36,6 +36,9 @@ class Copier:
         with proposal.gathering():
             proposal.warnings += check(self._mapping, present, asked)
         proposal.lines += dict.fromkeys(self._lines(proposal.restore))
+        proposal.lines.append(
+            f"addresses and keys that are stored in the data stay those of {proposal.restore.source}"
+        )
         self._rename(backups, proposal.restore)
         return proposal
 

@@ -22,7 +22,7 @@ def survive_each_disaster(name: str) -> None:
 
         scene.swap_disk()
         procedures.a_disk_is_gone(scene, for_good=True)
-        procedures.bring_the_application_up_to_date(scene, older_database=True)
+        scene.verify()  # the restore alone must do, with the migration that followed the backup
 
         scene.destroy("host1")
         procedures.all_machines_are_gone(scene)
