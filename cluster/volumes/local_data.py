@@ -3,9 +3,11 @@
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from datetime import UTC, datetime
 
 from cluster import template
 from cluster.objects import Node, Task
+from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, Mount
 from cluster.states import TaskState
 from cluster.volumes.image_volumes import is_marked
@@ -27,6 +29,15 @@ def moved_from(name: str) -> str:
     """Return the name of the volume whose move has left this one behind, or ""."""
     match = SET_ASIDE.fullmatch(name)
     return match[1] if match and not is_only_copy(name) else ""
+
+
+def time_of_move(source: str, name: str) -> int:
+    """Return the time (ns) in a name such as SOURCE-moved-TIME; 0 for any other name."""
+    if name.startswith(prefix := f"{source}-moved-"):
+        with suppress(ValueError):
+            moment = datetime.strptime(name.removeprefix(prefix), "%Y%m%d-%H%M%S-%f").replace(tzinfo=UTC)
+            return int(moment.timestamp() * SECOND)
+    return 0
 
 
 def creation_time(node: Node | None, name: str) -> int:

@@ -21,7 +21,7 @@ class Verdict(StrEnum):
     MADE_ANEW = "was removed and made anew"
     UNMOUNTED = "is empty, as its disk is not mounted"
     BLANK = "is empty, as its disk or folder was replaced"
-    UNFAMILIAR = "lacks the files that it had, as its disk or folder was replaced"
+    UNMARKED = "has files of unknown age, as its disk or folder was replaced"
     OLDER = "is an older copy than the one that was used last"
     RESTORING = "is being restored"
     OTHER = "holds other data than the service has used"
@@ -46,8 +46,8 @@ class Copy:
     """The disk on which the data was last used is not mounted."""
     changed: bool = True
     """Its top folder has changed since the data was last marked."""
-    familiar: bool = True
-    """Its top folder has at least half of the names that the node has last seen in the marked data."""
+    replaceable: bool = False
+    """It is an ordinary bound folder, which a checkout or a build may make anew without its marks."""
 
 
 def judge(copy: Copy | None, wanted: DataMark | None) -> Verdict:
@@ -74,11 +74,11 @@ def judge(copy: Copy | None, wanted: DataMark | None) -> Verdict:
         return Verdict.BLANK
     if any(_of(mark.identity, copy.recorded) is None for mark in copy.carried):
         return Verdict.OTHER
-    # A person may have put these files back without their attributes, unless they lay beneath the disk.
+    # Nothing tells the age of files without a mark, unless they lay beneath the disk.
     was_hidden = copy.unmounted and not copy.changed
     if was_hidden or recorded.generation < wanted.generation:
         return Verdict.OLDER
-    return Verdict.USABLE if copy.familiar else Verdict.UNFAMILIAR
+    return Verdict.USABLE if copy.carried or copy.replaceable else Verdict.UNMARKED
 
 
 def reported(copy: Copy | None) -> DataMark | None:

@@ -284,6 +284,12 @@ class _Paths:
         elif not any(self._is_filled(added[each]) for each in nested if self._is_new(added[each])):
             kept = f"the label {GUARD.label}" if now and now.type == "volume" else "the mount"
             text = f"which it would no longer mount. Keep {kept}"
+            if now is not None and now.source.startswith("/"):
+                text += (
+                    f", or stop the service and copy the data to {now.source} on that node. If you have "
+                    "copied it, allow this change: the service then starts on those files, and nothing is "
+                    "emptied"
+                )
             yield self._without(level, f"at {path}: that is in {data}, {text}")
 
     def _copies(self, old: Mount, new: Mount) -> list[tuple[str, str]]:

@@ -6,7 +6,8 @@ leave a doubt, the data stays as it is: no task starts on it, and it does not mo
 
 from typing import NamedTuple
 
-from cluster.objects import DataClaim, Node, Task
+from cluster.objects import DataClaim, DataMove, Node, Task
+from cluster.objects.data_move import MovePhase
 from cluster.states import NodeState
 from cluster.volumes.task_data import data_of
 from manager.data.marks import Copy, has_diverged, known_copies, mark_on
@@ -147,6 +148,24 @@ def divergence(view: View, source: str, node_id: str) -> Divergence | None:
         if is_used and not _has_later_record(view, older.node):
             return Divergence(older, newest)
     return None
+
+
+def replaced_copies(view: View, claim: DataClaim) -> list[Copy]:
+    """Return the copies, on nodes that are up, whose place a claim's copy has taken other than by a move."""
+    if claim.mark is None or claim.read_only or not claim.node_id:
+        return []
+    older = [
+        copy
+        for copy in known_copies(view, claim.source, claim.mark.identity)
+        if copy.mark.generation < claim.mark.generation and copy.node.status.state is NodeState.READY
+    ]
+    if not older:
+        return []
+    in_use = {each.node_id for each in view.claims_on(claim.source)}
+    for move in view.all(DataMove):
+        if claim.source in move.sources and (move.phase.under_way or move.phase is MovePhase.RETIRING):
+            in_use.update((move.source_id, move.target_id))
+    return [copy for copy in older if copy.node.id not in in_use]
 
 
 def _is_overruled(view: View, copy: Copy) -> bool:

@@ -38,9 +38,10 @@ _PUT_BACK = "Put the data back or mount its disk."
 _WAYS_BACK: dict[Verdict | None, str] = {
     Verdict.UNMOUNTED: "Mount its disk, or a replacement. The other ways are only for a disk that is gone.",
     Verdict.OLDER: "Put back the copy that was used last: it may be on another disk, or beneath this one.",
+    Verdict.UNMARKED: "If you have the disk or folder that was used last, put it back.",
     Verdict.OTHER: "Put the service's own disk or folder in the place of this one.",
 }
-_WITH_FILES = frozenset({Verdict.OLDER, Verdict.OTHER, Verdict.UNFAMILIAR})
+_WITH_FILES = frozenset({Verdict.OLDER, Verdict.OTHER, Verdict.UNMARKED})
 
 
 class DataFault(StrEnum):

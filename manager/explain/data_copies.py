@@ -2,15 +2,12 @@
 
 import shlex
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from datetime import UTC, datetime
 from typing import NamedTuple
 
 from cluster.extensions.autoscaling import replicas
 from cluster.objects import Node, Service, Task
-from cluster.seams import SECOND
 from cluster.states import NodeState
-from cluster.volumes.local_data import last_use
+from cluster.volumes.local_data import last_use, time_of_move
 from cluster.volumes.task_data import DataKind, data_of
 from manager.data.copies import last_backup_of
 from manager.data.later_mounts import LaterMount
@@ -70,6 +67,17 @@ def _choice(view: View, kept: Copy, left: Copy) -> str:
         steps = [f"`shoal service scale {stopped}`", *steps, f"`shoal service scale {started}`"]
     back = "" if kept.node.status.state is NodeState.READY else "bring that node back and "
     return f"To go on with the copy on {kept.node.display_name}, {back}run {', then '.join(steps)}."
+
+
+def replaced_copy_advice(view: View, copy: Copy) -> str:
+    """Say how a person saves and removes a copy that its service has gone on without."""
+    node, name = node_argument(view, copy.node), copy.source
+    if name.startswith("/"):
+        return f"Take what you need from that folder on {copy.node.display_name}, then rename or delete it."
+    return (
+        f"To save its files, run `shoal volume export --node {node} {name} {name}.tar`. When you have what "
+        f"you need, remove that copy with `shoal volume rm --node {node} {name}`."
+    )
 
 
 def later_mounts_advice(view: View, task: Task, later: Sequence[LaterMount]) -> str:
@@ -166,22 +174,13 @@ def _moved_copies(view: View, lost: Location, successor: str, now: int) -> Itera
         here = node_argument(view, node)
         target = f"--node {lost.hostname}" if is_up else f"--node {successor or here} --force"
         for name in node.description.local_volumes:
-            if time := _time_of_move(source, name):
+            if time := time_of_move(source, name):
                 yield _Replacement(
                     time,
                     f"A move left a copy on node {node.display_name} {span(now - time)} ago: to go on with "
                     f"that, run `shoal volume export {name} --node {here} | shoal volume import {source} "
                     f"{target}`.",
                 )
-
-
-def _time_of_move(source: str, name: str) -> int:
-    """Return the time (ns) in a name such as SOURCE-moved-TIME; 0 for any other name."""
-    if name.startswith(prefix := f"{source}-moved-"):
-        with suppress(ValueError):
-            moment = datetime.strptime(name.removeprefix(prefix), "%Y%m%d-%H%M%S-%f").replace(tzinfo=UTC)
-            return int(moment.timestamp() * SECOND)
-    return 0
 
 
 def _ready_nodes(view: View) -> list[Node]:

@@ -6,7 +6,7 @@ The lack of a claim proves nothing: managers that were restored have forgotten l
 from cluster.objects import Node, Service
 from cluster.states import NodeState
 from cluster.volumes.catalog import Standing
-from cluster.volumes.local_data import SET_ASIDE, creation_time, moved_from
+from cluster.volumes.local_data import SET_ASIDE, creation_time, moved_from, time_of_move
 from manager.data.later_mounts import later_mounts_of
 from manager.data.location import is_replicated, location_of
 from manager.data.marks import is_newest, known_copies, mark_on
@@ -18,8 +18,7 @@ def idle_standing(view: View, name: str, node_id: str, *, given_up: bool) -> Sta
     """Return the standing of a node's volume or folder that no service and no container uses."""
     node = view.get(Node, node_id)
     if SET_ASIDE.fullmatch(name):
-        is_last = node is not None and moved_from(name) and _is_last_of_move(view, node, name)
-        return Standing.NEWEST if is_last and not _is_succeeded(view, node, name) else Standing.SET_ASIDE
+        return Standing.NEWEST if node and _is_newest_in_reach(view, node, name) else Standing.SET_ASIDE
     mark = mark_on(node, name)
     diverged = divergence(view, name, node_id)
     if diverged and node_id in (diverged.older.node.id, diverged.newer.node.id):
@@ -70,6 +69,24 @@ def _is_of_removed_services(view: View, name: str, node_id: str) -> bool:
         for claim in claims
         if is_current(view, claim) and location_of(view, claim).node_id == node_id
     )
+
+
+def _is_newest_in_reach(view: View, node: Node, name: str) -> bool:
+    """Return whether a move's old copy is the latest that the nodes which are up have of its data."""
+    origin, mark = moved_from(name), mark_on(node, name)
+    if not origin or node.status.state is not NodeState.READY:
+        return False
+    if not _is_last_of_move(view, node, name) or _is_succeeded(view, node, name):
+        return False
+    moved_at = time_of_move(origin, name)
+    later_marks = (
+        mark_on(other, volume)
+        for other in view.all(Node)
+        if other.status.state is NodeState.READY
+        for volume in other.description.local_volumes
+        if time_of_move(origin, volume) > moved_at
+    )
+    return not any(mark is None or later is None or later.identity == mark.identity for later in later_marks)
 
 
 def _is_succeeded(view: View, node: Node | None, name: str) -> bool:

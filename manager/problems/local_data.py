@@ -3,18 +3,20 @@
 from collections.abc import Iterator
 from functools import partial
 
-from cluster.extensions.failover import AFTER
+from cluster.extensions.failover import AFTER, NEVER
 from cluster.extensions.storage.data import is_guarded
-from cluster.objects import Node, Service
+from cluster.objects import DataClaim, Node, Service
 from cluster.objects.deployment import StepKind
 from cluster.objects.notifications import Told
 from cluster.values.problem import Area, Level, Problem
 from cluster.volumes.databases import database_in
 from manager.data.databases import one_replica_advice, sharing_advice
+from manager.data.newest import replaced_copies
 from manager.data.pinning import pinning
 from manager.deployments.releases import released_steps
 from manager.deployments.writers import declares_sharing
 from manager.explain.data import DataFault, LeftData, replicas_together
+from manager.explain.data_copies import replaced_copy_advice
 from manager.explain.formatting import host, many, place, sentence
 from manager.explain.runs import siblings
 from manager.problems.services import SETBACK_SHOWN, of_service, service_kind
@@ -55,6 +57,14 @@ PREVENTS_FAILOVER = _kind(
     cure=f"Give each of its volumes the driver `shoal`. If the local data may be lost, set `{AFTER.label}`.",
     ended="Local data no longer keeps service {subject} from failing over.",
 )
+REPLACED_COPY = _kind(
+    "data-copy-replaced",
+    level=Level.WARNING,
+    meaning="A node that is up has a copy which a restore, an import or `shoal volume abandon` has replaced. "
+    "It may have writes that the service lacks. With an explicit failover delay, this alarms nobody.",
+    cure="Save it with `shoal volume export --node NODE`, then remove it with `shoal volume rm --node NODE`.",
+    ended="No node that is up has a replaced copy of the data of service {subject}.",
+)
 _KINDS = {
     DataFault.LEFT: DATA_LEFT,
     DataFault.WRITERS: _kind(
@@ -81,6 +91,7 @@ _KINDS = {
 
 
 def _detect(snapshot: Snapshot) -> Iterator[Problem]:
+    has_claims = snapshot.view.count(DataClaim)
     for standing in snapshot.standings:
         service = standing.service
         yield from _started_empty(snapshot, standing)
@@ -89,12 +100,32 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
             why, advice = sentence(pinned.why), sentence(pinned.advice)
             yield of_service(service, PREVENTS_FAILOVER, "pinned", why, advice).planned()
         faults = standing.data_faults or list(_gone_with_node(snapshot, standing))
+        if has_claims and not any(each.fault in (DataFault.LEFT, DataFault.DIVERGED) for each in faults):
+            yield from _replaced(snapshot, service)
         for fault, kind in _KINDS.items() if faults else ():
             if notes := [each for each in faults if each.fault is fault]:
                 more = f" The same holds {many(len(notes) - 1, 'more time')}." if notes[1:] else ""
                 text = f"Service {service.spec.name}: {sentence(notes[0].why)}{more}"
                 problem = of_service(service, kind, fault, text, sentence(notes[0].advice))
                 yield problem._replace(causes=tuple(sorted({each.node_id for each in notes} - {""})))
+
+
+def _replaced(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
+    view, spec = snapshot.view, service.spec
+    copies = [copy for claim in view.claims_of(spec.name) for copy in replaced_copies(view, claim)]
+    if not copies:
+        return
+    first = min(copies, key=lambda copy: (copy.source, copy.node.id))
+    others = len({(copy.source, copy.node.id) for copy in copies}) - 1
+    text = (
+        f"Service {spec.name}: Node {first.node.display_name} still has the copy of {first.source} that was "
+        "replaced. It may have writes that the service now lacks."
+    )
+    if others:
+        text += f" The same holds {many(others, 'more time')}."
+    problem = of_service(service, REPLACED_COPY, "replaced", text, replaced_copy_advice(view, first))
+    # A failover delay has accepted this loss beforehand.
+    yield problem if AFTER.get(spec.labels) in (None, NEVER) else problem.planned()
 
 
 def _shared(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
@@ -166,5 +197,5 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
 
 
 DETECTOR = Detector(
-    (*_KINDS.values(), STARTED_EMPTY, PREVENTS_FAILOVER, SHARED_BY_REPLICAS), _detect, _outcome
+    (*_KINDS.values(), STARTED_EMPTY, PREVENTS_FAILOVER, SHARED_BY_REPLICAS, REPLACED_COPY), _detect, _outcome
 )

@@ -119,6 +119,14 @@ def one_line(text: str, limit: int) -> str:
     return _shortened(_LONG_WORD.sub(lambda word: _shortened(word[0], MAX_WORD // 2), line), limit)
 
 
+def whole_sentences(text: str, limit: int) -> str:
+    """Drop the last sentences of a text that is too long, so that no command in it is cut."""
+    if len(text) <= limit:
+        return text
+    ends = (end for end in range(limit, 0, -1) if text[end - 1 : end + 1] == ". ")
+    return next((text[:end] for end in ends if text.count("`", 0, end) % 2 == 0), text)
+
+
 def _printable(letter: str) -> str:
     return letter if letter.isprintable() else " "
 
@@ -143,7 +151,7 @@ def _dated(problems: Iterable[Problem], began: dict[str, _Seen], snapshot: Snaps
         dated[each.key] = each._replace(
             text=one_line(each.text, MAX_TEXT),
             plain=one_line(each.plain, MAX_TEXT),
-            advice=one_line(each.advice, MAX_ADVICE),
+            advice=one_line(whole_sentences(each.advice, MAX_ADVICE), MAX_ADVICE),
             subject=one_line(each.subject, MAX_WORD),
             causes=each.causes[:MAX_CAUSES],
             since=began_at,

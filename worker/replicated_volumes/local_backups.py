@@ -93,7 +93,7 @@ class LocalBackups:
         writers = self._local.writers(name)
         verdict = await blocking(claimed.check, self._store, place)
         # An archive without the data would become the latest backup.
-        if verdict in (Verdict.UNMOUNTED, Verdict.BLANK, Verdict.UNFAMILIAR):
+        if verdict in (Verdict.UNMOUNTED, Verdict.BLANK, Verdict.UNMARKED):
             raise CopyFailed(f"volume {name} {verdict}")
         async with own_disk.files_of(self._store, place) as folder:
             await archive.write(folder, link)

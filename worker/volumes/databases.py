@@ -122,13 +122,20 @@ def _mounted_at(config: ContainerConfig, folder: str, server: Server) -> Iterato
         yield _source(point), server.name
 
 
+def has_server_files(folder: Path) -> bool:
+    """Return whether a folder of the node holds the files of a database server."""
+    return _search(folder, ".") not in ("", EMBEDDED)
+
+
 def _by_files(point: MountPoint) -> str:
+    return "" if point.source is None else _search(point.source, point.subpath or ".")
+
+
+def _search(source: Path, subpath: str) -> str:
     """Search a mount level by level. No link leads out of it, and what is no folder is skipped."""
-    if point.source is None:
-        return ""
-    queue = deque([(point.subpath or ".", 0)])
+    queue = deque([(subpath, 0)])
     embedded = EmbeddedSearch()
-    with suppress(OSError), rootfs.opened(point.source) as root:
+    with suppress(OSError), rootfs.opened(source) as root:
         for _ in range(MAX_FOLDERS):
             if not queue:
                 break

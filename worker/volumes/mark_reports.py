@@ -42,8 +42,6 @@ class MarkReports:
         self._next_full_look = clock.monotonic()
         self._next_renewal = clock.monotonic() + _RENEWAL_INTERVAL
         self._pending: set[str] = set()
-        self._unfilled_until: dict[str, int] = {}
-        """Until these times, each refresh looks for the first files of data that was just marked."""
 
     async def refresh(self, tasks: Sequence[tuple[Task, TaskStatus]] = ()) -> bool:
         """Bring `marks` up to date, and return whether it has changed."""
@@ -56,13 +54,7 @@ class MarkReports:
         self._pending.update(name for name, _ in volumes ^ self._volumes)
         self._volumes = volumes
         while self._store.marks_changed:
-            self._unfilled_until[self._store.marks_changed.pop()] = (
-                self._clock.monotonic() + _FULL_LOOK_INTERVAL
-            )
-        for source, until in self._unfilled_until.copy().items():
-            self._pending.add(source)
-            if until <= self._clock.monotonic():
-                self._unfilled_until.pop(source, None)
+            self._pending.add(self._store.marks_changed.pop())
         if self._clock.monotonic() >= self._next_full_look:
             self._next_full_look = self._clock.monotonic() + _FULL_LOOK_INTERVAL
             self._pending.update(self._sources_in_sight())
@@ -97,16 +89,12 @@ class MarkReports:
         place = place_of(self._store, source)
         if place is None or marks.record_of(self._store, place) is None:
             self._found.pop(source, None)
-            self._unfilled_until.pop(source, None)
             return
         try:
             with opened(self._store, place) as folder:
                 refill.settle(self._store, place, folder)
                 self._found[source] = marks.present_mark(self._store, place, folder)
-                if marks.note_names(self._store, place, folder):
-                    self._unfilled_until.pop(source, None)
         except (ShoalError, OSError):
-            self._unfilled_until.pop(source, None)
             self._found[source] = None
 
     async def _mark_running(self, tasks: Iterable[tuple[Task, TaskStatus]]) -> None:

@@ -7,8 +7,6 @@ ahead of its data, which would make the data look like an older copy. All functi
 import hashlib
 import logging
 import os
-from contextlib import suppress
-from itertools import islice
 from pathlib import Path
 
 import msgspec
@@ -20,7 +18,8 @@ from cluster.system.state_files import json_of, make_folder, read_or_report, wri
 from cluster.volumes.marks import Copy, renewed, reported
 from worker.runtime.mounts.mountinfo import is_mount_point
 from worker.volumes import mark_attributes
-from worker.volumes.places import LOST_AND_FOUND, Place, is_blank
+from worker.volumes.databases import has_server_files
+from worker.volumes.places import Place, is_blank
 from worker.volumes.store import MARK_RECORD, Volume, VolumeStore
 
 log = logging.getLogger("shoal.volumes")
@@ -30,7 +29,6 @@ _HOST_RECORDS = ".marks"
 _MOUNT_POINTS = ".mount-points"
 """0.3.0 left a file in this folder for each source that was a mount point."""
 _EMPTIED_AT_BOOT = ("/run/", "/dev/")
-_NAMES_KEPT = 32
 
 
 class MarkRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -46,8 +44,10 @@ class MarkRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The data's top folder had this ctime (ns)."""
     home_inode: int = 0
     """A plain volume's folder had this inode. Another one shows that the record was copied with the data."""
-    names: tuple[str, ...] = ()
-    """These were in the data's top folder. They tell files that were put back from stray ones."""
+    file_system: int = 0
+    """The data's file system had this id. Another one at the same mount point is another disk."""
+    database: bool = False
+    """A bound folder had the files of a database server."""
     renewals: int = 0
     """The data has counted at least so many renewals. The managers never learn of these."""
 
@@ -101,7 +101,7 @@ def _examine(store: VolumeStore, place: Place, folder: Path) -> Copy:
         of_host=place.of_host,
         unmounted=_is_unmounted(record) and not _is_as_recorded(record, folder),
         changed=changed_at > record.changed_at,
-        familiar=bool(carried) or _has_half_of(record.names, folder),
+        replaceable=has_attributes and not carried and _is_replaceable(store, place, record, folder),
     )
 
 
@@ -128,28 +128,18 @@ def vacant_mount_point(store: VolumeStore, place: Place) -> str:
     return "" if present_mark(store, place, Path(place.device or place.path)) else record.mount_point
 
 
-def _has_half_of(names: tuple[str, ...], folder: Path) -> bool:
-    return bool(names) and 2 * sum(os.path.lexists(folder / name) for name in names) >= len(names)
+def _is_replaceable(store: VolumeStore, place: Place, record: MarkRecord, folder: Path) -> bool:
+    """Return whether a place is a bound folder within the same disk as before, and without a database."""
+    if not place.source.startswith("/"):
+        return False
+    mount_point = _own_mount_point(store, folder)
+    is_same_disk = (mount_point, os.statvfs(folder).f_fsid) == (record.mount_point, record.file_system)
+    is_whole_disk = mount_point == str(folder.resolve())
+    return is_same_disk and not (is_whole_disk or record.database or _is_bound_database(place, folder))
 
 
-def _names_in(folder: Path) -> tuple[str, ...]:
-    if not folder.is_dir():
-        return ()
-    with os.scandir(folder) as entries:
-        names = [entry.name for entry in islice(entries, _NAMES_KEPT)]
-    return tuple(sorted(name for name in names if name != LOST_AND_FOUND and name.isprintable()))
-
-
-def note_names(store: VolumeStore, place: Place, folder: Path) -> bool:
-    """Record the names in a folder that carries its latest mark. Return False if that has no files yet."""
-    record = record_of(store, place)
-    if record is None or not _is_as_recorded(record, folder):
-        return True
-    names = _names_in(folder)
-    if names and names != record.names:
-        with suppress(OSError):  # on a full disk, the earlier names have to do
-            write_durably(_record_path(store, place), msgspec.json.encode(replace(record, names=names)))
-    return bool(names)
+def _is_bound_database(place: Place, folder: Path) -> bool:
+    return place.source.startswith("/") and has_server_files(folder.resolve())
 
 
 def present_mark(store: VolumeStore, place: Place, folder: Path) -> DataMark | None:
@@ -175,7 +165,8 @@ def renew(store: VolumeStore, place: Place, folder: Path) -> None:
     """Outdate all copies that were made of the marked data so far. Raises OSError."""
     record = record_of(store, place)
     if record is not None and _is_as_recorded(record, folder):
-        record = replace(record, renewals=mark_attributes.renew(folder))
+        database = record.database or _is_bound_database(place, folder)
+        record = replace(record, renewals=mark_attributes.renew(folder), database=database)
         write_durably(_record_path(store, place), msgspec.json.encode(record))
 
 
@@ -195,7 +186,8 @@ def _write(store: VolumeStore, place: Place, folder: Path, marks: tuple[DataMark
         attached=attached,
         mount_point="" if place.is_block_device else _own_mount_point(store, folder),
         changed_at=folder.stat().st_ctime_ns,
-        names=_names_in(folder),
+        file_system=os.statvfs(folder).f_fsid,
+        database=_is_bound_database(place, folder),
         renewals=mark_attributes.renewals(folder),
     )
     if not place.of_host:

@@ -18,7 +18,7 @@ from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.spec import NodeSpec, Platform, ServiceSpec, TaskSpec
 from cluster.states import Role
 from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource
-from cluster.volumes.local_data import local_volumes
+from cluster.volumes.local_data import local_volumes, time_of_move
 from cluster.volumes.task_data import DataKind, data_of_spec
 from manager.constraint.enforcer import unfit
 from shoal.backup.manifest import VolumePart
@@ -212,7 +212,7 @@ def still_awaited(steps: Sequence[RestoreStep], claimed: Sequence[ClaimedData]) 
 
 
 def volumes_to_follow(
-    restore: Restore, saved: Sequence[VolumePart], present: Sequence[VolumeSource]
+    restore: Restore, saved: Sequence[VolumePart], present: Sequence[VolumeSource], up: Collection[str]
 ) -> Iterator[tuple[VolumePart, str]]:
     """Yield each further lost volume of the restored volumes' stacks and services, with its command."""
     written = {(step.name, step.host) for step in restore.steps}
@@ -230,7 +230,21 @@ def volumes_to_follow(
                 words += ["--from-node", part.node]
             elif part.kind == "local" and targets:
                 words += ["--node", targets[0]]
-            yield part, f"volume {part.name} is still lost: run `shoal restore volume {shlex.join(words)}`"
+            advice = f"run `shoal restore volume {shlex.join(words)}`"
+            if copy := _moved_since(part, [each for each in present if each.hostname in up]):
+                advice = (
+                    f"a move left a copy on {copy.hostname} that is newer than the backup. To go on with "
+                    f"that, run `shoal volume export {copy.name} --node {copy.hostname} | shoal volume "
+                    f"import {part.name} --node {targets[0] if targets else copy.hostname} --force`. "
+                    f"For the backup, {advice}"
+                )
+            yield part, f"volume {part.name} is still lost: {advice}"
+
+
+def _moved_since(part: VolumePart, volumes: Sequence[VolumeSource]) -> VolumeSource | None:
+    """Return the last copy that a move of a local volume has left behind after its backup."""
+    newer = [each for each in volumes if time_of_move(part.name, each.name) > part.time]
+    return max(newer, key=lambda each: each.name) if newer and part.kind == "local" else None
 
 
 def unused_copies(restore: Restore) -> Iterator[str]:

@@ -329,7 +329,8 @@ class Restorer:
         if restore.subject != restore_plan.CLUSTER and services:
             # After the loss of a host, volumes come back one by one, and only the last lets the stack work.
             manifest, present = await self._source.manifest(restore.backup), await list_volumes(self._swarm)
-            for part, advice in volumes_to_follow(restore, manifest.volumes, present):
+            up = await ready_nodes(self._proxy)
+            for part, advice in volumes_to_follow(restore, manifest.volumes, present, up):
                 services = {*services, *part.services}
                 next_steps.append(advice)
         return outcome | await conclude(

@@ -9,6 +9,7 @@ from cluster.states import NodeState, TaskState
 from cluster.volumes.catalog import LocalChange
 from cluster.volumes.marks import Verdict
 from manager.local_volumes.by_hand import permit
+from manager.problems.monitor import MAX_ADVICE, whole_sentences
 from shoal.commands.services.explain import _with_problems
 from tests.support.advice import write_advised_yaml
 from tests.unit.advice.shop import DB, DEPLOY, FILE, deployed, fill, nodes, refused, running, set_state, write
@@ -82,7 +83,7 @@ async def test_a_folder_on_a_drained_node(shoal: Shell, words: str, node: str) -
     assert nodes(shoal) == [node]
 
 
-@pytest.mark.parametrize("verdict", [Verdict.OLDER, Verdict.OTHER])
+@pytest.mark.parametrize("verdict", [Verdict.OLDER, Verdict.OTHER, Verdict.UNMARKED])
 async def test_another_copy_in_the_data_s_place(shoal: Shell, verdict: Verdict) -> None:
     await deployed(shoal, DB)
     verdicts = {"shop_data": verdict.name}
@@ -178,3 +179,17 @@ def test_advice_is_not_repeated_with_another_age(monkeypatch) -> None:
     problem = {"Key": "", "Text": "", "Advice": advice.format("119 s")}
     report = {"ID": "db", "Advice": [advice.format("2 min")], "ProblemDetails": [problem]}
     assert _with_problems(report)["Advice"] == report["Advice"]
+
+
+async def test_a_folder_that_was_copied_to_another_path(shoal: Shell) -> None:
+    await deployed(shoal, DB.replace("data:", "/srv/db:"))
+    write(DB.replace("data:", "/mnt/large/db:"))
+    refusal = await refused(shoal)
+    assert "to /mnt/large/db on that node. If you have copied it, allow" in refusal.err
+    await shoal.follow(refusal)
+    assert await running(shoal) == RUNS
+
+
+def test_long_advice_loses_whole_sentences() -> None:
+    ways = [f"Run `shoal volume export {letter * 180}`." for letter in "abc"]
+    assert whole_sentences(" ".join(ways), MAX_ADVICE) == " ".join(ways[:2])

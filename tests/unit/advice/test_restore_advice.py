@@ -421,7 +421,10 @@ async def test_the_volumes_of_a_lost_node_come_back_one_by_one(shoal: Shell, bac
     await set_state(shoal, "host1", NodeState.DOWN)
     await fill(shoal, "host2", "shop_data-moved-20260101-000000-0000")
     backups.present.append(replace(backups.present[0], name="shop_new", problem=NODE_DOWN))
+    moved = "shop_new-moved-20260101-000000-0000"
+    backups.present.append(VolumeSource(name=moved, hostname="host2", left_behind=True))
     first = await backups.restore("volume shop_data --node host2", 0)
+    assert first.err.index(f"export {moved} --node host2") < first.err.index("restore volume shop_new")
     assert "services still wait" in first.out
     assert "host2 still has volume shop_data-moved-" in first.err
     await backups.follow(first, "restore volume shop_new")

@@ -272,6 +272,10 @@ def test_only_data_that_is_known_to_be_spare_is_unused_or_pruned() -> None:
     assert standing(moved, node(1, moved), node(2, NAME)) == ("set aside", True)
     for lost in (node(2), node(2, NAME, state=NodeState.DOWN), described(node(2), local_volumes={NAME: 99})):
         assert standing(moved, node(1, moved), lost) == ("newest", False)
+    later = moved.replace("0102", "0103")
+    assert standing(moved, node(1, moved, later)) == ("set aside", False)
+    assert standing(later, node(1, moved, later)) == ("newest", False)
+    assert standing(moved, node(1, moved, state=NodeState.DOWN)) == ("set aside", False)
     imported = described(rival, local_volumes={NAME: 99})
     assert standing(moved, described(node(1, moved), data_marks={moved: mark}), imported) == (
         "set aside",

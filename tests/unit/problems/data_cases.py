@@ -167,6 +167,18 @@ async def _(scene):
     )
     yield
     await scene.change(DataClaim, "c", mark=replace(newer, generation=4))
+    await scene.describe("n1", data_marks={})
+
+
+@case("data-copy-replaced", "replaced copy")
+async def _(scene):
+    await scene.describe("n2", data_marks={"files": DataMark(identity="a", generation=1, used_at=1)})
+    restored = DataMark(identity="a", generation=2)
+    await scene.api.put(
+        DataClaim(id="c", service_name="web", slot=1, source="files", node_id="n1", mark=restored)
+    )
+    yield
+    await scene.describe("n2", data_marks={})
 
 
 @case("data-two-writers", "no longer writes")

@@ -82,19 +82,35 @@ def test_marked_data_looks_empty_and_passes_up_to_its_generation(store, data) ->
     assert mark_attributes.read(folder) == (LATER,)
 
 
-async def test_a_blank_disk_waits_until_a_person_puts_files_back(store, data) -> None:
+@pytest.mark.parametrize("kind", ["was a disk", "is a disk", "other disk", "was a database", "is a database"])
+def test_unmarked_files_at_a_bound_path_wait_until_they_are_chosen(
+    store, tmp_path, monkeypatch, kind
+) -> None:
+    (folder := tmp_path / "bound").mkdir()
+    source, dump = str(folder), folder / "dump.rdb"
+    monkeypatch.setattr(marks, "is_mount_point", lambda path: path == folder and kind == "was a disk")
+    start(store, source)
+    if not mark_attributes.read(folder):
+        pytest.skip("the temporary folder keeps no extended attributes")
+    dump.write_text("REDIS" if kind == "was a database" else "")
+    claimed.renew(store, [Task(id="t", data_marks={source: MARK})])
+    mark_attributes.clear(folder)
+    dump.write_text("REDIS" if kind == "is a database" else "")
+    monkeypatch.setattr(marks, "is_mount_point", lambda path: path == folder and kind == "is a disk")
+    if kind == "other disk":
+        monkeypatch.setattr(os, "statvfs", lambda _: Mock(f_fsid=-1))
+    assert verdict(store, source) in (Verdict.UNMARKED, Verdict.OLDER)
+    start(store, source, LATER)
+    assert verdict(store, source, LATER) is Verdict.USABLE
+
+
+def test_only_an_ordinary_bound_folder_may_be_made_anew(store, data) -> None:
     source, folder = data
-    reports = MarkReports(store, ManualClock())
-    await reports.refresh()
-    (folder / "rows").touch()
-    await reports.refresh()
     shutil.rmtree(folder)
     (folder / "lost+found").mkdir(parents=True)
     assert verdict(store, source) is Verdict.BLANK
-    (folder / "stray").touch()
-    assert verdict(store, source) is Verdict.UNFAMILIAR
     (folder / "rows").touch()
-    assert verdict(store, source) is Verdict.USABLE
+    assert verdict(store, source) is (Verdict.USABLE if source.startswith("/") else Verdict.UNMARKED)
     mark_attributes.attach(folder, OTHER)
     assert verdict(store, source) is Verdict.OTHER
 
@@ -173,7 +189,7 @@ def test_a_data_root_may_be_copied_without_attributes(store, tmp_path) -> None:
 
 def test_files_that_lay_beneath_a_disk_are_not_its_data() -> None:
     assert judge(Copy(recorded=(MARK,), unmounted=True, changed=False), MARK) is Verdict.OLDER
-    assert judge(Copy(recorded=(MARK,), unmounted=True, changed=True), MARK) is Verdict.USABLE
+    assert judge(Copy(recorded=(MARK,), unmounted=True, changed=True), MARK) is Verdict.UNMARKED
 
 
 def test_an_unmarked_volume_that_was_always_empty_is_here(store: VolumeStore) -> None:
