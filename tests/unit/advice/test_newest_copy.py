@@ -350,3 +350,26 @@ async def test_a_device_whose_claim_a_recovery_has_forgotten(shoal: Shell) -> No
     )
     await shoal.live.run(5)
     assert nodes(shoal) == ["host2"]
+
+
+@pytest.mark.parametrize(
+    ("mount", "delay", "level", "advice"),
+    [
+        ("data:", "never", "warning", "volume rm --node host2 shop_data`"),
+        ("/srv/db:", "1m", "info", "that folder on host2"),
+    ],
+)
+async def test_a_replaced_copy_shows_until_it_is_gone(shoal: Shell, mount, delay, level, advice) -> None:
+    await deployed(shoal, DB.replace("data:", mount))
+    await succeeds(shoal, f"service update --detach --label-add shoal.failover.after={delay} shop_db")
+    older = {source: replace(mark, generation=1, used_at=1) for source, mark in claimed_marks(shoal).items()}
+    await connect(shoal, "host2", older)
+    await shoal.live.run(6)
+    told = " ".join((await shoal(EXPLAIN)).out.split())
+    assert f"{level} data-copy-replaced" in told
+    assert advice in told
+    if "shop_data" in older:
+        assert not (await by_hand(shoal, advised_command(told, "volume rm"))).err
+    await connect(shoal, "host2", {})
+    await shoal.live.run(6)
+    assert "data-copy-replaced" not in (await shoal(EXPLAIN)).out
