@@ -17,6 +17,8 @@ TYPED_ELSEWHERE = {
     "shoal volume acknowledge NAME": "tests/apps/failover.py",
     "shoal volume abandon --node host3 NAME": "tests/apps/test_postgres_ha.py",
     "docker swarm unlock-key": "tests/playground/test_autolock.py",
+    "docker node update --label-add KEY=VALUE NODE": "tests/unit/advice/test_rejoined_node.py",
+    "shoal service explain": "tests/unit/advice/test_newest_copy.py",
 }
 
 
