@@ -147,6 +147,7 @@ PARTS = (
         _tier_3("tests", "host/manager/test_clients_and_checkouts.py", "apps/real/test_checkouts.py"),
         (MICROMAMBA,),
     ),
+    Part("logins", _tier_3("tests", "apps/real/test_logins.py"), (MICROMAMBA,)),
     _life("django", MICROMAMBA),
     _life("wordpress"),
     _life("rabbitmq", MICROMAMBA),
