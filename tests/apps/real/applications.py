@@ -115,7 +115,8 @@ def _wordpress_migration(statement: str) -> Edit:
 
 
 def _wordpress_setting(code: str) -> Edit:
-    return Edit("compose.yml", "        define(", f"        {code}\n        define(")
+    first_setting = "        define('DISALLOW_FILE_EDIT'"
+    return Edit("compose.yml", first_setting, f"        {code}\n{first_setting}")
 
 
 class WordPress(Application):
