@@ -59,7 +59,7 @@ DUMP = Option(
 LOAD = Option(
     "shoal.backup.load",
     _command,
-    "Command that reads the dump when a restore finds the excluded volumes empty",
+    "Command that reads the dump when a restore has emptied the excluded volumes",
     "psql -U postgres",
     needs=DUMP.label,
     sensitive=True,

@@ -65,7 +65,7 @@ class RestoreStep(Record, frozen=True):
     as_of: int = 0
     """A volume or dump has the work of the jobs that had completed by this time (ns)."""
     source: str = ""
-    """In a restore from another stack, the step reads the backup's part with this key."""
+    """The step reads the part with this key: another stack's, or a dump for which a volume is emptied."""
     login: LoginChange | None = None
 
     @property

@@ -137,8 +137,16 @@ def with_advice(view: View, definitions: Definitions, refusals: Iterable[Refusal
         yield ". ".join(sentences)
 
 
+def may_be_login(variable: str) -> bool:
+    """Return whether NAME=VALUE looks like a credential, or names a login's user or database."""
+    name, _, value = variable.upper().partition("=")
+    by_name = re.search(r"PASS|PW|SECRET|KEY|TOKEN|AUTH|CRED|COOKIE|SALT|USER|(DB|DATABASE)$", name)
+    has_user_info = ":" in value.rpartition("@")[0]
+    return bool(by_name) or has_user_info or "PASSWORD=" in value or "PWD=" in value
+
+
 def settings_of(view: View, service: Service, passwords: Collection[str] = ()) -> dict[str, str]:
-    """Return a digest of each variable and secret of a service, under a name for people.
+    """Return a digest of a service's secrets and login variables, each under a name for people.
 
     Those that have one of the `passwords`, alone or in a URL, are left out.
     """
@@ -149,7 +157,9 @@ def settings_of(view: View, service: Service, passwords: Collection[str] = ()) -
 
     container = service.spec.task_template.container_spec or ContainerSpec()
     values = {
-        f"variable {each.partition('=')[0]}": each.partition("=")[2].encode() for each in container.env or ()
+        f"variable {each.partition('=')[0]}": each.partition("=")[2].encode()
+        for each in container.env or ()
+        if may_be_login(each)
     }
     for reference in container.secrets or ():
         if (secret := view.get(Secret, reference.secret_id)) is not None:

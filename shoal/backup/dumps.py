@@ -15,7 +15,7 @@ _ERROR_BYTES = 200
 
 
 class CommandFailed(QuotingError, Unavailable):
-    """A dump or load command has exited with a non-zero code."""
+    """A dump or load command has exited with a non-zero code, or could not run."""
 
 
 async def write_dump(proxy: Manager, task: str, command: tuple[str, ...], dump: AsyncIterator[bytes]) -> None:

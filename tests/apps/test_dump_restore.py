@@ -1,4 +1,4 @@
-"""PostgreSQL comes back from its dump alone, and a restore never loads one over data."""
+"""PostgreSQL comes back from its dump alone, and a restore first sets its present data aside."""
 
 import json
 from pathlib import Path
@@ -49,8 +49,10 @@ def test_a_dump_is_loaded_only_into_an_empty_volume(tmp_path: Path, driver: str)
         shop.shoal("backup", "setup", *store)
         shop.shoal("backup", "now")
         shop.run_in(DB, *PSQL, "INSERT INTO orders VALUES (0)")
-        assert "was not loaded: volume shop_db has data" in shop.shoal("backup", "restore", "stack", STACK)
-        assert rows(shop) == ROWS + 1
+        said = shop.shoal("backup", "restore", "stack", STACK)
+        assert "its previous data is" in said
+        assert "the dump of shop_db is loaded" in said
+        assert rows(shop) == ROWS
 
         shop.docker("service", "rm", DB.full_name)
         soon("the volume is removed", lambda: not cluster.attempt("volume", "rm", DB.full_name).returncode)

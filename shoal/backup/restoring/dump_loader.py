@@ -3,21 +3,21 @@
 import asyncio
 import contextlib
 import json
-from collections.abc import Awaitable, Callable
+import shlex
+from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 from urllib.parse import urlencode
-
-from msgspec.structs import replace
 
 from cluster.engine_json import Json
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.extensions.backup import LOAD
 from cluster.objects.restore import NO_FILES, RestoreStep, StepKind
-from shoal.backup.dumps import write_dump
+from cluster.values.task_output import quote_of
+from shoal.backup.dumps import CommandFailed, write_dump
 from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restic import Repository, Stored
-from shoal.backup.restoring.dump_plan import NotLoaded, restored_volumes, volumes_to_fill
+from shoal.backup.restoring.dump_plan import NotLoaded, volumes_to_fill
 from shoal.backup.restoring.run import PAUSE_SECONDS, read_restore
 from shoal.backup.volumes import held_volumes
 from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
@@ -46,15 +46,19 @@ class DumpLoader:
     ) -> None:
         self._swarm, self._proxy, self._has_data, self._report = swarm, swarm.proxy, has_data, report
         self._found: dict[str, _Empty | NotLoaded] = {}
-        self._written: set[tuple[str, str]] = set()
+        self._passed_over: set[str] = set()
         self._emptied: set[str] = set()
 
     def note_written(self, step: RestoreStep) -> None:
         """Note a step that has succeeded. The restore's record calls a skipped one done, too."""
-        if step.kind is StepKind.VOLUME:
-            self._written.add((step.name, step.host))
         if step.source == NO_FILES:
             self._emptied.add(step.name)
+
+    def not_loaded(self, steps: Sequence[RestoreStep]) -> list[str]:
+        """Return the services whose dumps a finished restore has left to the user."""
+        dumped = {step.name for step in steps if step.kind is StepKind.DUMP}
+        loaders = {step.name for step in steps if step.kind is StepKind.EMPTY}
+        return sorted(self._passed_over | (dumped - loaders))
 
     async def take(self, step: RestoreStep, manifest: Manifest, repository: Repository) -> None:
         """Take a step. Raises ShoalError, also if a dump should be loaded and is not."""
@@ -66,43 +70,42 @@ class DumpLoader:
                 self._found[name] = reason
             return
         dumped = step.source.removeprefix("dump:") or name
-        by_hand = (
-            f"To load it, run `shoal backup dump {manifest.id} {dumped} FILE`, "
-            f"then `shoal exec {name} COMMAND < FILE`"
-        )
+        fetching = f"(`shoal backup dump {manifest.id} {dumped} FILE` fetches the dump)"
         target = self._found.get(name) or await self._why_not(step)
+        # The load command and its output may hold a password: as quotes, they stay out of the record.
+        by_hand = await self._load_advice(name, target)
         if target is None:
-            raise Unavailable(
-                f"the restore was interrupted, so it may not be loaded, or only in part. {by_hand}"
+            raise CommandFailed(
+                f"the restore was interrupted, so it may not be loaded, or only in part {fetching}", by_hand
             )
         if isinstance(target, NotLoaded):
             if step.source and not step.failed:  # its volume was emptied for the dump
-                raise Unavailable(f"it was not loaded: {target}. {by_hand}")
-            if volumes := await self._restored_volumes(name, manifest):
-                self._report(f"the dump of {name} is not needed: the data is back in {', '.join(volumes)}")
-            else:
-                self._report(f"the dump of {name} was not loaded: {target}. {by_hand}")
+                raise CommandFailed(f"it was not loaded: {target} {fetching}", by_hand)
+            self._passed_over.add(name)
+            self._report(f"the dump of {name} was not loaded: {target} {fetching}; {by_hand}")
             return
         stored = next(part.stored for part in manifest.dumps if part.service == name)
         try:
             await self._load(name, target, repository, stored)
         except (ShoalError, OSError) as error:
-            raise Unavailable(f"it was not loaded, or only in part: {error}. {by_hand}") from error
+            quote = "; ".join(filter(None, (quote_of(error), by_hand)))
+            raise CommandFailed(f"it was not loaded, or only in part: {error} {fetching}", quote) from error
+
+    async def _load_advice(self, name: str, target: _Empty | NotLoaded | None) -> str:
+        command = None
+        with contextlib.suppress(NotLoaded):
+            service = target.service if isinstance(target, _Empty) else await self._service(name)
+            command = LOAD.get(service["Spec"].get("Labels"))
+        advice = "to load it, the database has to be empty, or rows are duplicated. Then run"
+        if command:
+            return f"{advice} `shoal exec {name} {shlex.join(command)} < FILE`"
+        return f"{advice} `shoal exec {name} COMMAND < FILE`, with the database's client as COMMAND"
 
     async def _service(self, name: str) -> Json:
         services: list[Json] = await self._proxy.call("GET", "/services")
         if (service := next((each for each in services if each["Spec"]["Name"] == name), None)) is None:
             raise NotLoaded("the service is gone")
         return service
-
-    async def _restored_volumes(self, name: str, manifest: Manifest) -> list[str]:
-        if not self._written or (restore := await read_restore(self._proxy)) is None:
-            return []
-        steps = [replace(each, done=(each.name, each.host) in self._written) for each in restore.steps]
-        try:
-            return restored_volumes((await self._service(name))["Spec"], manifest, steps)
-        except NotLoaded:
-            return []
 
     async def _why_not(self, step: RestoreStep) -> NotLoaded | None:
         """Return why a resumed restore goes on without the dump, or None if the user has yet to be told."""

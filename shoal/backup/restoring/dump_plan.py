@@ -1,16 +1,20 @@
-"""These pure functions decide which dumps a restore loads, and plan the steps for that."""
+"""A service's data comes from its volumes if the backup has them, and else from its dump. Pure."""
 
 from collections.abc import Iterator, Sequence
 from posixpath import normpath
 
 from cluster.engine_json import Json
-from cluster.extensions.backup import EXCLUDE, LOAD
+from cluster.extensions.backup import EXCLUDE, LOAD, excludes
 from cluster.objects import Service
 from cluster.objects.restore import RestoreStep, StepKind
 from cluster.volumes.replicated import DRIVER
+from cluster.volumes.task_data import DataKind
 from manager.store import View
 from manager.store.tables import stack_of
 from shoal.backup.manifest import DumpPart, Manifest
+from shoal.backup.restoring.logins.plan import not_needed_by
+from shoal.backup.restoring.logins.servers import server_of
+from shoal.backup.restoring.sides import uses_of
 
 _OF_DUMPS = (StepKind.EMPTY, StepKind.DUMP)
 
@@ -28,13 +32,14 @@ def dump_steps(backups: Sequence[Manifest], state: View, stack: str | None) -> I
     services = [each for each in state.all(Service) if stack in (None, stack_of(each))]
     loaders = {each.spec.name for each in services if LOAD.get(each.spec.labels)}
     for backup, part in dumps_of(backups):
-        if stack not in (None, part.stack):
+        if stack not in (None, part.stack) or saved_volumes(part.service, backups[0], state):
             continue
         waiting: set[str] = set()
         if part.service in loaders:
             yield RestoreStep(kind=StepKind.EMPTY, name=part.service, backup=backup, services=(part.service,))
-            waiting = {each.spec.name for each in services if part.stack and stack_of(each) == part.stack}
-        others = tuple(sorted(waiting - loaders))
+            clients = not_needed_by(loaders, services)  # a database can't start without its dependencies
+            waiting = {each.spec.name for each in clients if part.stack and stack_of(each) == part.stack}
+        others = tuple(sorted(waiting))
         yield RestoreStep(
             kind=StepKind.DUMP, name=part.service, backup=backup, services=others, as_of=part.time
         )
@@ -76,17 +81,20 @@ def volumes_to_fill(spec: Json) -> list[str]:
     return [each["Source"] for each in mounts]
 
 
-def restored_volumes(spec: Json, backup: Manifest, steps: Sequence[RestoreStep]) -> list[str]:
-    """Return a service's volumes if all that it writes came back from this backup, else nothing."""
-    mounts = (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or ()
-    written = [each for each in mounts if not each.get("ReadOnly") and each.get("Type") != "tmpfs"]
-    if EXCLUDE.get(spec.get("Labels")) or not all(map(_is_plain, written)):
+def saved_volumes(name: str, backup: Manifest, state: View) -> list[str]:
+    """Return the volumes with the data that a service dumps, if the backup has them all; else nothing."""
+    if (service := state.by_name(Service, name)) is None:
         return []
-    names = {each["Source"] for each in written}
-    lacking = {name for each in backup.failed for name in each.key.split(" ")[1:2]}
-    own = [each for each in steps if each.kind is StepKind.VOLUME and each.name in names - lacking]
-    complete = all(each.done and each.backup == backup.id for each in own)
-    return sorted(names) if complete and {each.name for each in own} == names else []
+    spec = service.spec
+    written = [use for use in uses_of(state, service, name) if use.data.written]
+    excluded = [use for use in written if use.data.mount and excludes(spec, use.data.mount)]
+    # The best evidence counts, since a database may also mount a cache, or a folder of scripts.
+    loaded_into = excluded if LOAD.get(spec.labels) else []
+    of_known_server = [use for use in written if server_of(use)]
+    declared = [use for use in written if use.data.mount and use.data.kind is not DataKind.FOLDER]
+    needed = {use.name for use in loaded_into or of_known_server or declared or written}
+    failed = {volume for each in backup.failed for volume in each.key.split(" ")[1:2]}
+    return sorted(needed) if needed <= {part.name for part in backup.volumes} - failed else []
 
 
 def _is_plain(mount: Json) -> bool:

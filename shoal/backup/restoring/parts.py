@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Callable
 from cluster.engine_json import Json
 from cluster.errors import NotFound
 from cluster.objects import ClusterImage
-from cluster.objects.restore import RestoreStep
+from cluster.objects.restore import NO_FILES, RestoreStep
 from cluster.values.cluster_images import short
 from cluster.volumes.backup import VolumeTarget
 from cluster.volumes.replicated import DRIVER
@@ -16,7 +16,7 @@ from manager.store import View
 from shoal.backup.images import has_image, write_image
 from shoal.backup.manifest import Manifest, VolumePart
 from shoal.backup.node import ThisNode
-from shoal.backup.restic import Repository
+from shoal.backup.restic import Repository, Stored
 from shoal.backup.restoring.run import AbsentNode
 from shoal.backup.volumes import write_volume
 from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
@@ -26,7 +26,19 @@ _OWNERS = ("com.docker.stack.", "com.docker.compose.", "io.shoal.stack.")
 
 def volume_of(step: RestoreStep, manifest: Manifest) -> VolumePart:
     """Return the part that a step of this backup restores."""
-    return next(part for part in manifest.volumes if (part.name, part.node) == (step.name, step.host))
+    parts = (part for part in manifest.volumes if (part.name, part.node) == (step.name, step.host))
+    if step.source != NO_FILES:
+        return next(parts)
+    empty = VolumePart(
+        name=step.name,
+        kind="local" if step.host else "replicated",
+        driver="local" if step.host else DRIVER,
+        node=step.host,
+        time=step.as_of,
+        stored=Stored("", 0, ""),
+        labels=step.labels,
+    )
+    return next((part for part in parts if not part.stored.snapshot), empty)  # a copier supplies its own
 
 
 async def restore_image(

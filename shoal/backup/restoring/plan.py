@@ -179,6 +179,8 @@ def without(restore: Restore, names: Sequence[str]) -> Restore:
 
 def origin(step: RestoreStep, chosen: str, manifest: Manifest, now: int) -> str:
     """Say how old a step's data is, and from which backup if not the `chosen`. `manifest` is the step's."""
+    if step.source == NO_FILES:
+        return ""
     if step.kind is StepKind.VOLUME:
         part = next(each for each in manifest.volumes if (each.name, each.node) == (step.name, step.host))
         what, time = f"volume {step.name}" + (f" of {step.host}" if part.kind == "local" else ""), part.time
@@ -187,8 +189,6 @@ def origin(step: RestoreStep, chosen: str, manifest: Manifest, now: int) -> str:
     elif step.kind is StepKind.IMAGE and step.backup != chosen:
         what, time = f"image {short(step.name)}", 0
     else:
-        return ""
-    if step.source == NO_FILES:
         return ""
     if step.source:
         what = f"the data for {step.name}"

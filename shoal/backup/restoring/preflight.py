@@ -8,8 +8,6 @@ from msgspec.structs import replace
 from cluster.api.restore import StackRequest
 from cluster.engine_json import Json
 from cluster.errors import Conflict, NotFound, ShoalError
-from cluster.extensions.backup import EXCLUDE
-from cluster.objects import Service
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource
 from cluster.volumes.replicated import DRIVER
@@ -207,10 +205,6 @@ class Preflight:
         backup = await self._source.manifest(self._restore.backup)
         state = await self._source.state(backup) if definitions else None
         proposal.lines += await migrations.plan_lines(self._swarm.proxy, self._restore, state)
-        for step in (each for each in placed if each.kind is StepKind.EMPTY and not each.source):
-            saved = state.by_name(Service, step.name) if state else None
-            if saved is not None and EXCLUDE.get(saved.spec.labels):
-                proposal.lines.append(f"service {step.name} gets its dump if its excluded volumes are empty")
         if stopping := sorted(self._restore.held & {each["Spec"]["Name"] for each in services}):
             proposal.lines.append(f"these services stop until the data is back: {', '.join(stopping)}")
         kept = [each for each in services if each["Spec"]["Name"] not in findings.rewritten]

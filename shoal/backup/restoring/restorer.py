@@ -34,6 +34,7 @@ from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import plan as restore_plan
 from shoal.backup.restoring.dump_loader import DumpLoader
+from shoal.backup.restoring.dump_proposal import propose_dumps
 from shoal.backup.restoring.final_check import conclude, servers_to_restart, working_routes
 from shoal.backup.restoring.into.copier import Copier
 from shoal.backup.restoring.login_proposal import propose_logins
@@ -131,7 +132,9 @@ class Restorer:
         present = [each.spec.name for each in services.values() if stack_in(each.spec.labels) == name]
         state = await self._source.state(backups[0])
         plan = await self._stack_plan(backups, name, present)
-        proposal = Proposal(restore_plan.with_users(plan, await list_volumes(self._swarm)))
+        volumes = await list_volumes(self._swarm)
+        proposal = Proposal(restore_plan.with_users(plan, volumes))
+        await propose_dumps(self._source, proposal, name, volumes)
         try:
             proposal.warnings += check_writers(state, name, services, asked.backup or "")
         except Conflict as second_writer:
@@ -155,7 +158,9 @@ class Restorer:
         if not asked.dry_run:
             await self._copier.await_backup()
         await self._open(asked)
-        backups = await self._source.backups(asked, lambda _: True, name)
+        backups = await self._source.backups(
+            asked, lambda missing: not missing.key.startswith("image "), name
+        )
         await self._stack_plan(backups, name, ())  # it refuses a backup without the stack
         return await self.carry_out(await self._copier.propose(backups, name, asked), asked)
 
@@ -323,6 +328,8 @@ class Restorer:
         """Wait for the services of a restore that has taken all its steps."""
         self.only_waits = True
         outcome: Json = {"AbsentNodes": [], "Errors": [], "Warnings": [], "Restored": True}
+        if not_loaded := self._dumps.not_loaded(restore.steps):
+            outcome["DumpsNotLoaded"] = not_loaded
         if asked.detach:
             return outcome
         next_steps: list[str] = []

@@ -5,7 +5,6 @@ import contextlib
 import io
 import time
 from collections.abc import AsyncIterator, Callable
-from functools import partial
 
 from cluster.api.restore import (
     ResumeRequest,
@@ -60,7 +59,7 @@ class Source:
     ) -> list[Manifest]:
         """Return the chosen backup, then as many earlier ones as its failed parts need.
 
-        What it lacks is reported, as far as that `concerns` the restore, or the `stack` if one is given.
+        What it lacks is reported, as far as that `concerns` the restore, and the `stack` if one is given.
         """
         snapshots = await manifest_snapshots(self.repository, asked.backup or "")
         membership = self._swarm.membership()
@@ -97,15 +96,18 @@ class Source:
             raise NotFound(f"the repository has no backup{which}")
         chosen = manifests[0]
         self._report(f"restoring from backup {chosen.id}, {restore_plan.age(chosen.time, time.time_ns())}")
-        if stack:
-            concerns = partial(restore_plan.concerns_stack, state=await self.state(chosen), stack=stack)
-        for missing in filter(concerns, chosen.failed):
+        state = await self.state(chosen) if stack else None
+
+        def matters(missing: Missing) -> bool:
+            return concerns(missing) and (state is None or restore_plan.concerns_stack(missing, state, stack))
+
+        for missing in filter(matters, chosen.failed):
             if any(part.key == missing.key for part in chosen.volumes):
                 instead = "that of another node with this hostname stands for it"
                 self._report(f"{missing.what} failed in this backup, and {instead}")
             elif missing.key in lacking:
                 self._report(f"{missing.what} failed in this backup, and no backup has it")
-        for missing in filter(concerns, chosen.left_out):
+        for missing in filter(matters, chosen.left_out):
             self._report(f"{missing.what} is not in the backup: {missing.reason}")
         return manifests
 

@@ -18,6 +18,7 @@ from manager.explain.formatting import many
 from manager.store import View
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import migrations
+from shoal.backup.restoring.dump_proposal import propose_dumps
 from shoal.backup.restoring.nodes import (
     check_apart,
     check_used,
@@ -66,6 +67,7 @@ async def propose_cluster(
         "services get the backup's; with --state-only they keep the data that the machines have"
         for name in sorted(here & {step.name for step in local})
     ]
+    await propose_dumps(source, proposal)
     proposal.warnings += left_constraints(state.all(Service), asked.nodes)
     return proposal
 

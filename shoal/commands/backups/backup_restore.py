@@ -263,6 +263,9 @@ def _conclude(left: Json, common: Json) -> None:
         eprint(line)
     for line in left["Errors"]:
         eprint(f"failed: {line}")
+    not_loaded = ", ".join(left.get("DumpsNotLoaded", ()))
+    if not_loaded and left["Errors"]:
+        raise Unavailable(f"the restore has not loaded the dump of {not_loaded}, and services are not ready")
     if left["Errors"] and left.get("Restored"):
         raise Unavailable(
             "the data is restored, but not all services are ready. Correct the cause, or restore another "
@@ -270,7 +273,9 @@ def _conclude(left: Json, common: Json) -> None:
         )
     if left["Errors"]:
         raise Unavailable(f"the restore is not finished, and services may wait for it: {_next(left, common)}")
-    if left.get("Ready"):
+    if not_loaded:
+        print_line(f"The restore has ended without the data of {not_loaded}: it has not loaded the dump.")
+    elif left.get("Ready"):
         print_line("The restore is complete.")
     elif left.get("Waiting"):
         print_line("This part is restored, but services still wait for other nodes, volumes or images.")

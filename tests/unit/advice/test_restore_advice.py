@@ -506,6 +506,36 @@ async def test_no_dump_is_promised_without_an_excluded_volume(shoal: Shell, back
         assert ("gets its dump" in (await backups.restore("stack shop --dry-run", 0)).out) is bool(exclude)
 
 
+@pytest.mark.parametrize("users", [("shop_db",), ("shop_db", "blog_db")])
+async def test_a_dump_replaces_only_its_own_stacks_volume(shoal: Shell, backups: Backups, users) -> None:
+    await deployed(
+        shoal, DB.replace("]", ", 'new:/n'], x-shoal: {backup: {dump: a, load: b, exclude: [/n]}}")
+    )
+    backups.take("b2")
+    dump = DumpPart(service="shop_db", stack="shop", stored=STORED)
+    backups.manifests["b2"] = replace(backups.manifests["b2"], dumps=(dump,))
+    backups.present.append(VolumeSource(name="shop_new", hostname="host1", services=users))
+    plan, is_shared = await backups.restore("stack shop --dry-run", 0), "blog_db" in users
+    assert ("volume shop_new on host1: replaced" in plan.out) is not is_shared
+    assert ("also used by blog_db" in plan.out + plan.err) is is_shared
+
+
+async def test_a_restore_without_its_dump_is_not_complete(backups: Backups) -> None:
+    dump = DumpPart(service="shop_db", stack="shop", stored=STORED)
+    backups.manifests["b1"] = replace(backups.manifests["b1"], volumes=(), dumps=(dump,))
+    ended = await backups.restore("stack shop", 0)
+    assert "only as a dump, which can't be loaded" in ended.out + ended.err
+    assert "without the data of shop_db" in ended.out.splitlines()[-1]
+
+
+async def test_a_copy_names_no_missing_image(shoal: Shell, backups: Backups) -> None:
+    await refused(shoal, "deploy --yes --resolve-image never -p shop-staging", 0)
+    image = Missing("image v1:1", "image v1:1", "it has no digest")
+    backups.manifests["b1"] = replace(backups.manifests["b1"], left_out=(image,))
+    assert image.reason in (await backups.restore("stack shop --dry-run", 0)).out
+    assert image.reason not in (await backups.restore("stack shop --into shop-staging --dry-run", 0)).out
+
+
 async def test_a_full_device_is_named(backups: Backups) -> None:
     backups.room = Room(path="/mnt/db")
     assert "no room for shop_data in /mnt/db" in (await backups.restore("stack shop")).err

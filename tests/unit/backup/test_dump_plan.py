@@ -1,6 +1,7 @@
 """A restore loads a dump only where it can tell that no data is replaced, and names every other one."""
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
@@ -10,20 +11,21 @@ from cluster.extensions.backup import EXCLUDE, LOAD
 from cluster.objects import Service
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.rbac import STACK
-from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
+from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
+from manager.backup.rehearsal import may_be_login
 from manager.store import Transaction, View
-from shoal.backup.manifest import Missing
-from shoal.backup.restoring.dump_loader import DumpLoader
+from shoal.backup.dumps import CommandFailed
+from shoal.backup.manifest import Missing, VolumePart
+from shoal.backup.restoring.dump_loader import DumpLoader, _Empty
 from shoal.backup.restoring.dump_plan import (
     NotLoaded,
     dump_steps,
-    restored_volumes,
     too_early,
     volumes_to_fill,
 )
 from shoal.backup.restoring.plan import concerns_stack
 from shoal.backup.restoring.run import RECORD, Run
-from tests.unit.backup.dump_manifests import backup
+from tests.unit.backup.dump_manifests import NOTHING, backup
 
 LABELS = {LOAD.label: "psql", EXCLUDE.label: "/data"}
 
@@ -60,30 +62,38 @@ def test_any_other_service_gets_no_dump(given, reason):
         volumes_to_fill(given)
 
 
-def test_a_dump_is_needless_only_if_all_the_data_came_back_from_its_backup():
-    done, chosen = RestoreStep(kind=StepKind.VOLUME, name="data", backup="b", done=True), backup("b", "db")
-    assert restored_volumes(spec({}), chosen, [done]) == ["data"]
-    for steps in ([], [replace(done, done=False)], [done, replace(done, backup="older")]):
-        assert not restored_volumes(spec({}), chosen, steps)
-    assert not restored_volumes(spec(), chosen, [done])
-    assert not restored_volumes(spec({}, Type="bind"), chosen, [done])
+def test_a_dump_is_needless_only_if_the_backup_has_the_volumes():
+    mounts = [
+        Mount(type="volume", source="data", target="/data"),
+        Mount(type="volume", source="db.extra.{{.Task.Slot}}", target="/extra"),
+        Mount(type="bind", source="/srv/scripts", target="/scripts"),
+    ]
+    state, task = Transaction(View.empty()), TaskSpec(container_spec=ContainerSpec(mounts=mounts))
+    state.create(Service(id="db", spec=ServiceSpec(name="db", task_template=task)))
+
+    def is_needed(*names, failed=()):
+        parts = tuple(VolumePart(name=each, kind="local", node="a", time=1, stored=NOTHING) for each in names)
+        return any(dump_steps([replace(backup("b", "db", failed=failed), volumes=parts)], state, None))
+
+    assert not is_needed("data", "db.extra.1")
+    assert is_needed("db.extra.1")
+    assert is_needed("data", "db.extra.1", failed=(Missing("local data b", "", ""),))
 
 
-@pytest.mark.parametrize("skipped", [False, True])
-async def test_the_dump_is_advised_unless_its_volume_was_written(monkeypatch, skipped):
-    volume, said = RestoreStep(kind=StepKind.VOLUME, name="data", backup="b", done=True), []
+async def test_a_failed_load_quotes_its_command_and_what_that_wrote():
+    loader = DumpLoader(Mock(), None, print)
+    loader._found["db"] = _Empty({"Spec": spec()}, frozenset(), "")
+    loader._load = AsyncMock(side_effect=CommandFailed("code 2", "psql: no such database"))
+    with pytest.raises(CommandFailed) as failure:
+        await loader.take(RestoreStep(kind=StepKind.DUMP, name="db"), backup("b", "db"), None)
+    for words in ("no such database", "has to be empty", "`shoal exec db psql < FILE`"):
+        assert words in failure.value.quote
+    assert "psql" not in str(failure.value)
 
-    async def call(method, path):
-        return [{"Spec": spec({})}]
 
-    async def read_restore(proxy):
-        return Restore(subject="stack shop", backup="b", steps=(volume,))
-
-    monkeypatch.setattr("shoal.backup.restoring.dump_loader.read_restore", read_restore)
-    loader = DumpLoader(SimpleNamespace(proxy=SimpleNamespace(call=call)), None, said.append)
-    loader.note_written(replace(volume, name="other") if skipped else volume)
-    await loader.take(RestoreStep(kind=StepKind.DUMP, name="db"), backup("b", "db"), None)
-    assert ("To load it" in said[0], "is not needed" in said[0]) == (skipped, not skipped)
+def test_only_credentials_count_as_changed_passwords():
+    assert all(map(may_be_login, ("DB_PASSWORD=a", "POSTGRES_USER=a", "URL=postgres://app:a@db/app")))
+    assert not any(map(may_be_login, ("V=2", "URL=http://web:80", "MAIL=ann@example.com")))
 
 
 def test_a_stacks_restore_names_only_the_missing_images_that_it_runs():

@@ -1,4 +1,4 @@
-"""Any other variable or secret may be a password in the restored data, so a change gets a warning. Pure."""
+"""Any other credential may be stored in the restored data, so a change gets a warning. Pure."""
 
 from collections.abc import Sequence
 

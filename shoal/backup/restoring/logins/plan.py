@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from cluster.extensions.depends_on import depends_on
 from cluster.objects import Service
-from cluster.objects.restore import LoginChange, Restore, RestoreStep, StepKind
+from cluster.objects.restore import NO_FILES, LoginChange, Restore, RestoreStep, StepKind
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.replicated import replicas
 from manager.store import View
@@ -93,7 +93,8 @@ def own_logins(
     for step, use in restored_uses(restore.steps, present, services):
         if use.name in made_with:
             new = variables_of(use.service, present, *saved.values())  # a restore creates missing secrets
-            logins.append(login_of(use, made_with[use.name], new, from_dump=step.kind is StepKind.EMPTY))
+            from_dump = step.kind is StepKind.EMPTY or step.source == NO_FILES
+            logins.append(login_of(use, made_with[use.name], new, from_dump=from_dump))
     # Other clients may still need the earlier user or database, so only a copy has those renamed.
     return [each for each in by_service(logins).values() if each.can_be_set and not each.renames]
 

@@ -1,0 +1,101 @@
+"""A plan says where each service with a dump gets its data, and sets aside the volumes that a dump fills."""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from cluster.api.spec_json import spec_json
+from cluster.objects import Node, Service
+from cluster.objects.formats import RESTORES_INTO
+from cluster.objects.restore import NO_FILES, RestoreStep, StepKind
+from cluster.states import NodeState
+from cluster.volumes.backup import VolumeSource
+from cluster.volumes.replicated import DRIVER
+from manager.replicated_volumes.users import services_naming
+from manager.store import View
+from manager.store.format import allows
+from manager.store.tables import stack_of
+from shoal.backup.restoring.dump_plan import NotLoaded, saved_volumes, volumes_to_fill
+from shoal.backup.restoring.proposal import Proposal
+from shoal.backup.restoring.source import Source
+
+
+async def propose_dumps(
+    source: Source, proposal: Proposal, stack: str | None = None, volumes: Sequence[VolumeSource] = ()
+) -> None:
+    """Complete the proposal for a stack, or for the cluster. These `volumes` exist now. Raises ShoalError."""
+    backup = await source.manifest(proposal.restore.backup)
+    saved = await source.state(backup)
+    for name in (part.service for part in backup.dumps if stack in (None, part.stack)):
+        if names := ", ".join(saved_volumes(name, backup, saved)):
+            proposal.lines.append(f"the dump of {name} is not needed: the data comes back in {names}")
+    for dump in [step for step in proposal.restore.steps if step.kind is StepKind.DUMP]:
+        if (service := saved.by_name(Service, dump.name)) is None:
+            continue
+        try:
+            to_fill = volumes_to_fill(spec_json(service.spec))
+            if copies := [each for each in volumes if each.name in to_fill and not each.left_behind]:
+                present = await source.present_state()
+                for copy in copies:
+                    _check_replaceable(copy, service, present)
+                _set_aside(proposal, dump, service, copies, present)
+        except NotLoaded as reason:
+            proposal.warnings.append(
+                f"the backup has the data of {dump.name} only as a dump, which can't be loaded: {reason}"
+            )
+        else:
+            proposal.lines.append(f"service {dump.name} gets its dump, in an empty {', '.join(to_fill)}")
+
+
+def _check_replaceable(volume: VolumeSource, service: Service, present: View) -> None:
+    """Raise NotLoaded unless a volume may be set aside for the dump of the backup's `service`."""
+    stack, now = stack_of(service), present.by_name(Service, service.spec.name)
+    own = {each.spec.name for each in present.of_stack(Service, stack)} | {service.spec.name}
+    mounts = (each for each in service.spec.task_template.mounts if each.source == volume.name)
+    if others := sorted(_users(volume, present) - own):
+        reason = f"it is also used by {', '.join(others)}"
+    elif volume.stack not in ("", stack):
+        reason = f"it belongs to stack {volume.stack}"
+    elif volume.driver != DRIVER and (volume.driver != "local" or volume.options):
+        reason = "it is no plain local volume"
+    elif all(each.read_only for each in mounts):
+        reason = "the service only reads it"
+    elif now is not None and now.stopped:
+        reason = "the service is stopped"
+    elif not allows(present, RESTORES_INTO):  # a manager of 0.3.0 could not resume the step
+        reason = "the upgrade is not finalized"
+    else:
+        return
+    raise NotLoaded(f"volume {volume.name} would have to be empty, and is not set aside, as {reason}")
+
+
+def _users(volume: VolumeSource, present: View) -> set[str]:
+    return {*volume.services, *(each.spec.name for each in services_naming(present, volume.name))}
+
+
+def _set_aside(
+    proposal: Proposal, dump: RestoreStep, service: Service, copies: Sequence[VolumeSource], present: View
+) -> None:
+    """Add the steps that empty these volumes. The stack's own step gives up local ones of lost nodes."""
+    up = {each.description.hostname for each in present.all(Node) if each.status.state is NodeState.READY}
+    mounts = service.spec.task_template.mounts
+    declared = {each.source: each.volume_options.labels for each in mounts if each.volume_options}
+    emptying = [
+        RestoreStep(
+            kind=StepKind.VOLUME,
+            name=copy.name,
+            host="" if copy.driver == DRIVER else copy.hostname,
+            backup=dump.backup,
+            source=NO_FILES,
+            as_of=dump.as_of,
+            labels=copy.labels or dict(declared.get(copy.name) or {}),
+            services=tuple(sorted({dump.name, *_users(copy, present)})),
+        )
+        for copy in copies
+        if copy.driver == DRIVER or copy.hostname in up
+    ]
+    if emptying:
+        loading = replace(dump, source=f"dump:{dump.name}")
+        steps = [*(loading if step == dump else step for step in proposal.restore.steps), *emptying]
+        steps.sort(key=lambda step: list(StepKind).index(step.kind))
+        proposal.restore = replace(proposal.restore, steps=tuple(steps))
