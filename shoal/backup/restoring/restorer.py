@@ -38,8 +38,8 @@ from shoal.backup.restoring.dump_proposal import propose_dumps
 from shoal.backup.restoring.final_check import conclude, servers_to_restart, working_routes
 from shoal.backup.restoring.into.copier import Copier
 from shoal.backup.restoring.login_proposal import propose_logins
+from shoal.backup.restoring.login_setting import set_login
 from shoal.backup.restoring.logins.plan import login_lines
-from shoal.backup.restoring.logins.setting import set_login
 from shoal.backup.restoring.nodes import (
     check_apart,
     check_up,

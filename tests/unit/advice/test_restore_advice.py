@@ -343,7 +343,7 @@ async def test_a_failed_login_keeps_the_restore_open(
     shoal: Shell, backups: Backups, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fail = AsyncMock(side_effect=Unavailable("no answer"))
-    monkeypatch.setattr("shoal.backup.restoring.logins.setting._in_tasks", fail)
+    monkeypatch.setattr("shoal.backup.restoring.login_setting._in_tasks", fail)
     mounts = "['data:/d', 'data:/var/lib/postgresql']"
     database = f"db: {{image: v1:1, volumes: {mounts}, environment: {{POSTGRES_PASSWORD: %s}}}}"
     await deployed(shoal, database % "first")

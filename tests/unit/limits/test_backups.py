@@ -20,7 +20,7 @@ from shoal.backup.restic import Repository
 from shoal.backup.restic_process import ResticError
 from shoal.backup.restoring.dump_loader import DumpLoader
 from shoal.backup.restoring.final_check import Judge
-from shoal.backup.restoring.logins.setting import _in_tasks
+from shoal.backup.restoring.login_setting import _in_tasks
 from shoal.backup.run import Run
 from tests.unit.backup.runs import HOUR, MINUTE, STORE, Contents, Sink, confirm
 from tests.unit.limits.loop_time import LoopTime
@@ -125,7 +125,7 @@ def test_the_wait_for_restored_services(phase: Phase, seconds: int) -> None:
 
 
 async def test_the_time_for_a_restored_password(time: LoopTime, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("shoal.backup.restoring.logins.setting._RETRY_SECONDS", 0)
+    monkeypatch.setattr("shoal.backup.restoring.login_setting._RETRY_SECONDS", 0)
     setting = asyncio.create_task(_in_tasks(Mock(call=AsyncMock(return_value=[])), {"ID": "db"}, ("true",)))
     await time.ends_after(300, setting.done)
     with pytest.raises(Unavailable, match="has no task"):
