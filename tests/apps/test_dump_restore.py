@@ -55,7 +55,9 @@ def test_a_dump_is_loaded_only_into_an_empty_volume(tmp_path: Path, driver: str)
         assert rows(shop) == ROWS
 
         shop.docker("service", "rm", DB.full_name)
-        soon("the volume is removed", lambda: not cluster.attempt("volume", "rm", DB.full_name).returncode)
+        force = ["--force"] if driver == "shoal" else []  # it holds the data that was set aside
+        removal = ("volume", "rm", *force, DB.full_name)
+        soon("the volume is removed", lambda: not cluster.attempt(*removal).returncode)
         assert "the dump of shop_db is loaded" in shop.shoal("backup", "restore", "stack", STACK)
         assert rows(shop) == ROWS
     with playground(hosts=1, managers=0) as cluster:
