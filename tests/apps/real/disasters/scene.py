@@ -21,6 +21,8 @@ logger.setLevel(logging.INFO)
 
 _NEVER = "'0 0 29 2 *'"
 _NEW_VERSION = 2
+_KEPT_CONNECTIONS = 4
+"""Each of a server's processes notices only by a request that its database has restarted."""
 
 
 class Scene:
@@ -191,8 +193,11 @@ class Scene:
 
     def _write(self) -> None:
         """Store a new number, and read all that the application must have."""
-        number = next(self._numbers)
-        answer = self.project.ask(self.application.write(number))
+        for _ in range(_KEPT_CONNECTIONS + 1):
+            number = next(self._numbers)
+            answer = self.project.ask(self.application.write(number))
+            if self.application.lost_connection not in answer.text:
+                break
         assert self.application.acknowledges(answer), answer
         for numbers in self._expected.values():
             numbers.add(number)
