@@ -178,10 +178,15 @@ def kill(directory: Path | None, hosts: tuple[str, ...]) -> None:
 
 @playground.command()
 @_directory
-@click.argument("hosts", metavar="HOST...", nargs=-1, required=True)
+@click.argument("hosts", metavar="[HOST...]", nargs=-1)
 def start(directory: Path | None, hosts: tuple[str, ...]) -> None:
-    """Turn each HOST on again."""
-    _open(directory).start(*hosts)
+    """Turn each HOST on again, or every host that is off."""
+    place = _open(directory)
+    hosts = hosts or place.powered_off()
+    if not hosts:
+        eprint("every host is on")
+        return
+    place.start(*hosts)
     eprint(f"up again: {', '.join(hosts)}")
 
 

@@ -255,6 +255,11 @@ class Playground:
                 underlay.ip_batch(pids[UNDERLAY], [underlay.unplug_command(name)], force=True)
                 cgroups.remove(f"{self.layout.cgroup}/{name}")
 
+    def powered_off(self) -> tuple[str, ...]:
+        """Return the names of the hosts that have no power."""
+        running = processes.inits(self.layout.directory)
+        return tuple(host.name for host in self.hosts() if host.name not in running)
+
     def start(self, *names: str) -> None:
         """Power hosts on again, all at once: they keep their disks, and nothing of their memory.
 
