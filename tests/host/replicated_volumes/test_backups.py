@@ -188,4 +188,7 @@ async def test_the_room_of_a_replicated_volume_includes_its_image(a, monkeypatch
     await a.own(image=True)
     monkeypatch.setattr("cluster.volumes.calls.LOCATE", AsyncMock(return_value=Located("a", "a")))
     room = await room_for(a.parts, VolumeTarget(name=NAME, driver="shoal"))
-    assert (room.hostname, room.obstacle, room.free > 0, room.reserved > 0) == ("a", "", True, True)
+    assert room.hostname == "a"
+    assert room.obstacle == ""
+    assert room.free > 0
+    assert room.reserved > 0
