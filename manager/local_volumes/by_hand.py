@@ -18,6 +18,7 @@ from manager.data.marks import keeps_marks, known_marks, mark_on, successor_mark
 from manager.local_volumes.catalog import Uses, mount_labels
 from manager.local_volumes.retention import prunable
 from manager.replicated_volumes.nodes import host, reached
+from manager.replicated_volumes.users import volume_names
 from manager.store import Transaction, View
 
 
@@ -127,11 +128,14 @@ def claimants(view: View, node_id: str) -> dict[str, str]:
 def claimed(view: View, node_id: str) -> Claimed:
     """Return what a node must know before it removes or prunes volumes for a user of Docker's API."""
     node = view.get(Node, node_id)
+    guarded = (each for each in view.all(Service) if is_guarded(each.spec.labels))
+    mounted = {name for service in guarded for name in volume_names(service.id, service.spec)}
     return Claimed(
         services=claimants(view, node_id),
         hostname=node.display_name if node else node_id,
         given_up=tuple(sorted({each.source for each in view.all(DataClaim) if node_id in each.abandoned})),
         prunable=tuple(sorted(prunable(view, node))) if node else (),
+        mounted=tuple(sorted(mounted)),
     )
 
 

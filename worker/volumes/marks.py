@@ -59,7 +59,17 @@ def record_of(store: VolumeStore, place: Place) -> MarkRecord | None:
 
 def has_record(store: VolumeStore, volume: Volume) -> bool:
     """Return whether a volume has a record, even a damaged one. Its device is not touched."""
-    return _record_path(store, Place(volume.name, volume.path, volume.mount_options or {})).exists()
+    return _record_path(store, _place_of(volume)).exists()
+
+
+def is_unclaimed(store: VolumeStore, volume: Volume) -> bool:
+    """Return whether a volume's record shows that only tasks without a claim have used it."""
+    record = record_of(store, _place_of(volume))
+    return record is not None and not record.marks
+
+
+def _place_of(volume: Volume) -> Place:
+    return Place(volume.name, volume.path, volume.mount_options or {})
 
 
 def bound_paths(store: VolumeStore) -> list[str]:

@@ -14,6 +14,7 @@ from cluster.objects import Task, TaskStatus
 from cluster.objects.data_claim import DataMark, DataUse
 from cluster.seams import SECOND
 from cluster.states import TaskState
+from cluster.volumes.catalog import Claimed
 from cluster.volumes.marks import Copy, Verdict, judge
 from tests.fakes.clock import ManualClock
 from worker.volumes import claimed, mark_attributes, marks, refill
@@ -261,3 +262,14 @@ def test_the_record_protects_data_whose_bind_mount_is_gone(store, data, monkeypa
     assert verdict(store, source) is Verdict.UNMOUNTED
     assert marks.vacant_mount_point(store, place_of(store, source)) == str(folder)
     assert is_retained(store, store.get("device"), NO_ANSWER) == (source == "device")
+
+
+def test_a_global_service_s_volume_is_kept_until_the_service_is_removed(store) -> None:
+    store.create("metrics")
+    volume, removed = store.get("metrics"), Claimed(prunable=(), mounted=())
+    claimed.mark(store, place_of(store, "metrics"), Task(id="t"))
+    assert is_retained(store, volume, NO_ANSWER)
+    assert is_retained(store, volume, Claimed(prunable=(), mounted=("metrics",)))
+    assert not is_retained(store, volume, removed)
+    start(store, "metrics")
+    assert is_retained(store, volume, removed), "marked data needs the managers' word"
