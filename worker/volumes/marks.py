@@ -19,6 +19,7 @@ from cluster.volumes.marks import Copy, renewed, reported
 from worker.runtime.mounts.mountinfo import is_mount_point
 from worker.volumes import mark_attributes
 from worker.volumes.databases import has_server_files
+from worker.volumes.disk_names import disk_name
 from worker.volumes.places import Place, is_blank
 from worker.volumes.store import MARK_RECORD, Volume, VolumeStore
 
@@ -47,9 +48,13 @@ class MarkRecord(msgspec.Struct, frozen=True, kw_only=True):
     file_system: int = 0
     """The data's file system had this id. Another one at the same mount point is another disk."""
     database: bool = False
-    """A bound folder had the files of a database server."""
+    """A bound folder, or one that could not take its marks, had the files of a database server."""
     renewals: int = 0
     """The data has counted at least so many renewals. The managers never learn of these."""
+    disk: str = ""
+    """Data that could not take its marks was on the disk of this `disk_name`."""
+    expects_files: bool = False
+    """Data that could not take its marks was a database, or a whole disk with files."""
 
 
 def record_of(store: VolumeStore, place: Place) -> MarkRecord | None:
@@ -103,8 +108,9 @@ def _examine(store: VolumeStore, place: Place, folder: Path) -> Copy:
         record.home_inode != place.path.parent.stat().st_ino
     )
     has_attributes = record.attached and not copied_together
+    record_stands_in = not has_attributes and not _was_replaced(record, folder)
     return Copy(
-        carried=carried if has_attributes else record.marks,
+        carried=record.marks if record_stands_in else carried,
         recorded=record.marks,
         missed_renewal=has_attributes and mark_attributes.renewals(folder) < record.renewals,
         empty=empty,
@@ -113,6 +119,31 @@ def _examine(store: VolumeStore, place: Place, folder: Path) -> Copy:
         changed=changed_at > record.changed_at,
         replaceable=has_attributes and not carried and _is_replaceable(store, place, record, folder),
     )
+
+
+def _was_replaced(record: MarkRecord, folder: Path) -> bool:
+    """Return whether a folder that could not take its marks is on another disk now, or has lost all files."""
+    if not _is_lasting_folder(folder):
+        return False
+    is_other_disk = bool(record.disk) and disk_name(folder) not in ("", record.disk)
+    return is_other_disk or _is_unmounted(record) or (record.expects_files and is_blank(folder))
+
+
+def _described(record: MarkRecord, place: Place, folder: Path) -> MarkRecord:
+    """Add to a record what `_was_replaced` needs to know of a folder that could not take its marks."""
+    is_whole_disk = place.is_block_device or record.mount_point == str(folder.resolve())
+    database = record.database or has_server_files(folder.resolve())
+    return replace(
+        record,
+        disk=disk_name(folder) if is_whole_disk or record.mount_point else "",
+        database=database,
+        expects_files=database or (is_whole_disk and not is_blank(folder)),
+    )
+
+
+def _is_lasting_folder(path: Path) -> bool:
+    """Editors replace a single file by another, which would lose its attributes."""
+    return path.is_dir() and not str(path.resolve()).startswith(_EMPTIED_AT_BOOT)
 
 
 def _is_as_recorded(record: MarkRecord, folder: Path) -> bool:
@@ -174,10 +205,22 @@ def note_start(store: VolumeStore, place: Place, folder: Path, given: DataMark |
 def renew(store: VolumeStore, place: Place, folder: Path) -> None:
     """Outdate all copies that were made of the marked data so far. Raises OSError."""
     record = record_of(store, place)
-    if record is not None and _is_as_recorded(record, folder):
+    if record is None or not record.marks:
+        return
+    updated = record
+    if _is_as_recorded(record, folder):
         database = record.database or _is_bound_database(place, folder)
-        record = replace(record, renewals=mark_attributes.renew(folder), database=database)
-        write_durably(_record_path(store, place), msgspec.json.encode(record))
+        updated = replace(record, renewals=mark_attributes.renew(folder), database=database)
+    elif not record.attached and _is_lasting_folder(folder) and _is_still_mounted(record, folder):
+        updated = _described(record, place, folder)  # the task may have filled or emptied the folder
+    if updated != record:
+        write_durably(_record_path(store, place), msgspec.json.encode(updated))
+
+
+def _is_still_mounted(record: MarkRecord, folder: Path) -> bool:
+    """Return whether a folder is on the file system on which its running task has started."""
+    has_same_id = os.statvfs(folder).f_fsid == record.file_system
+    return has_same_id and not _is_unmounted(record) and record.disk in ("", disk_name(folder))
 
 
 def install(store: VolumeStore, place: Place, folder: Path, mark: DataMark | None) -> None:
@@ -187,9 +230,8 @@ def install(store: VolumeStore, place: Place, folder: Path, mark: DataMark | Non
 
 
 def _write(store: VolumeStore, place: Place, folder: Path, marks: tuple[DataMark, ...]) -> None:
-    # Editors replace a single file by another, which would lose the attribute.
-    lasts = folder.is_dir() and not str(folder.resolve()).startswith(_EMPTIED_AT_BOOT)
-    attached = bool(marks) and lasts and mark_attributes.attach(folder, marks[-1])
+    needs_mark = bool(marks) and _is_lasting_folder(folder)
+    attached = needs_mark and mark_attributes.attach(folder, marks[-1])
     record = MarkRecord(
         source=place.source,
         marks=marks,
@@ -200,6 +242,8 @@ def _write(store: VolumeStore, place: Place, folder: Path, marks: tuple[DataMark
         database=_is_bound_database(place, folder),
         renewals=mark_attributes.renewals(folder),
     )
+    if needs_mark and not attached:
+        record = _described(record, place, folder)
     if not place.of_host:
         record = replace(record, home_inode=place.path.parent.stat().st_ino)
     path = _record_path(store, place)

@@ -17,7 +17,8 @@ from cluster.states import TaskState
 from cluster.volumes.catalog import Claimed
 from cluster.volumes.marks import Copy, Verdict, judge
 from tests.fakes.clock import ManualClock
-from worker.volumes import claimed, mark_attributes, marks, refill
+from worker.runtime.mounts.mountinfo import mount_of
+from worker.volumes import claimed, disk_names, mark_attributes, marks, refill
 from worker.volumes.inventory import with_content
 from worker.volumes.mark_reports import MarkReports, _within_bound
 from worker.volumes.places import place_of
@@ -273,3 +274,68 @@ def test_a_global_service_s_volume_is_kept_until_the_service_is_removed(store) -
     assert not is_retained(store, volume, removed)
     start(store, "metrics")
     assert is_retained(store, volume, removed), "marked data needs the managers' word"
+
+
+@pytest.fixture
+def mount_without_attributes(data, tmp_path, monkeypatch):
+    """Return a function that puts a device or a share, or nothing, under the data's folder."""
+    folder = data[1]
+    mark_attributes.clear(folder)
+    monkeypatch.setattr(os, "setxattr", Mock(side_effect=OSError("not supported")))
+
+    def mount(source: str, uuid: str = "") -> None:
+        links = tmp_path / "by-uuid"
+        shutil.rmtree(links, ignore_errors=True)
+        if uuid:
+            links.mkdir()
+            (links / uuid).symlink_to(source)
+        table = f"9 1 0:9 / {folder} rw - any {source} rw" if source else ""
+        monkeypatch.setattr(disk_names, "BY_UUID", links)
+        monkeypatch.setattr(disk_names, "mount_of", lambda path: mount_of(path, table))
+        monkeypatch.setattr(marks, "is_mount_point", lambda path: bool(source) and path == folder)
+
+    return mount
+
+
+@pytest.mark.parametrize(
+    ("first", "same", "other"),
+    [
+        (("/dev/sdx1", "AAAA-0001"), ("/dev/sdy1", "AAAA-0001"), ("/dev/sdx1", "BBBB-0002")),
+        (("nas:/shop",), ("nas:/shop/",), ("nas:/shop-old",)),
+        (("//nas/shop",), ("//nas/shop",), ("",)),
+    ],
+)
+def test_another_disk_without_attributes_waits_until_it_is_chosen(
+    store, data, mount_without_attributes, first, same, other
+) -> None:
+    source, folder = data
+    (folder / "rows").touch()
+    mount_without_attributes(*first)
+    start(store, source)
+    mount_without_attributes(*other)
+    claimed.renew(store, [Task(id="t", data_marks={source: MARK})])
+    assert verdict(store, source) in (Verdict.UNMARKED, Verdict.OLDER)
+    mount_without_attributes(*same)
+    assert verdict(store, source) is Verdict.USABLE
+    mount_without_attributes(*other)
+    start(store, source, LATER)
+    assert verdict(store, source, LATER) is Verdict.USABLE
+
+
+@pytest.mark.parametrize(
+    ("file", "when_emptied_in_use"), [("job", Verdict.USABLE), ("dump.rdb", Verdict.BLANK)]
+)
+def test_a_disk_without_attributes_may_be_blank_only_if_its_task_left_it_so(
+    store, data, mount_without_attributes, file, when_emptied_in_use
+) -> None:
+    source, folder = data
+    task = Task(id="t", data_marks={source: MARK})
+    mount_without_attributes("nas:/shop")
+    start(store, source)
+    assert verdict(store, source) is Verdict.USABLE
+    (folder / file).write_text("REDIS0011")
+    claimed.renew(store, [task])
+    (folder / file).unlink()
+    assert verdict(store, source) is Verdict.BLANK
+    claimed.renew(store, [task])
+    assert verdict(store, source) is when_emptied_in_use

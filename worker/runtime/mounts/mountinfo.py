@@ -8,7 +8,7 @@ _ESCAPES = {"\\040": " ", "\\011": "\t", "\\012": "\n", "\\134": "\\"}
 
 class MountEntry(NamedTuple):
     """An entry describes one mount. `shared` and `slave` give its propagation, `root` the mounted directory
-    of the file system, and `kind` the file system's type."""
+    of the file system, `kind` the file system's type, and `source` its device or share."""
 
     point: str
     shared: bool
@@ -17,6 +17,7 @@ class MountEntry(NamedTuple):
     id: int = 0
     root: str = "/"
     kind: str = ""
+    source: str = ""
 
 
 def parse(text: str) -> list[MountEntry]:
@@ -34,7 +35,8 @@ def parse(text: str) -> list[MountEntry]:
         shared = any(each.startswith("shared:") for each in optional)
         slave = any(each.startswith("master:") for each in optional)
         options = tuple(fields[5].split(","))
-        entries.append(MountEntry(point, shared, slave, options, int(fields[0]), fields[3], fields[dash + 1]))
+        kind_and_source = fields[dash + 1 : dash + 3]
+        entries.append(MountEntry(point, shared, slave, options, int(fields[0]), fields[3], *kind_and_source))
     return entries
 
 
