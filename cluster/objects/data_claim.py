@@ -19,7 +19,6 @@ class DataUse(Record, frozen=True):
     source: str = ""
     """The mount had this source, with its templates, so it is the same for all replicas."""
     at: int = 0
-    image: str = ""
 
     def is_of(self, mount: Mount) -> bool:
         """Return whether a mount puts the same data at the same path."""
@@ -95,8 +94,6 @@ class DataClaim(StoreObject, frozen=True):
     """The slot only reads the volume, so other readers may have copies of their own."""
     known_uses: dict[str, int] = {}
     """By path, the time of the service's last `DataUse` that the managers know of, of whatever data."""
-    database_image: str = ""
-    """As far as the managers know, a recognised database server last ran on the data with this image."""
 
     @property
     def is_folder(self) -> bool:
@@ -112,3 +109,25 @@ def slot_name(service_name: str, slot: int) -> str:
 def claim_id(service_name: str, slot: int, source: str) -> str:
     """Return the id of a slot's claim."""
     return f"{slot_name(service_name, slot)}:{source}"
+
+
+class DatabaseRun(Record, frozen=True):
+    """A task that was created at this time (ns) ran a database server on the volume or folder `source`."""
+
+    service_name: str = ""
+    source: str = ""
+    image: str = ""
+    task_id: str = ""
+    at: int = 0
+
+    @property
+    def key(self) -> tuple[str, str]:
+        """Return what this run has in common with those that it succeeds."""
+        return self.service_name, self.source
+
+
+class ForgottenRun(Record, frozen=True):
+    """Recovered managers have learned of a `run` at a time when its service had these other images."""
+
+    run: DatabaseRun
+    stale_images: tuple[str, ...] = ()

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
-from cluster.objects.data_claim import DataMark
+from cluster.objects.data_claim import DatabaseRun, DataMark, ForgottenRun
 from cluster.objects.ingress import NodeIngress
 from cluster.objects.replicated_volume import ReplicatedData
 from cluster.released.structs import Adaptable
@@ -156,6 +156,8 @@ class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     """These volumes of images have nothing but empty folders and mount points."""
     replicated_data: dict[str, ReplicatedData] = {}
     """The node has data of these async volumes. Recovered managers find forgotten volumes by it."""
+    database_runs: tuple[DatabaseRun, ...] = ()
+    """These are the last runs of guarded database servers on data that the node has, or has a copy of."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """Return the node's CSI driver of that name, or None."""
@@ -220,6 +222,8 @@ class Node(StoreObject, frozen=True):
     tls: NodeTLSInfo = NodeTLSInfo()
     containers: tuple[ContainerAttachment, ...] = ()
     nat: NodeNAT | None = None
+    forgotten_runs: tuple[ForgottenRun, ...] = ()
+    """Recovered managers did not know these of the node's `database_runs`, and nobody has overruled them."""
 
     @property
     def display_name(self) -> str:

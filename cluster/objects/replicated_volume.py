@@ -5,6 +5,7 @@ from typing import ClassVar
 from msgspec.structs import replace
 
 from cluster.objects.base import Record, StoreObject
+from cluster.objects.data_claim import DatabaseRun
 from cluster.released.structs import Adaptable
 from cluster.seams import SECOND
 
@@ -236,6 +237,8 @@ class ReplicatedVolume(StoreObject, frozen=True, metaclass=Adaptable):
     """An async volume's files may take this many bytes: its option `size`, which only grows. 0: no limit."""
     rediscovered: bool = False
     """Recovered managers have the owner from the nodes' reports, and don't know which nodes had copies."""
+    database_run: DatabaseRun | None = None
+    """A guarded database server has last run on the volume so. The nodes with copies remember that."""
 
     def owned_by(self, node_id: str) -> "ReplicatedVolume":
         """Return the record with another owner, in the next generation."""

@@ -34,6 +34,13 @@ def common_data(task: Task) -> list[Data]:
     return _common(task.spec, data_of(task), data_of(replace(task, slot=task.slot + 1)))
 
 
+def guarded_data(task: Task) -> list[Data]:
+    """Return all data that a guarded replica writes, also what is its alone, such as its image's volumes."""
+    if not task.slot or task.one_off is not None or not is_guarded(task.service_labels):
+        return []
+    return [each for each in data_of(task) if each.written]
+
+
 def undeclared_data(service_id: str, spec: ServiceSpec) -> list[Data]:
     """Return the data that a spec's replicas on one node all write, unless it is listed as shared."""
     common = _common(spec.task_template, data_of_spec(service_id, spec), data_of_spec(service_id, spec, 2))

@@ -11,6 +11,7 @@ import msgspec
 from cluster import template
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import ReplicatedVolume, SetAside, Task
+from cluster.objects.data_claim import DatabaseRun
 from cluster.rbac import SHOAL, Caller, owner_label
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
@@ -323,6 +324,8 @@ class CopyAssignments(msgspec.Struct, frozen=True):
     """The node is to report its leftovers of these stacks."""
     ask_again: bool = False
     """The managers can't record one of the node's folders until other nodes have reported."""
+    database_runs: tuple[DatabaseRun, ...] = ()
+    """These are the last runs of database servers on the volumes of which the node has a folder."""
 
 
 class Verdict(msgspec.Struct, frozen=True):

@@ -186,7 +186,7 @@ class _Paths:
 
     def losses(self) -> Iterator[Loss]:
         """Yield the data that is no longer at its path, or hidden there."""
-        later = [each for each in later_mounts_of(self._view, self._service) if not each.stale_image]
+        later = later_mounts_of(self._view, self._service)
         for path, mount in self._before.items():
             if path in self._after and any(each.use.is_of(self._after[path]) for each in later):
                 continue  # the service had made this change before the managers were restored

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from cluster.objects import DataMove, Node, ReplicatedVolume, Service, Task
 from cluster.states import NodeState, TaskState
 from cluster.volumes.replicated import volumes_of
+from manager.data.later_images import later_images
 from manager.data.later_mounts import later_mounts_of
 from manager.data.location import is_bound
 from manager.images.problems import unavailable
@@ -77,6 +78,8 @@ def _phase(view: View, service: Service, state: Readiness) -> tuple[Phase, str]:
     # A node reports its marks before it reports that the remembered task has ended.
     if (later := later_mounts_of(view, service)) and any(is_bound(view, task) for task in tasks):
         return Phase.BLOCKED, str(later[0])
+    if image := next((each for task in tasks for each in later_images(view, task)), None):
+        return Phase.BLOCKED, str(image)
     if state.met or state.canary or never_ran(service):
         return Phase.READY, ""
     if state.task is None:

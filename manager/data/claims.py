@@ -30,6 +30,7 @@ from manager.data.choices import (
     put,
     unmarked_data,
 )
+from manager.data.later_images import allow_any_image, later_images
 from manager.data.later_mounts import later_mounts_of, new_use, note_known
 from manager.data.location import holds, is_bound, is_replicated, local_data, location_of, locations
 from manager.data.marks import mark_on
@@ -147,7 +148,8 @@ def installed(tx: Transaction, source: str, node_id: str, mark: DataMark | None)
     """Record that an import or a restore has put a copy with this mark on the node that the claims name."""
     for claim in tx.claims_on(source):
         if claim.node_id == node_id:
-            put(tx, replace(chosen(tx, claim, mark), database_image=""))
+            put(tx, chosen(tx, claim, mark))
+    allow_any_image(tx, source)
     for service in tx.services_using(mount_key(Mount(source=source))):
         for later in later_mounts_of(tx, service):
             if later.older.source == source:  # a person has filled it, and so has chosen it
@@ -188,6 +190,8 @@ def abandon(tx: Transaction, source: str, node_id: str, to: str = "", mark: Data
                 chosen(tx, claim, mark), node_id="", unconfirmed=(), used=False, abandoned=abandoned
             )
             put(tx, at_node(tx, claim, to) if to else claim)
+    if not any(claim.node_id for claim in tx.claims_on(source)):
+        allow_any_image(tx, source)
 
 
 @dataclass(frozen=True)
@@ -247,10 +251,23 @@ def recall_tasks(tx: Transaction, node_id: str) -> None:
     for task in tx.tasks_on_node(node_id):
         is_to_start = task.status.state < TaskState.STARTING and not task.desired_state.stops
         if is_to_start and task.data_marks and (why := data_rule(tx, task).refusal(node_id)):
-            # A slot whose task is never restarted is filled again only if it has no tasks at all.
-            restarts = (task.spec.restart_policy or RestartPolicy()).condition != RestartCondition.NONE
-            end = TaskState.SHUTDOWN if restarts else TaskState.REMOVE
-            tx.update(replace(task, desired_state=end, stopped_because=why))
+            _recall(tx, task, why)
+
+
+def recall_stale_servers(tx: Transaction, service_name: str) -> None:
+    """Have those tasks replaced that got a node before their service's later image was reported."""
+    service = tx.by_name(Service, service_name)
+    for task in tx.tasks_of_service(service.id) if service is not None else ():
+        is_to_start = task.node_id and task.status.state < TaskState.RUNNING and not task.desired_state.stops
+        if is_to_start and (later := next(later_images(tx, task), None)):
+            _recall(tx, task, str(later))
+
+
+def _recall(tx: Transaction, task: Task, why: str) -> None:
+    # A slot whose task is never restarted is filled again only if it has no tasks at all.
+    restarts = (task.spec.restart_policy or RestartPolicy()).condition != RestartCondition.NONE
+    end = TaskState.SHUTDOWN if restarts else TaskState.REMOVE
+    tx.update(replace(task, desired_state=end, stopped_because=why))
 
 
 def _is_released(view: View, task: Task) -> bool:
@@ -320,8 +337,6 @@ def settle(view: View, service_name: str, now: int) -> Plan:
 
 def _with_served(claim: DataClaim, task: Task | None) -> DataClaim:
     """Return the claim with what its slot's running task serves from the data."""
-    if task is not None and claim.source in task.status.databases:
-        claim = replace(claim, database_image=task.spec.image)
     if task is None or task.status.served is None or all(e.source != claim.source for e in data_of(task)):
         return claim
     if not task.status.served.ports:

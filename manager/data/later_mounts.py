@@ -2,7 +2,6 @@
 
 Marks tell what each service has mounted at each path, and claims tell which of these uses the managers know.
 If they have forgotten the last use of a path, only the data of that use is safe to start on.
-A database server also needs the image of that use, which may have upgraded the files.
 """
 
 import posixpath
@@ -13,7 +12,6 @@ from msgspec.structs import replace
 
 from cluster.objects import Node, Service, Task
 from cluster.objects.data_claim import DataUse
-from cluster.spec.image_names import may_be_same_image
 from cluster.volumes.local_data import SET_ASIDE
 from cluster.volumes.marks import recency
 from cluster.volumes.task_data import Data, DataKind, data_of_spec
@@ -28,8 +26,6 @@ class LaterMount(NamedTuple):
     older: Data
     copy: Copy
     use: DataUse
-    stale_image: str = ""
-    """If this is set, the data is the same, and the use's image has taken the place of this one."""
 
     @property
     def newer(self) -> Data:
@@ -38,19 +34,14 @@ class LaterMount(NamedTuple):
         return Data(DataKind.FOLDER if source.startswith("/") else DataKind.VOLUME, source)
 
     def __str__(self) -> str:
-        if self.stale_image:
-            return (
-                f"its image {self.stale_image} may refuse or damage the database in {self.older}: "
-                f"after the managers' backup, the service ran {self.use.image}"
-            )
         return (
             f"its {self.older} has older data: after the managers' backup, the service used {self.newer} "
             f"on node {self.copy.node.display_name} at {self.use.path}"
         )
 
 
-def later_mounts(view: View, service_name: str, data: Iterable[Data], image: str) -> Iterator[LaterMount]:
-    """Yield what has taken the place of a service's `data` or `image` without the managers' knowledge."""
+def later_mounts(view: View, service_name: str, data: Iterable[Data]) -> Iterator[LaterMount]:
+    """Yield what has taken the place of a service's `data` without the managers' knowledge."""
     for older in data if recoveries(view) else ():
         if older.mount is None or not older.written:
             continue
@@ -62,21 +53,6 @@ def later_mounts(view: View, service_name: str, data: Iterable[Data], image: str
             continue
         if copy.source != older.source and not use.is_of(older.mount):
             yield LaterMount(older, copy, use)
-        elif _is_stale_server(view, older, use, image):
-            yield LaterMount(older, copy, use, stale_image=image)
-
-
-def _is_stale_server(view: View, data: Data, forgotten: DataUse, image: str) -> bool:
-    """Return whether a database server still has the backup's image, though a forgotten use had another.
-
-    A third image is a person's choice, as in any upgrade.
-    """
-    if may_be_same_image(image, forgotten.image):
-        return False
-    claims = view.claims_of(forgotten.service_name)
-    # Data that the service got after the backup has no known use. A claim without a node was given up.
-    on_data = [claim for claim in claims if claim.source == data.source and claim.known_uses] or claims
-    return any(claim.node_id and may_be_same_image(image, claim.database_image) for claim in on_data)
 
 
 def later_mounts_of(view: View, service: Service | None) -> list[LaterMount]:
@@ -84,7 +60,7 @@ def later_mounts_of(view: View, service: Service | None) -> list[LaterMount]:
     if service is None or not recoveries(view):
         return []
     spec = service.spec
-    return list(later_mounts(view, spec.name, data_of_spec(service.id, spec), spec.task_template.image))
+    return list(later_mounts(view, spec.name, data_of_spec(service.id, spec)))
 
 
 def _last_use(view: View, service_name: str, path: str) -> tuple[Copy, DataUse] | None:
@@ -112,9 +88,7 @@ def new_use(view: View, task: Task, data: Data) -> DataUse | None:
     # A restored manager's clock may be behind that of the lost ones.
     last = _last_use(view, task.service_name, path) if recoveries(view) else None
     at = max(task.created_at, task.status.timestamp, last[1].at + 1 if last else 0)
-    return DataUse(
-        service_name=task.service_name, path=path, source=data.mount.source, at=at, image=task.spec.image
-    )
+    return DataUse(service_name=task.service_name, path=path, source=data.mount.source, at=at)
 
 
 def note_known(tx: Transaction, use: DataUse, slot: int | None = None) -> None:

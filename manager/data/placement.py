@@ -8,6 +8,7 @@ from typing import NamedTuple
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import DataMove, Node, StackRemoval, Task
 from cluster.volumes.task_data import DataKind, data_of, mount_key
+from manager.data.later_images import later_images
 from manager.data.later_mounts import later_mounts
 from manager.data.location import Location, is_bound, local_data, locations
 from manager.data.moving import group_location, hindrance, move_of
@@ -57,12 +58,13 @@ def _of_own_data(view: View, task: Task) -> DataRule:
     if task.one_off is not None or not is_guarded(labels_of(view, task)):
         return _ANYWHERE
     located = locations(view, task) if is_bound(view, task) else []
+    why = ""
     if is_bound(view, task):
         data = local_data(view, task)
         why = doubt(view, [each.source for each in data], located[0].node_id if located else "")
-        why = why or "; ".join(map(str, later_mounts(view, task.service_name, data, task.spec.image)))
-        if why:
-            return DataRule(located[0] if located else None, waits=why)
+        why = why or "; ".join(map(str, later_mounts(view, task.service_name, data)))
+    if why := why or "; ".join(map(str, later_images(view, task))):
+        return DataRule(located[0] if located else None, waits=why)
     move = move_of(view, task, located) if view.count(DataMove) and is_bound(view, task) else None
     located = group_location(view, move) if move and not located else located
     if move and located and (why := hindrance(view, task, move, located[0])):

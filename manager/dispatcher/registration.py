@@ -18,7 +18,8 @@ from cluster.states import NodeState
 from cluster.values.addresses import is_ip, within
 from manager.ca.root import signing_roots
 from manager.data.choices import note_forgotten_node
-from manager.data.claims import recall_tasks
+from manager.data.claims import recall_stale_servers, recall_tasks
+from manager.data.later_images import forgotten_runs, tell_copies
 from manager.dispatcher.channel import PeerIdentity
 from manager.store import OVERTAKEN, Store, Transaction
 
@@ -67,12 +68,16 @@ def register(tx: Transaction, peer: PeerIdentity, hello: Hello) -> Node | None:
         status=NodeStatus(state=NodeState.READY, address=address, down_at=node.status.down_at),
         data_path_address=data_path,
         nat=nat,
+        forgotten_runs=forgotten_runs(tx, node, hello.description.database_runs),
         tls=_tls(node.tls, peer, hello, cluster) if cluster is not None else node.tls,
     )
     if seen != node:
         tx.update(seen)
     if not node.status.reported:
         recall_tasks(tx, node.id)
+    for forgotten in seen.forgotten_runs:
+        recall_stale_servers(tx, forgotten.run.service_name)
+    tell_copies(tx, hello.description.database_runs)
     return seen
 
 
@@ -92,6 +97,7 @@ def describe(tx: Transaction, node_id: str, description: NodeDescription) -> Non
     node = tx.get(Node, node_id)
     if node is not None and node.description != description:
         tx.update(replace(node, description=description))
+        tell_copies(tx, description.database_runs)
 
 
 def mark_down(tx: Transaction, node_id: str, reason: str, now: int) -> None:

@@ -16,6 +16,7 @@ from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, mou
 from manager.constraint.enforcer import available, unfit
 from manager.data.databases import one_replica_advice, sharing_advice
 from manager.data.gathering import gathering_moves
+from manager.data.later_images import later_images
 from manager.data.later_mounts import later_mounts
 from manager.data.location import Location, is_bound, local_data, locations
 from manager.data.moving import move_of
@@ -26,6 +27,7 @@ from manager.explain.constraints import constraint_advice, node_label, unmet_con
 from manager.explain.data_copies import (
     claiming_nodes,
     divergence_advice,
+    later_image_advice,
     later_mounts_advice,
     replacement_advice,
     silence_advice,
@@ -108,8 +110,9 @@ def abandon_advice(view: View, located: Sequence[Location], where: str = "on ano
 
 def advice_for(view: View, task: Task, now: int) -> str:
     """Say what a user can do for a guarded task that can't get to its data; "" for any other task."""
+    images = list(later_images(view, task))
     if not is_bound(view, task):
-        return ""
+        return later_image_advice(view, task, images) if images else ""
     located = locations(view, task)
     is_lost = any(each.node is None or each.node.status.state is NodeState.DOWN for each in located)
     silent = awaited_nodes(view, [each.source for each in local_data(view, task)])
@@ -118,8 +121,10 @@ def advice_for(view: View, task: Task, now: int) -> str:
     for each in located:
         if found := divergence(view, each.data.source, each.node_id):
             return divergence_advice(view, found)
-    if later := list(later_mounts(view, task.service_name, local_data(view, task), task.spec.image)):
+    if later := list(later_mounts(view, task.service_name, local_data(view, task))):
         return later_mounts_advice(view, task, later)
+    if images and not is_lost:
+        return later_image_advice(view, task, images)
     move = move_of(view, task, located) if located else None
     if not located or (move is not None and not move.error and not move.obstacle):
         return ""

@@ -10,6 +10,7 @@ from cluster.states import NodeState
 from cluster.volumes.local_data import last_use, time_of_move
 from cluster.volumes.task_data import DataKind, data_of
 from manager.data.copies import last_backup_of
+from manager.data.later_images import LaterImage
 from manager.data.later_mounts import LaterMount
 from manager.data.location import Location
 from manager.data.marks import Copy, mark_on
@@ -82,9 +83,6 @@ def replaced_copy_advice(view: View, copy: Copy) -> str:
 
 def later_mounts_advice(view: View, task: Task, later: Sequence[LaterMount]) -> str:
     """Say how a person chooses between a restored spec's data and what has taken its place since."""
-    if all(each.stale_image for each in later):
-        return _later_image_advice(view, task, later)
-    later = [each for each in later if not each.stale_image]
     if stack_in(task.service_labels):
         forward = "deploy the present project, with `shoal deploy`"
     else:
@@ -100,10 +98,12 @@ def later_mounts_advice(view: View, task: Task, later: Sequence[LaterMount]) -> 
     )
 
 
-def _later_image_advice(view: View, task: Task, later: Sequence[LaterMount]) -> str:
-    image, node = later[0].use.image, node_argument(view, later[0].copy.node)
+def later_image_advice(view: View, task: Task, later: Sequence[LaterImage]) -> str:
+    """Say how a person chooses between a restored spec's image and the one that has run since."""
+    image, place = later[0].later, later[0].location
+    node = node_argument(view, place.node) if place.node else place.hostname
     deploy = "deploy the present project, with `shoal deploy`, or " if stack_in(task.service_labels) else ""
-    sources = shlex.join(each.copy.source for each in later)
+    sources = shlex.join(each.location.data.source for each in later if each.location.node is place.node)
     return (
         f"To go on with the later image, {deploy}run `shoal service update --image {shlex.quote(image)} "
         f"{task.service_name}`. To start {task.spec.image} on these files all the same, run "

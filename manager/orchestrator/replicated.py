@@ -3,8 +3,9 @@
 from collections import Counter
 
 from cluster.extensions import autoscaling
-from cluster.objects import Service
+from cluster.objects import Service, Task
 from cluster.states import TaskState
+from cluster.volumes.databases import common_data, database_in
 from manager.controller.plan import Plan
 from manager.data.databases import is_let_go
 from manager.data.writers import stops_first
@@ -84,9 +85,13 @@ def _servers_first(slots: list[Slot]) -> list[Slot]:
         for task in slot.runnable[:1]:
             if task.status.state < TaskState.STARTING or task.is_second_server:
                 waiting.setdefault(task.node_id, at)
-            elif task.status.databases and (first := waiting.pop(task.node_id, None)) is not None:
+            elif _serves_common_data(task) and (first := waiting.pop(task.node_id, None)) is not None:
                 ordered[first], ordered[at] = slot, ordered[first]
     return ordered
+
+
+def _serves_common_data(task: Task) -> bool:
+    return bool(task.status.databases) and database_in(common_data(task), [task.status]) is not None
 
 
 def _by_worth(snapshot: ServiceSnapshot, slots: list[Slot]) -> list[Slot]:

@@ -98,7 +98,10 @@ class _VolumeController(Controller):
         elif (backend := backend_of(volume)).settled(view, volume, now) != volume:
             plan.do(Settle(subject, now))
         else:
-            self._notify(subject, backend.orders(view, volume))
+            orders = backend.orders(view, volume)
+            self._notify(
+                subject, {node_id: (order, volume.database_run) for node_id, order in orders.items()}
+            )
             if (at := backend.settle_at(view, volume)) is not None and at > now:
                 plan.wake(at, at - now)
             self._watch_owner(plan, view, volume)

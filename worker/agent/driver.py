@@ -19,7 +19,7 @@ from cluster.seams import SECOND, Clock
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskReason, TaskState
 from cluster.values.task_output import quote_of
-from cluster.volumes.databases import common_data, database_in, protected_data, with_databases
+from cluster.volumes.databases import common_data, database_in, guarded_data, protected_data, with_databases
 from cluster.volumes.finishing import has_long_grace, makes_way, written_together
 from cluster.volumes.local_data import local_names
 from cluster.volumes.replicated import volumes_of
@@ -469,7 +469,7 @@ class TaskDriver:
         watches: list[asyncio.Future[Any]] = [waiting, sick, turned, opened, changed]
         if self.task.networks:
             watches.append(asyncio.ensure_future(self._watch_ipv4_only()))
-        if common_data(self.task):
+        if common_data(self.task) or guarded_data(self._present):
             watches.append(asyncio.ensure_future(self._watch_databases()))
         try:
             await asyncio.wait(watches, return_when=asyncio.FIRST_COMPLETED)

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from cluster.errors import Conflict, Forbidden, ShoalError, Unavailable
 from cluster.objects import Task
+from cluster.objects.data_claim import DatabaseRun
 from cluster.seams import SECOND, Clock
 from cluster.volumes import calls
 from cluster.volumes.replicated import DRIVER, Answer, Named, Peer, Use, Wanted, volumes_of
@@ -103,6 +104,8 @@ class ReplicatedVolumes:
         self.moves = LocalMoves(local, managers, clock)
         self.removed_stacks = RemovedStacks(local, managers, clock)
         self.described = local.described
+        self.database_runs: tuple[DatabaseRun, ...] = ()
+        """The managers have told of these runs on the volumes that this node has or copies."""
         self.promise = self._assigned.promise
         self._changed, self._owns = asyncio.Event(), asyncio.Event()
         self._polling = asyncio.Lock()
@@ -282,7 +285,7 @@ class ReplicatedVolumes:
         self.removed_stacks.follow(answer.removed_stacks)
         if answer.sync:
             self._local.mirrors.include(answer.sync)
-        self._owned = answer.owned
+        self._owned, self.database_runs = answer.owned, answer.database_runs
         self._owns.set()
         return answer.ask_again
 

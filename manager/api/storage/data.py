@@ -19,6 +19,7 @@ from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.api.reads import read
 from manager.data.claims import abandon
+from manager.data.later_images import LaterImage, allow_any_image, later_images
 from manager.data.later_mounts import LaterMount, later_mounts_of, note_known
 from manager.data.location import Location, holds, is_bound, location_of, locations
 from manager.data.marks import known_copies, mark_on, successor_mark
@@ -64,15 +65,23 @@ async def abandon_data(request: web.Request) -> web.Response:
         target = find_node(tx, wanted.to) if wanted.to else None
         if target is not None and wanted.node and wanted.sources:
             located += _other_copies(tx, located, target)
-        later = [each for each in _later_mounts(tx, stacks) if wanted.sources and _overrules(each, target)]
+        later = _later_mounts(tx, stacks) if wanted.sources and target is None else []
+        images = _later_images(tx, stacks, target) if wanted.sources and target is not None else []
         claimed = {(each.data.source, each.node_id) for each in located}
-        unclaimed = {_key(each): _location(each) for each in later if _key(each) not in claimed}
+        places = (*map(_location, later), *(image.location for _, image in images))
+        unclaimed = {_key(each): each for each in places if _key(each) not in claimed}
         abandoned = []
         for each in _meant([*located, *unclaimed.values()], wanted):
-            if forgotten := [one for one in later if _key(one) == (each.data.source, each.node_id)]:
+            if stale := {name: image.stale for name, image in images if _key(image.location) == _key(each)}:
+                for service_name in stale:
+                    allow_any_image(tx, each.data.source, service_name)
+                outcome = f"goes back to {', '.join(stale.values())}"
+                abandoned.append({"Source": each.data.source, "Node": each.hostname, "Outcome": outcome})
+                continue
+            if forgotten := [one for one in later if _key(_location(one)) == _key(each)]:
                 for one in forgotten:
                     note_known(tx, one.use)
-                outcome = f"goes back to {forgotten[0].stale_image or forgotten[0].older}"
+                outcome = f"goes back to {forgotten[0].older}"
                 abandoned.append({"Source": each.data.source, "Node": each.hostname, "Outcome": outcome})
                 continue  # the copy stays the newest under its own name, which others may mount
             _check_target(each, target)
@@ -104,15 +113,19 @@ def _later_mounts(view: View, stacks: tuple[str, ...]) -> list[LaterMount]:
     return [later for service in services for later in later_mounts_of(view, service)]
 
 
-def _overrules(later: LaterMount, target: Node | None) -> bool:
-    """A later mount is given up without a target. A later image is given up by keeping the data in place."""
-    if later.stale_image:
-        return target is not None and target.id == later.copy.node.id
-    return target is None
+def _later_images(view: View, stacks: tuple[str, ...], target: Node) -> list[tuple[str, LaterImage]]:
+    """Return the later images that are given up by keeping data on the target, with their services' names."""
+    return [
+        (task.service_name, later)
+        for task in view.all(Task)
+        if not task.desired_state.stops and (not stacks or may_see(task, stacks))
+        for later in later_images(view, task)
+        if later.location.node_id == target.id
+    ]
 
 
-def _key(later: LaterMount) -> tuple[str, str]:
-    return later.copy.source, later.copy.node.id
+def _key(location: Location) -> tuple[str, str]:
+    return location.data.source, location.node_id
 
 
 def _location(later: LaterMount) -> Location:

@@ -142,7 +142,7 @@ async def assignments(access: Access, node_id: str, asked: Ask) -> CopyAssignmen
         await access.store.batch([partial(note, folder=each) for each in news])
         view = access.store.view()
     volumes = list(view.all(ReplicatedVolume))
-    there = (each for each in volumes if node_id in (*each.receivers, *each.folders))
+    there = [each for each in volumes if node_id in (*each.receivers, *each.folders)]
     copies = (decide.assignment(view, volume, node_id) for volume in there)
     unknown = (each.volume for each in asked.folders if view.get(ReplicatedVolume, each.volume) is None)
     return CopyAssignments(
@@ -153,6 +153,7 @@ async def assignments(access: Access, node_id: str, asked: Ask) -> CopyAssignmen
         moves=moves.orders(view, node_id),
         removed_stacks=removals.orders(view, node_id),
         ask_again=any(rediscovery.obstacle(view, name) for name in unknown),
+        database_runs=tuple(each.database_run for each in there if each.database_run is not None),
     )
 
 

@@ -43,6 +43,7 @@ from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.sync_volumes import needs
 from worker.usage import by_service, count
+from worker.volumes.database_runs import DatabaseRuns
 from worker.volumes.fileless import FilelessVolumes
 from worker.volumes.inventory import (
     VOLUMES_INTERVAL_SECONDS,
@@ -90,6 +91,7 @@ class AgentRunner:
         self._used_volumes: dict[str, int] = {}
         self._volume_owners: tuple[tuple[str, ...], dict[str, str]] = (), {}
         self._mark_reports = MarkReports(engine.volumes, clock)
+        self._database_runs = DatabaseRuns(engine.data_root)
         self._disk_full = ""
         self._stopping = self._volumes_closed = False
         self.volume_port: NodePort | None = None
@@ -217,7 +219,8 @@ class AgentRunner:
         while True:
             await asyncio.sleep(VOLUMES_INTERVAL_SECONDS)
             fileless_changed = await self._fileless.refresh()
-            if await self._list_volumes() or fileless_changed:
+            runs_changed = await self._database_runs.refresh(self.tasks, self._volumes.database_runs)
+            if await self._list_volumes() or fileless_changed or runs_changed:
                 await _tell(agent)
 
     async def _list_volumes(self) -> bool:
@@ -358,6 +361,7 @@ class AgentRunner:
             volume_stacks=self._volume_owners[1],
             fileless_volumes=self._fileless.report,
             replicated_data=self._volumes.described(),
+            database_runs=self._database_runs.report,
             disk_full=self._disk_full,
             stopping=self._stopping,
             volumes_closed=self._volumes_closed,

@@ -15,10 +15,12 @@ def claimed_marks(shoal: Shell) -> dict[str, DataMark]:
     return {claim.source: claim.mark for claim in shoal.live.view.all(DataClaim)}
 
 
-async def connect(shoal: Shell, name: str, marks: dict[str, DataMark], node_id: str = "") -> None:
+async def connect(
+    shoal: Shell, name: str, marks: dict[str, DataMark], node_id: str = "", **more: object
+) -> None:
     model = shoal.live.view.get(Node, "host1").description
     volumes = {source: 1 for source in marks if not source.startswith("/")}
-    hello = Hello(description=replace(model, hostname=name, data_marks=marks, local_volumes=volumes))
+    hello = Hello(description=replace(model, hostname=name, data_marks=marks, local_volumes=volumes, **more))
     peer = PeerIdentity(node_id or name, Role.WORKER, f"192.0.2.1{name[-1]}")
     await shoal.live.store.update(lambda tx: register(tx, peer, hello))
     await shoal.live.run(2)

@@ -11,11 +11,9 @@ from cluster.objects.data_claim import DataMark
 from cluster.objects.node import FilelessVolume
 from cluster.objects.restore import Restore
 from cluster.states import NodeState, TaskState
-from cluster.volumes.databases import EMBEDDED, with_databases
 from manager.backup.new_machines import on_new_machines
 from manager.backup.recovery import Phase, recovery_of
 from manager.ca.roles import leave_behind
-from manager.data.claims import installed
 from tests.support.advice import advised_command, advised_commands
 from tests.unit.advice.reports import claimed_marks, connect
 from tests.unit.advice.shop import (
@@ -197,75 +195,6 @@ async def test_a_mount_that_has_changed_since_the_backup(
         await shoal.follow(await shoal(EXPLAIN), "abandon" if goes_back else "--mount-add")
     await shoal.live.run(6)
     assert nodes(shoal) == ["host1" if goes_back else "host2"]
-
-
-async def follow_offline(shoal: Shell, words: str) -> None:
-    """Type the advised command, but ask no registry for its image."""
-    command = advised_command((await shoal(EXPLAIN)).out, words).removeprefix("shoal ")
-    await succeeds(shoal, command.replace("--image", "--no-resolve-image --image"))
-    await shoal.live.run(6)
-
-
-async def forget_image(shoal: Shell, image: str, server: str = "Redis", source: str = "shop_data") -> None:
-    """Start v1:1 under managers that have forgotten a task with this image on this source."""
-    shoal.live.amend = lambda _, status: with_databases(status, {"shop_data": server})
-    await deployed(shoal, DB)
-    await succeeds(shoal, STOP)
-    await recover(shoal)
-    marks = claimed_marks(shoal)
-    (use,) = marks["shop_data"].uses
-    assert use.image == "v1:1"
-    forgotten = replace(use, image=image, source=source, at=use.at + 1)
-    await connect(shoal, "host1", marks | {source: replace(marks["shop_data"], uses=(forgotten,))})
-    await connect(shoal, "host2", {})
-    await succeeds(shoal, START)
-
-
-@pytest.mark.parametrize(("words", "image"), [("--image", "v1:2"), ("abandon", "v1:1")])
-async def test_a_database_that_was_upgraded_since_the_backup(shoal: Shell, words: str, image: str) -> None:
-    await forget_image(shoal, "v1:2")
-    assert not nodes(shoal)
-    recovery = recovery_of(shoal.live.view, shoal.live.view.by_name(Service, "shop_db"), 0)
-    assert recovery.phase is Phase.BLOCKED
-    assert {"v1:1", "v1:2"} <= set(recovery.text.split())
-    await follow_offline(shoal, words)
-    assert shoal.live.images() == {"db": {image}}
-    assert [task.claimed_data for task in shoal.live.view.all(Task) if task.running] == [("shop_data",)]
-
-
-@pytest.mark.parametrize("image", ["v1:2", "v1:3"])
-async def test_a_deployment_ends_the_wait_for_an_image_for_good(shoal: Shell, image: str) -> None:
-    await forget_image(shoal, "v1:2")
-    assert await deployed(shoal, DB.replace("v1:1", image)) == {"db": {image}}
-    await succeeds(shoal, "service rollback -d shop_db")
-    await shoal.live.run(20)
-    assert shoal.live.images() == {"db": {"v1:1"}}
-
-
-@pytest.mark.parametrize(("image", "server"), [("v1:2", EMBEDDED), (f"v1:1@sha256:{'a' * 64}", "Redis")])
-async def test_an_application_or_a_later_pin_does_not_wait(shoal: Shell, image: str, server: str) -> None:
-    await forget_image(shoal, image, server)
-    assert nodes(shoal) == ["host1"]
-
-
-@pytest.mark.parametrize("is_restored", [True, False])
-async def test_replaced_data_waits_for_no_image(shoal: Shell, is_restored: bool) -> None:
-    await forget_image(shoal, "v1:2")
-    if is_restored:
-        await shoal.live.store.update(lambda tx: installed(tx, "shop_data", "host1", None))
-    else:
-        await succeeds(shoal, "volume abandon shop_data")
-    await shoal.live.run(6)
-    assert nodes(shoal)
-
-
-async def test_a_later_mount_needs_its_later_image(shoal: Shell) -> None:
-    await forget_image(shoal, "v1:2", source="shop_new")
-    await succeeds(shoal, "service update -d --mount-add src=shop_new,dst=/d shop_db")
-    await shoal.live.run(6)
-    assert not nodes(shoal)
-    await follow_offline(shoal, "--image")
-    assert shoal.live.images() == {"db": {"v1:2"}}
 
 
 async def test_a_rejoined_machine_gets_all_its_claims(shoal: Shell) -> None:

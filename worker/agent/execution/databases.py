@@ -1,9 +1,9 @@
-"""Looks for databases in the mounts that a running task would share with other replicas."""
+"""Looks for databases in a running task's guarded data, and in what it would share with other replicas."""
 
 from cluster.errors import NotFound
 from cluster.objects import Task
 from cluster.seams import SECOND, Clock
-from cluster.volumes.databases import common_data, with_databases
+from cluster.volumes.databases import EMBEDDED, common_data, guarded_data, with_databases
 from worker.model.container import ContainerStatus
 from worker.model.task_ids import container_id
 from worker.runtime.oci import OCIRuntime
@@ -16,7 +16,8 @@ _SERVICE = "com.docker.swarm.service.id"
 
 async def present_databases(runtime: OCIRuntime, task: Task) -> dict[str, str] | None:
     """Return the servers by the sources of their mounts, or None if the task's container does not run."""
-    identifier, sources = container_id(task.id), {each.source for each in common_data(task)}
+    identifier, common = container_id(task.id), {each.source for each in common_data(task)}
+    sources = common | {each.source for each in guarded_data(task)}
     if not _runs(runtime, identifier):
         return None
     config, (cgroups, path) = runtime.get(identifier)[0], runtime.cgroup(identifier)
@@ -30,6 +31,8 @@ async def present_databases(runtime: OCIRuntime, task: Task) -> dict[str, str] |
         found = await probed(lambda: databases_of(config, sources, cgroups.processes(path), neighbours))
     except OSError:  # the container's cgroup was removed meanwhile
         return None
+    # An embedded database matters only where others may write it too.
+    found = {source: name for source, name in found.items() if name != EMBEDDED or source in common}
     return found if _runs(runtime, identifier) else None
 
 

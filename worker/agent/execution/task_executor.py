@@ -331,7 +331,7 @@ class TaskExecutor:
         return ports or ()
 
     async def databases(self, task: Task, *, wait: bool = False) -> dict[str, str] | None:
-        """Return the databases in the mounts that replicas share; with `wait`, once there is a new one."""
+        """Return the databases in shared or guarded data; with `wait`, once there is a new one."""
         if wait:
             return await new_databases(self.runtime, self.clock, task)
         return await present_databases(self.runtime, task)

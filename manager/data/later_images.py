@@ -1,0 +1,110 @@
+"""A database server may have got another image after the backup from which the managers were restored.
+
+That image may have upgraded the files, so the backup's image does not start on them, whatever kind of volume
+or folder they are in. A third image is a person's choice, as in any upgrade. The next run ends the matter.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cluster.extensions.storage.data import is_guarded
+from cluster.objects import Node, ReplicatedVolume, Service, Task
+from cluster.objects.data_claim import DatabaseRun, ForgottenRun
+from cluster.objects.formats import Format
+from cluster.spec.image_names import may_be_same_image
+from cluster.volumes.task_data import data_of
+from manager.data.location import Location, is_bound, is_replicated, locations
+from manager.data.newest import recoveries
+from manager.data.writers import labels_of
+from manager.store import Transaction, View
+from manager.store.format import cluster_format
+
+
+class LaterImage(NamedTuple):
+    """A task has the `stale` image, though its data at `location` was last served by the `later` one."""
+
+    location: Location
+    stale: str
+    later: str
+
+    def __str__(self) -> str:
+        return (
+            f"its image {self.stale} may refuse or damage the database in {self.location.data}: "
+            f"after the managers' backup, the service ran {self.later}"
+        )
+
+
+def later_images(view: View, task: Task) -> Iterator[LaterImage]:
+    """Yield the databases on which a task's image may not start."""
+    if not recoveries(view) or task.one_off is not None or not is_guarded(labels_of(view, task)):
+        return
+    located = {each.data.source: each for each in locations(view, task)} if is_bound(view, task) else {}
+    replicated = (each for each in data_of(task) if not each.is_local or is_replicated(view, each.source))
+    for data in (*(each.data for each in located.values()), *replicated):
+        for node, forgotten in _last_if_forgotten(view, (task.service_name, data.source)):
+            if data.written and _is_stale(task.spec.image, forgotten):
+                location = located.get(data.source) or Location(data, node.id, node.display_name, node)
+                yield LaterImage(location, task.spec.image, forgotten.run.image)
+                break
+
+
+def _is_stale(image: str, forgotten: ForgottenRun) -> bool:
+    is_of_backup = any(may_be_same_image(image, each) for each in forgotten.stale_images)
+    return is_of_backup and not may_be_same_image(image, forgotten.run.image)
+
+
+def _last_if_forgotten(view: View, key: tuple[str, str]) -> list[tuple[Node, ForgottenRun]]:
+    """Return the reports of a database's last run, if it was forgotten. The volume's own node comes first."""
+    found = [(node, each) for node in view.all(Node) for each in node.forgotten_runs if each.run.key == key]
+    if not found:
+        return []
+    runs = (run for node in view.all(Node) for run in node.description.database_runs if run.key == key)
+    last = max((run.at for run in runs), default=0)
+    home = volume.node_id if (volume := view.get(ReplicatedVolume, key[1])) else ""
+    found.sort(key=lambda pair: (pair[0].id != home, pair[0].id))
+    return [(node, each) for node, each in found if each.run.at >= last]
+
+
+def forgotten_runs(view: View, node: Node, reported: tuple[DatabaseRun, ...]) -> tuple[ForgottenRun, ...]:
+    """Return a node's `forgotten_runs` once it has connected with this report."""
+    forgotten = [each for each in node.forgotten_runs if each.run in reported]
+    for run in reported if recoveries(view) else ():
+        service = view.by_name(Service, run.service_name)
+        if service is None or run in node.description.database_runs or _is_known(view, run):
+            continue
+        # An update that was under way at the backup may yet be rolled back.
+        specs = filter(None, (*service.served_specs, service.previous_spec))
+        images = {spec.task_template.image for spec in specs}
+        if stale := sorted(each for each in images if not may_be_same_image(each, run.image)):
+            forgotten.append(ForgottenRun(run=run, stale_images=tuple(stale)))
+    return tuple(forgotten)
+
+
+def _is_known(view: View, run: DatabaseRun) -> bool:
+    """Another node may have reported a run before: one with a copy, or the same machine under a former id."""
+    return view.get(Task, run.task_id) is not None or any(
+        run in node.description.database_runs and all(each.run != run for each in node.forgotten_runs)
+        for node in view.all(Node)
+    )
+
+
+def allow_any_image(tx: Transaction, source: str, service_name: str = "") -> None:
+    """End the wait for a later image on this data, for one service or for all."""
+    for node in list(tx.all(Node)) if recoveries(tx) else ():
+        kept = tuple(
+            each
+            for each in node.forgotten_runs
+            if each.run.source != source or service_name not in ("", each.run.service_name)
+        )
+        if kept != node.forgotten_runs:
+            tx.update(replace(node, forgotten_runs=kept))
+
+
+def tell_copies(tx: Transaction, runs: Iterable[DatabaseRun]) -> None:
+    """Put runs into their replicated volumes' records, as only a copy's node may outlive the managers."""
+    for run in runs if cluster_format(tx) >= Format.FIFTH else ():
+        volume = tx.get(ReplicatedVolume, run.source)
+        if volume is not None and (volume.database_run is None or volume.database_run.at < run.at):
+            tx.update(replace(volume, database_run=run))
