@@ -539,3 +539,21 @@ async def test_a_copy_names_no_missing_image(shoal: Shell, backups: Backups) -> 
 async def test_a_full_device_is_named(backups: Backups) -> None:
     backups.room = Room(path="/mnt/db")
     assert "no room for shop_data in /mnt/db" in (await backups.restore("stack shop")).err
+
+
+async def test_a_copy_in_the_wrong_direction(shoal: Shell, backups: Backups) -> None:
+    await refused(shoal, "deploy --yes --resolve-image never -p shop-staging", 0)
+    backups.take("b2", DATA, replace(DATA, name="shop-staging_data", stack="shop-staging"))
+    await backups.follow(await backups.restore("stack shop-staging --into shop"), "--into shop-staging")
+    assert [name for name, _ in backups.written] == ["shop-staging_data"]
+
+
+async def test_a_copy_goes_on_without_a_volume_that_failed(shoal: Shell, backups: Backups) -> None:
+    await deployed(shoal, DB.replace("]", ", 'new:/n']"))
+    await refused(shoal, "deploy --yes --resolve-image never -p shop-staging", 0)
+    failed = Missing(key=replace(DATA, name="shop_new").key, what="volume shop_new", reason="no room")
+    backups.take("b2", DATA, failed=(failed,))
+    refusal = await backups.restore("stack shop --into shop-staging")
+    assert "shop-staging_new would keep its present data" in refusal.err
+    await backups.follow(refusal, "--allow-mismatch")
+    assert [name for name, _ in backups.written] == ["shop-staging_data"]

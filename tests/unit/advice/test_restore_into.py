@@ -24,13 +24,17 @@ from shoal.backup.restoring.logins.others import settings_to_compare
 from shoal.backup.restoring.logins.plan import login_lines, own_logins, with_logins
 from shoal.backup.restoring.run import write_restore
 from shoal.backup.restoring.sides import Side
-from tests.unit.advice.shop import DEPLOY, FILE, succeeds
+from tests.support.advice import advised_command
+from tests.unit.advice.shop import DEPLOY, FILE, edit, succeeds
 from tests.unit.api.proxy import Proxy
 from tests.unit.deployments.command_line import Shell
 
 STORED = Stored("snapshot", 1, "digest")
 STAGING = "shop-staging"
 ASKED = IntoRequest(into=STAGING)
+BROKER = "mq: {image: v1:1, volumes: ['data:/var/lib/rabbitmq'], %s}"
+MYSQL = "db: {image: v1:1, volumes: ['data:/var/lib/mysql'], %s}"
+ON_DISK = "driver_opts: {type: none, o: bind, device: %s}"
 
 
 async def deploy(shoal: Shell, stack: str, services: str, volumes: str = "data: {}", flags: str = "") -> None:
@@ -154,6 +158,76 @@ async def test_a_volume_that_the_source_has_too(shoal: Shell) -> None:
         error = refusal(mapped(shoal, "shop_data", target=stack))
         assert "is also data of service shop_db" in str(error)
         assert not error.overrides
+
+
+@pytest.mark.parametrize(
+    ("shared", "advice", "own"),
+    [
+        ("name: live", "its own `name:`", "name: trial"),
+        (ON_DISK % "/mnt/db", "its own `device` and a new `name:`", "name: trial, " + ON_DISK % "/mnt/trial"),
+    ],
+)
+async def test_a_shared_volume_is_parted(shoal: Shell, shared: str, advice: str, own: str) -> None:
+    services = "db: {image: v1:1, volumes: ['data:/d'], x-shoal: {data.shared: [/d]}}"
+    for stack in ("shop", STAGING):
+        await deploy(shoal, stack, services, f"data: {{{shared}}}")
+    text = str(refusal(mapped(shoal, "live", "shop_data")))
+    assert advice in text
+    (flag,) = set(re.findall(r"deploy with (--[\w-]+)", text))
+    await deploy(shoal, STAGING, services, f"data: {{{own}}}", flag)
+    check(mapping := mapped(shoal, "live", "shop_data"), [], ASKED)
+    assert [step.name for step in mapping.plan().steps] == ["trial"]
+
+
+async def test_a_broker_leaves_the_network_of_the_source(shoal: Shell) -> None:
+    await succeeds(shoal, "network create --driver overlay common")
+    FILE.write_text(
+        f"services: {{{BROKER % 'networks: [default, common]'}}}\n"
+        "volumes: {data: {}}\nnetworks: {common: {external: true}}\n"
+    )
+    await succeeds(shoal, f"{DEPLOY} -p shop", f"{DEPLOY} -p {STAGING}")
+    await shoal.live.run(15)
+    assert "out of services.mq.networks" in str(refusal(mapped(shoal, "shop_data")))
+    edit("default, common", "default")
+    await succeeds(shoal, f"{DEPLOY} -p {STAGING}")
+    await shoal.live.run(15)
+    assert check(mapped(shoal, "shop_data"), [], ASKED) == []
+
+
+@pytest.mark.parametrize(
+    ("services", "of_source", "of_target"),
+    [
+        (BROKER, "hostname: live", "hostname: trial"),
+        (BROKER, "", "hostname: trial"),
+        (MYSQL, "environment: {MYSQL_USER: shop}", "environment: {MYSQL_USER: trial}"),
+        (MYSQL, "environment: {MYSQL_USER: shop}", "environment: {MARIADB_USER: trial}"),
+        (MYSQL, "", "environment: {MYSQL_DATABASE: trial}"),
+    ],
+)
+async def test_the_target_takes_the_names_in_the_data(
+    shoal: Shell, services: str, of_source: str, of_target: str
+) -> None:
+    await deploy(shoal, "shop", services % of_source)
+    await deploy(shoal, STAGING, services % of_target)
+    (advised,) = re.findall(r"under services.\w+: `(.*?)`", str(refusal(mapped(shoal, "shop_data"))))
+    await deploy(shoal, STAGING, services % advised)
+    assert check(mapped(shoal, "shop_data"), [], ASKED) == []
+
+
+@pytest.mark.parametrize("environment", ["", "-e staging"])
+@pytest.mark.parametrize("stop", [f"compose -p {STAGING} stop", f"service scale --detach {STAGING}_db=0"])
+async def test_a_database_must_run_to_get_its_password(shoal: Shell, stop: str, environment: str) -> None:
+    services = (
+        "db: {image: v1:1, volumes: ['data:/var/lib/postgresql/data'], environment: {POSTGRES_PASSWORD: %s}}"
+    )
+    await deploy(shoal, "shop", services % "hush")
+    Path(".env.staging").touch()
+    await deploy(shoal, STAGING, services % "other", flags=environment)
+    await succeeds(shoal, f"{environment} {stop}")
+    advised = advised_command(str(refusal(mapped(shoal, "shop_data"))), "")
+    await succeeds(shoal, advised.removeprefix("shoal "))
+    assert check(mapping := mapped(shoal, "shop_data"), [], ASKED) == []
+    assert mapping.plan().steps[-1].kind is StepKind.LOGIN
 
 
 async def test_a_dump_needs_a_target_that_is_deployed_and_loads_it(shoal: Shell) -> None:

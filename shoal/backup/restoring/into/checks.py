@@ -82,13 +82,14 @@ def _shared(mapping: DataMapping, present: Sequence[VolumeSource]) -> Iterator[s
                 or folder(other).is_relative_to(own)
                 or own.is_relative_to(folder(other))
             ):
-                how = (
-                    "path" if use.data.kind is DataKind.FOLDER else "`name:` or `device`, without `external`"
-                )
+                how = "path" if use.data.kind is DataKind.FOLDER else "`name:`, without `external`"
+                if own != PurePosixPath(use.name):  # a volume that exists keeps its device
+                    how = f"`device` and a new {how}"
                 yield (
                     f"{use.data} of service {use.service.spec.name} is also data of service "
                     f"{other.service.spec.name}, which must not change. In the file of {target.stack}, "
-                    f"give it its own {how}, or mount that data itself with `:ro`. Then deploy"
+                    f"give it its own {how}, or mount that data itself with `:ro`. Then deploy with "
+                    "--allow-empty-volumes"
                 )
 
 

@@ -51,7 +51,7 @@ def login_of(use: Use, old: Mapping[str, str], new: Mapping[str, str], *, from_d
         return None
     # Images read a password only for an empty volume, so its removal does not ask for an empty one.
     compared = (*server.names, *(name for name in server.passwords if new.get(name)))
-    differing = tuple(name for name in compared if old.get(name) != new.get(name))
+    differing = tuple(name for name in compared if old.get(name, "") != new.get(name, ""))
     return Login(server, use.service, differing, old, (use.place.replica,)) if differing else None
 
 
