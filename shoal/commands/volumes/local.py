@@ -5,7 +5,8 @@ from typing import NamedTuple
 
 from cluster.errors import ErrorCode, InvalidArgument, ShoalError
 from cluster.template import Record
-from shoal.cli.formats import Columns
+from cluster.volumes.catalog import Standing
+from shoal.cli.formats import Columns, show_list
 from shoal.cli.output import ago, eprint, parse_time, print_warnings, size
 from shoal.cli.session import Session
 from shoal.client.engine.errors import OlderEngine
@@ -13,6 +14,14 @@ from shoal.client.engine.requests import Json, segment
 
 COLUMNS = Columns.of("Node Name Size Services Writers LastBackup Status", Name="LOCAL VOLUME OR FOLDER")
 """The node comes first, so that a script which cuts the names out of the table gets no local volume's."""
+
+_MEANINGS = {
+    Standing.MISSING: "its service needs it, but the node lacks it or has another disk in its place",
+    Standing.NEWEST: "nothing uses it, but no newer copy of its data is in reach: keep it",
+    Standing.DIVERGED: "it and another copy each have writes that the other lacks",
+    Standing.GIVEN_UP: "its service went on with another copy, or without it",
+    Standing.SET_ASIDE: "the data as it was before a restore or import (-before-), or a move (-moved-)",
+}
 
 
 class Catalog(NamedTuple):
@@ -62,6 +71,19 @@ def row(volume: Json) -> Record:
         "Status": ", ".join(each for each in status if each not in ("", "ok")) or "ok",
     }
     return Record(fields | dict.fromkeys(("Storage", "Copies", "SetAside"), ""))
+
+
+def show_table(volumes: Sequence[Json]) -> None:
+    """Print local volumes for a reader: tasks without their ids, and what each unusual status means."""
+    rows = [row({**each, "Writers": _short_writers(each)}) for each in volumes]
+    show_list("table", COLUMNS, rows, None)
+    for status, meaning in _MEANINGS.items():
+        if any(each["Status"] == status for each in volumes):
+            eprint(f"{status}: {meaning}")
+
+
+def _short_writers(volume: Json) -> list[str]:
+    return [name if name in volume["Containers"] else name.rsplit(".", 1)[0] for name in volume["Writers"]]
 
 
 def remove_on(session: Session, name: str, node: str, *, force: bool = False) -> None:

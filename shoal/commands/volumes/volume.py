@@ -110,7 +110,7 @@ def _show_tables(session: Session, replicated: list[Record]) -> None:
     if catalog.volumes:
         if replicated:
             print_line("")
-        show_list("table", local.COLUMNS, [local.row(each) for each in catalog.volumes], None)
+        local.show_table(catalog.volumes)
     print_warnings(*catalog.warnings)
 
 

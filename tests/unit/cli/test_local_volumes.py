@@ -43,12 +43,21 @@ def test_scripts_get_no_local_volume_s_name_unasked(engine: FakeEngine, run: Run
     data = local("data", size=2000, size_is_partial=True, services=("web",), writers=("web.1.x",))
     having(engine, data, local("data", 3), local("/srv", kind="folder"), replicated=[VOLUME])
     lines = [line.split() for line in run("volume", "ls").out.splitlines() if line]
-    assert ["host2", "data", ">2kB", "web", "web.1.x", "ok"] in lines
+    assert ["host2", "data", ">2kB", "web", "web.1", "ok"] in lines
     assert "data" not in [line[0] for line in lines]
     assert run("volume", "ls", "-q").out == run("volume", "ls", "--format", "{{.Name}}").out == "db\n"
     assert json.loads(run("volume", "ls", "--format", "json").out) == [VOLUME]
     assert run("volume", "ls", "-q", "--all").out == "db\ndata\n"
     assert run("volume", "ls", "-a", "--format", "{{.Kind}}").out.split()[-2:] == ["local", "folder"]
+
+
+def test_the_table_explains_what_a_recovery_left(engine: FakeEngine, run: Run) -> None:
+    used = local("data", writers=("db.1.x", "my.tool"), containers=("my.tool",))
+    having(engine, used, msgspec.structs.replace(local("data", 3), status=Standing.GIVEN_UP))
+    done = run("volume", "ls")
+    assert "db.1, my.tool" in done.out
+    assert done.err == "given up: its service went on with another copy, or without it\n"
+    assert "db.1.x, my.tool" in run("volume", "ls", "-a", "--format", "{{.Writers}}").out
 
 
 def test_inspect_shows_each_node_s_volume(engine: FakeEngine, run: Run) -> None:
