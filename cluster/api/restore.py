@@ -63,7 +63,7 @@ class StackRequest(_Planned, frozen=True):
     """`backup` is a backup's id; without it, the newest is read.
 
     A `dry_run` only checks the restore and shows its plan. A plan that the user has `confirmed` is not shown
-    again. With `allow_unready`, a service that would lack its image or a node is no obstacle.
+    again. With `allow_unready`, a service that lacks its image, a node or room for its dump is no obstacle.
     """
 
     backup: str | None = None

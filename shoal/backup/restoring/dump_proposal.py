@@ -45,6 +45,8 @@ async def propose_dumps(
             )
         else:
             proposal.lines.append(f"service {dump.name} gets its dump, in an empty {', '.join(to_fill)}")
+            parts = (await source.manifest(dump.backup)).dumps
+            proposal.dump_sizes[to_fill[0]] = next(e.stored.size for e in parts if e.service == dump.name)
 
 
 def _check_replaceable(volume: VolumeSource, service: Service, present: View) -> None:

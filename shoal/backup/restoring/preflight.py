@@ -9,20 +9,22 @@ from cluster.api.restore import StackRequest
 from cluster.engine_json import Json
 from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.objects.restore import Restore, RestoreStep, StepKind
-from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource
+from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource, VolumeTarget
 from cluster.volumes.replicated import DRIVER
 from manager.backup.rehearsal import Definitions, Findings, Rehearsal, VolumeCopy
 from manager.planning.comparison import listed
+from shoal.backup.images import has_image
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import migrations, nodes
 from shoal.backup.restoring.logins.others import settings_to_compare
 from shoal.backup.restoring.parts import target_of
 from shoal.backup.restoring.proposal import Proposal
-from shoal.backup.restoring.room import Need, room_obstacles
+from shoal.backup.restoring.room import Need, image_size, room_obstacles, tight_room
 from shoal.backup.restoring.run import read_restore, ready_nodes
 from shoal.backup.restoring.source import Source
 from shoal.backup.restoring.stack import PLAN_SECONDS, is_unsupported
 from shoal.backup.volumes import claimed_data, list_volumes
+from worker.replicated_volumes.disk import spare
 
 _REHEARSAL = "/shoal/backup/restore/rehearsal"
 
@@ -51,6 +53,7 @@ class Preflight:
         with self._proposal.gathering():
             places = await self._choose_nodes()
         await self._check_room(places)
+        await self._check_room_for_images()
         placed = [self._with_node(step, places) for step in self._restore.steps]
         findings = await self._rehearse(replace(self._restore, steps=tuple(placed)), definitions)
         self._check_services(findings, definitions)
@@ -123,14 +126,26 @@ class Preflight:
         return {(step.name, step.host): nodes.destination_of(step, hosts, up) for step in local}
 
     async def _check_room(self, places: dict[tuple[str, str], str]) -> None:
-        needs = []
+        needs, dumps = [], {} if self._asked.allow_unready else self._proposal.dump_sizes
         for step in (each for each in self._restore.steps if each.kind is StepKind.VOLUME and each.backup):
             part = await self._source.volume(step)
             hostname = places.get((step.name, step.host), "")
             if hostname or part.driver == DRIVER:
                 target = target_of(part, step.target or step.name, hostname, force=self._asked.force)
-                needs.append(Need(target, part.stored.size))
+                needs.append(Need(target, part.stored.size, dump_size=dumps.get(step.name, 0)))
+        if len(self._up) == 1:  # else the scheduler chooses the node of a volume that does not exist yet
+            for name in sorted(dumps.keys() - {each.target.name for each in needs}):
+                target = VolumeTarget(
+                    name=name, driver="local", hostname=min(self._up), force=self._asked.force
+                )
+                needs.append(Need(target, 0, dump_size=dumps[name]))
         self._proposal.obstacles += await room_obstacles(self._swarm, needs)
+
+    async def _check_room_for_images(self) -> None:
+        steps = (each for each in self._restore.steps if each.kind is StepKind.IMAGE)
+        sizes = [await image_size(self._source, e) for e in steps if not await has_image(self._swarm, e.name)]
+        if sizes:
+            self._proposal.warnings += tight_room("images", sum(sizes), spare(self._swarm.engine.data_root))
 
     async def _rehearse(self, placed: Restore, definitions: Definitions | None) -> Findings:
         rehearsal = Rehearsal(restore=placed, definitions=definitions, settings=await self._saved_settings())

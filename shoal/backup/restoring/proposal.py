@@ -21,6 +21,8 @@ class Proposal:
     """An obstacle says already that these services would have to share their data, so they are not placed."""
     logins: list[Login] = field(default_factory=list)
     """Steps set these in services' own data, so their change needs no warning."""
+    dump_sizes: dict[str, int] = field(default_factory=dict)
+    """These volumes get dumps of so many bytes. A dump counts for the first volume that it fills."""
     replaces_run: str = ""
     """The restore takes the place of this run, which has failed."""
 

@@ -7,19 +7,25 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.errors import Conflict
+from cluster.objects.restore import RestoreStep
 from cluster.quotas.measures import size_text
 from cluster.volumes.backup import VolumeTarget
 from cluster.volumes.replicated import DRIVER
 from shoal.backup.node import ThisNode
+from shoal.backup.restoring.source import Source
 from shoal.backup.volumes import ask_nodes, room_for
 
 
 class Need(NamedTuple):
-    """A volume's archive has so many bytes. One on its own disk has a `path`."""
+    """A volume's archive has so many bytes. One on its own disk has a `path`.
+
+    `dump_size` is that of a dump that fills the volume. It only estimates the database's files.
+    """
 
     target: VolumeTarget
     size: int
     path: str = ""
+    dump_size: int = 0
 
 
 async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflict]:
@@ -38,9 +44,8 @@ async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflic
         if room.obstacle:
             reasons.append(f"volume {need.target.name} can't be written on {hostname}: {room.obstacle}")
         else:
-            placed = Need(
-                replace(need.target, hostname=hostname), max(0, need.size - room.reserved), room.path
-            )
+            size, dump_size = (max(0, each - room.reserved) for each in (need.size, need.dump_size))
+            placed = Need(replace(need.target, hostname=hostname), size, room.path, dump_size)
             by_disk[hostname, room.disk].append(placed)
             free[hostname, room.disk] = room.free
     if unanswered:  # a node of 0.3.0 does not tell its room, but answers this
@@ -63,12 +68,30 @@ def _unmounted(target: VolumeTarget, mount_point: str) -> Conflict:
 
 def shortage(needs: Sequence[Need], free: int) -> Conflict | None:
     """Return the refusal of volumes that share a disk with too few `free` bytes."""
-    if (size := sum(each.size for each in needs)) <= max(free, 0):
+    archives, dumps = sum(each.size for each in needs), sum(each.dump_size for each in needs)
+    if (size := archives + dumps) <= max(free, 0):
         return None
     names = ", ".join(each.target.name + (f" in {each.path}" if each.path else "") for each in needs)
     has_choice = any(each.target.driver != DRIVER for each in needs)
     or_elsewhere = ", or choose another node with --node" if has_choice else ""
-    return Conflict(
+    estimate = f". Dumps count with their own size, {size_text(dumps)}" if dumps else ""
+    refusal = Conflict(
         f"{needs[0].target.hostname} has no room for {names}: {size_text(size)} are needed beside the "
-        f"present data, and {size_text(max(free, 0))} are free. Make room there{or_elsewhere}"
+        f"present data, and {size_text(max(free, 0))} are free. Make room there{or_elsewhere}{estimate}"
     )
+    return refusal.unless("--allow-unready") if archives <= max(free, 0) else refusal
+
+
+async def image_size(source: Source, step: RestoreStep) -> int:
+    """Return the bytes of the archive that an image's step loads. Raises ShoalError."""
+    return next(e.stored.size for e in (await source.manifest(step.backup)).images if e.id == step.name)
+
+
+def tight_room(what: str, size: int, free: int) -> list[str]:
+    """Return a warning if this machine may be too small. Images share layers, so `size` is an estimate."""
+    if size <= max(free, 0):
+        return []
+    return [
+        f"the manager that restores may lack room for {what}: they have {size_text(size)} in the backup, "
+        f"and {size_text(max(free, 0))} are left for them in its data root"
+    ]

@@ -12,7 +12,7 @@ from cluster.api.restore import (
 )
 from cluster.objects import Node, Service
 from cluster.objects.data_claim import slot_name
-from cluster.objects.restore import Restore, RestoreStep
+from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.volumes.backup import VolumeSource
 from manager.explain.formatting import many
 from manager.store import View
@@ -26,7 +26,7 @@ from shoal.backup.restoring.nodes import (
 )
 from shoal.backup.restoring.parts import target_of
 from shoal.backup.restoring.proposal import Proposal
-from shoal.backup.restoring.room import Need, shortage
+from shoal.backup.restoring.room import Need, image_size, shortage, tight_room
 from shoal.backup.restoring.source import Source
 from worker.replicated_volumes.disk import spare
 
@@ -59,7 +59,8 @@ async def propose_cluster(
         proposal.lines.append(f"+ volume {step.name} on {hostname}{when}")
         if hostname == own_name and not part.options:  # else it has a disk of its own
             needs.append(Need(target_of(part, step.name, hostname), part.stored.size))
-    if refusal := shortage(needs, spare(swarm.engine.volumes.root)):
+    free = spare(swarm.engine.volumes.root)
+    if refusal := shortage(needs, free):
         proposal.obstacles.append(refusal)
     here = {each.name for each in swarm.engine.volumes.all()}
     proposal.warnings += [
@@ -68,6 +69,9 @@ async def propose_cluster(
         for name in sorted(here & {step.name for step in local})
     ]
     await propose_dumps(source, proposal)
+    images = [await image_size(source, step) for step in plan.steps if step.kind is StepKind.IMAGE]
+    further = sum(images) + sum(proposal.dump_sizes.values())
+    proposal.warnings += tight_room("images and dumps", further, free - sum(each.size for each in needs))
     proposal.warnings += left_constraints(state.all(Service), asked.nodes)
     return proposal
 

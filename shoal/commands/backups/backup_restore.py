@@ -90,7 +90,7 @@ def volume(
 @one("--into", "Copy only its data, into this other stack, such as shop-staging", metavar="STACK")
 @flag("--allow-production", "With --into: replace production's data")
 @flag("--allow-mismatch", "With --into: copy although a service may be unable to use the data")
-@flag("--allow-unready", "Restore although a service would lack its image or a node")
+@flag("--allow-unready", "Restore although a service would lack its image, a node or room for its dump")
 @_BACKUP
 @_IN_A_CLUSTER
 @_COMMON

@@ -19,7 +19,7 @@ from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import NodeState, TaskState
 from cluster.volumes.backup import NODE_DOWN, Room, VolumeSource
 from manager.data.copies import awaited_data
-from shoal.backup.manifest import DumpPart, Manifest, Missing, VolumePart, tags
+from shoal.backup.manifest import DumpPart, ImagePart, Manifest, Missing, VolumePart, tags
 from shoal.backup.restic import Stored
 from shoal.backup.restoring import final_check, preflight, restorer, room, source
 from shoal.backup.restoring.into import copier
@@ -557,3 +557,31 @@ async def test_a_copy_goes_on_without_a_volume_that_failed(shoal: Shell, backups
     assert "shop-staging_new would keep its present data" in refusal.err
     await backups.follow(refusal, "--allow-mismatch")
     assert [name for name, _ in backups.written] == ["shop-staging_data"]
+
+
+@pytest.mark.parametrize(("into", "exists"), [("", True), ("", False), ("--into shop-staging", True)])
+async def test_a_dump_needs_room(shoal: Shell, backups: Backups, into: str, exists: bool) -> None:
+    await deployed(shoal, DB.replace("]", "], x-shoal: {backup: {dump: a, load: b, exclude: [/d]}}"))
+    await refused(shoal, "deploy --yes --resolve-image never -p shop-staging", 0)
+    backups.take("b2")
+    dump = DumpPart(service="shop_db", stack="shop", stored=Stored("snapshot", 100, "digest"))
+    backups.manifests["b2"] = replace(backups.manifests["b2"], dumps=(dump,))
+    if not exists:
+        backups.present.clear()
+        await set_state(shoal, "host2", NodeState.DOWN)
+    backups.room = Room(free=99)
+    refusal = await backups.restore(f"stack shop {into} --dry-run")
+    assert "has no room for shop" in refusal.err
+    await backups.follow(refusal)
+    backups.room = Room(free=100)
+    await backups.restore(f"stack shop {into} --dry-run", 0)
+
+
+@pytest.mark.parametrize(("size", "warns"), [(1, False), (1 << 60, True)])
+async def test_images_need_room(backups: Backups, monkeypatch, size: int, warns: bool) -> None:
+    image = ImagePart(id="lost", stored=Stored("snapshot", size, "digest"))
+    backups.manifests["b1"] = replace(backups.manifests["b1"], images=(image,))
+    step = RestoreStep(kind=StepKind.IMAGE, name=image.id, backup="b1")
+    monkeypatch.setattr("shoal.backup.restoring.plan._images", lambda *_: [step])
+    plan = await backups.restore("stack shop --dry-run", 0)
+    assert ("may lack room for images" in plan.out + plan.err) is warns

@@ -83,7 +83,7 @@ def _shared(mapping: DataMapping, present: Sequence[VolumeSource]) -> Iterator[s
                 or own.is_relative_to(folder(other))
             ):
                 how = "path" if use.data.kind is DataKind.FOLDER else "`name:`, without `external`"
-                if own != PurePosixPath(use.name):  # a volume that exists keeps its device
+                if own != PurePosixPath(use.name):  # it has a device, and may share its name too
                     how = f"`device` and a new {how}"
                 yield (
                     f"{use.data} of service {use.service.spec.name} is also data of service "

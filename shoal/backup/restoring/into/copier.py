@@ -33,6 +33,8 @@ class Copier:
         check_stacks(self._mapping)
         present = await list_volumes(self._swarm)
         proposal = Proposal(with_users(self._mapping.plan(), present))
+        dumps = {e.part.key: e for e in reversed(self._mapping.copies) if isinstance(e.part, DumpPart)}
+        proposal.dump_sizes = {each.target.name: each.part.stored.size for each in dumps.values()}
         with proposal.gathering():
             proposal.warnings += check(self._mapping, present, asked)
         proposal.lines += dict.fromkeys(self._lines(proposal.restore))
