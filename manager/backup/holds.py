@@ -1,6 +1,6 @@
 """A restore stops the services whose data it replaces, and then sends their tasks to that data. Pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
@@ -14,6 +14,7 @@ from manager.data import host_names
 from manager.data.claims import abandon, installed, relocate
 from manager.data.copies import Copies
 from manager.data.marks import keeps_marks, known_marks, mark_on, new_identity, successor_mark
+from manager.data.stop_order import still_needed
 from manager.store import Transaction, View
 
 
@@ -27,9 +28,14 @@ def _placed(task: Task) -> bool:
 
 
 def stopped(view: View, name: str, restore: Restore) -> Iterator[Task]:
-    """Yield a held service's tasks as they are to be written, so that waiting ones take their place."""
+    """Yield a held service's tasks as they are to be written, so that waiting ones take their place.
+
+    A task that others still need is left for a later call.
+    """
     tasks, because = _tasks(view, name), f"{restore.subject} is restored from backup {restore.backup}"
     live = [task for task in tasks if _placed(task) and not task.desired_state.stops]
+    needed = still_needed(view, _yet_to_end(view, restore.held)) if live else set()
+    live = [task for task in live if task.id not in needed]
     # A slot whose task is never restarted is filled again only if it has no tasks at all.
     anew = {task.slot_key for task in live if not _restarts(task)}
     for task in tasks:
@@ -45,12 +51,15 @@ def _restarts(task: Task) -> bool:
 
 def still_running(view: View, restore: Restore) -> list[str]:
     """Return the held services that have a task which has yet to end, on a node that is not down."""
+    return [name for name in sorted(restore.held) if any(_yet_to_end(view, [name]))]
 
-    def runs(task: Task) -> bool:
-        node = view.get(Node, task.node_id)
-        return _placed(task) and node is not None and node.status.state is not NodeState.DOWN
 
-    return [name for name in sorted(restore.held) if any(map(runs, _tasks(view, name)))]
+def _yet_to_end(view: View, names: Iterable[str]) -> Iterator[Task]:
+    for name in names:
+        for task in filter(_placed, _tasks(view, name)):
+            node = view.get(Node, task.node_id)
+            if node is not None and node.status.state is not NodeState.DOWN:
+                yield task
 
 
 def directed(view: View, name: str, restore: Restore) -> Iterator[Task]:

@@ -4,15 +4,16 @@ Within a turn, tasks stop before those that they depend on. Otherwise a request 
 stopped server behind it, whose move waits for the proxy to finish that request.
 """
 
+from collections.abc import Iterable
 from enum import IntEnum
 
 from cluster.api.deployments import SAFE
 from cluster.extensions.depends_on import depends_on, whole_name
-from cluster.objects import DataMove, Service, Task
+from cluster.objects import DataMove, Node, Service, Task
 from cluster.objects.data_move import MovePhase
 from cluster.seams import SECOND
 from cluster.spec.effective import stop_grace_period
-from cluster.states import TaskState
+from cluster.states import Availability, TaskState
 from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.finishing import is_server
 from manager.data.upgrades import awaited_upgrade
@@ -34,7 +35,11 @@ class _Turn(IntEnum):
 
 
 def running_on(view: View, move: DataMove, now: int) -> set[str]:
-    """Return the ids of the tasks that a move in its phase STOPPING does not stop yet."""
+    """Return the ids of the tasks that a move in its phase STOPPING or BLOCKED does not stop yet."""
+    if move.phase is MovePhase.BLOCKED:
+        node = view.get(Node, move.source_id)
+        is_drained = node is not None and node.spec.availability is Availability.DRAIN
+        return still_needed(view, view.tasks_on_node(move.source_id)) if is_drained else set()
     turns = _turns(view, move) if move.phase is MovePhase.STOPPING else {}
     if not turns:
         return set()
@@ -47,6 +52,22 @@ def running_on(view: View, move: DataMove, now: int) -> set[str]:
         return later | {task.id for task in tasks if now - (task.running_at or task.created_at) < JOB_TIMEOUT}
     needed = _needed(view, {task.service_name for task in tasks})
     return later | {task.id for task in tasks if task.running and task.service_name in needed}
+
+
+def still_needed(view: View, leaving: Iterable[Task]) -> set[str]:
+    """Return the ids of those of these tasks that others of them depend on, in safe stacks.
+
+    This orders a stop after which no successor can start. A worker that outlived its server could not finish
+    its job, and its next connection would be held for a minute (`GAP_HELD_FOR`).
+    """
+    tasks = [
+        task
+        for task in leaving
+        if task.status.state is TaskState.RUNNING and task.one_off is None
+        if task.service_labels.get(DEFAULTS) == SAFE
+    ]
+    needed = _needed(view, {task.service_name for task in tasks})
+    return {task.id for task in tasks if task.running and task.service_name in needed}
 
 
 def awaited(view: View, move: DataMove) -> str:

@@ -4,11 +4,14 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Task, TaskStatus
+from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.objects.service import Served
 from cluster.seams import SECOND
 from cluster.states import Availability, TaskReason, TaskState
 from manager.data.stop_order import JOB_TIMEOUT
 from manager.dispatcher.gaps import holds_clients
+from shoal.backup.restoring.run import write_restore
+from tests.unit.api.proxy import Proxy
 from tests.unit.data_moves.cluster import make, on_host1, running, stateful
 from tests.unit.deployments.live import PATH, Live, migration, remove, service
 
@@ -210,3 +213,26 @@ async def test_a_drain_says_when_it_only_assumes_that_a_set_up_is_over(served, h
         await make(live, "host1", Availability.DRAIN)
         await live.run(20)
         assert nodes(live, "db") == ["host2"]
+
+
+@pytest.mark.parametrize("cause", ["drain of the last node", "restore"])
+async def test_a_queue_without_a_successor_outlives_its_worker(cause: str) -> None:
+    client = stateful("worker", "shop_up", labels={"shoal.depends-on": "queue"})
+    step = RestoreStep(kind=StepKind.STACK, name="shop", services=("shop_queue", "shop_worker"))
+    restore = Restore(subject="stack shop", backup="b1", run="r", steps=(step,))
+    async with on_host1(stateful("queue", "shop_queue"), client) as live:
+        (worker,) = running(live, "worker")
+        live.amend = lambda task, status: task.status if task.id == worker.id else status
+        if cause == "restore":
+            await write_restore(Proxy(live.api), "", restore)
+        else:
+            for node in ("host3", "host2", "host1"):
+                await make(live, node, Availability.DRAIN)
+        await live.run(8)
+        assert live.view.get(Task, worker.id).desired_state.stops
+        assert nodes(live, "queue") == ["host1"]
+        live.amend = lambda _, status: status
+        await live.run(8)
+        if cause == "restore":
+            assert await write_restore(Proxy(live.api), "r", restore) == ["shop_queue"]
+        assert nodes(live, "queue") == []

@@ -63,6 +63,8 @@ def backed_up(live: Live, users: tuple[str, ...] = ("shop_db", "shop_web"), **mo
 async def carry_out(live: Live, plan: Restore, state: Any = None) -> migrations.Outcome:
     await live.api.ok("POST", RECORD, {"expected": "", "restore": msgspec.to_builtins(plan)})
     await live.run(1)
+    while await live.api.ok("POST", RECORD, {"expected": "r", "restore": msgspec.to_builtins(plan)}):
+        await live.run(1)
     for step in plan.steps:
         if step.kind is StepKind.STACK:
             await restore(live, state)
