@@ -63,7 +63,7 @@ def judge(copy: Copy | None, wanted: DataMark | None) -> Verdict:
     carried, recorded = _of(wanted.identity, copy.carried), _of(wanted.identity, copy.recorded)
     if carried is not None:
         is_behind_record = recorded is not None and (
-            recency(carried) < recency(recorded) or (carried == recorded and copy.missed_renewal)
+            recency(carried) < recency(recorded) or (is_same_state(carried, recorded) and copy.missed_renewal)
         )
         return Verdict.OLDER if is_behind_record or carried.generation < wanted.generation else Verdict.USABLE
     if recorded is None:  # as with the data of 0.3.0 and earlier
@@ -103,6 +103,11 @@ def renewed(copy: Copy, given: DataMark) -> DataMark:
 def recency(mark: DataMark) -> tuple[int, int]:
     """Return the key that sorts marks from the oldest to the newest."""
     return mark.generation, mark.used_at
+
+
+def is_same_state(one: DataMark, other: DataMark) -> bool:
+    """Return whether two marks agree but for their `uses`, which only records and reports hold."""
+    return one.identity == other.identity and recency(one) == recency(other)
 
 
 def _of(identity: str, marks: Iterable[DataMark]) -> DataMark | None:

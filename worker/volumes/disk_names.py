@@ -9,10 +9,11 @@ BY_UUID = Path("/dev/disk/by-uuid")
 
 
 def disk_name(folder: Path) -> str:
-    """Return the UUID or the network share of a folder's file system; "" if it has neither. Blocks."""
-    source = mount_of(folder.resolve()).source
+    """Return the UUID or the network share of a folder's file system, or else its type. Blocks."""
+    mount = mount_of(folder.resolve())
+    source = mount.source
     if source.startswith("/dev/"):
         device = Path(source).resolve()
-        return next((link.name for link in BY_UUID.glob("*") if link.resolve() == device), "")
+        return next((link.name for link in BY_UUID.glob("*") if link.resolve() == device), mount.kind)
     is_share = ":" in source or source.startswith("//")  # SERVER:/PATH, or SMB's //SERVER/SHARE
-    return source.rstrip("/").encode(errors="replace").decode() if is_share else ""
+    return source.rstrip("/").encode(errors="replace").decode() if is_share else mount.kind

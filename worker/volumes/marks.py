@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from cluster.errors import NotFound
 from cluster.objects.data_claim import DataMark
 from cluster.system.state_files import json_of, make_folder, read_or_report, write_durably
-from cluster.volumes.marks import Copy, renewed, reported
+from cluster.volumes.marks import Copy, is_same_state, renewed, reported
 from worker.runtime.mounts.mountinfo import is_mount_point
 from worker.volumes import mark_attributes
 from worker.volumes.databases import has_server_files
@@ -125,8 +125,12 @@ def _was_replaced(record: MarkRecord, folder: Path) -> bool:
     """Return whether a folder that could not take its marks is on another disk now, or has lost all files."""
     if not _is_lasting_folder(folder):
         return False
-    is_other_disk = bool(record.disk) and disk_name(folder) not in ("", record.disk)
-    return is_other_disk or _is_unmounted(record) or (record.expects_files and is_blank(folder))
+    is_emptied = record.expects_files and is_blank(folder)
+    return is_emptied or _is_unmounted(record) or _is_other_disk(record, folder)
+
+
+def _is_other_disk(record: MarkRecord, folder: Path) -> bool:
+    return bool(record.disk) and disk_name(folder) != record.disk
 
 
 def _described(record: MarkRecord, place: Place, folder: Path) -> MarkRecord:
@@ -148,7 +152,8 @@ def _is_lasting_folder(path: Path) -> bool:
 
 def _is_as_recorded(record: MarkRecord, folder: Path) -> bool:
     """Return whether a folder carries the record's latest mark, and has missed no renewal."""
-    has_mark = record.attached and record.marks[-1] in mark_attributes.read(folder)
+    carried = mark_attributes.read(folder)
+    has_mark = record.attached and any(is_same_state(each, record.marks[-1]) for each in carried)
     return has_mark and mark_attributes.renewals(folder) >= record.renewals
 
 
@@ -205,13 +210,13 @@ def note_start(store: VolumeStore, place: Place, folder: Path, given: DataMark |
 def renew(store: VolumeStore, place: Place, folder: Path) -> None:
     """Outdate all copies that were made of the marked data so far. Raises OSError."""
     record = record_of(store, place)
-    if record is None or not record.marks:
+    if record is None or not record.marks or not _is_still_mounted(record, folder):
         return
     updated = record
     if _is_as_recorded(record, folder):
         database = record.database or _is_bound_database(place, folder)
         updated = replace(record, renewals=mark_attributes.renew(folder), database=database)
-    elif not record.attached and _is_lasting_folder(folder) and _is_still_mounted(record, folder):
+    elif not record.attached and _is_lasting_folder(folder):
         updated = _described(record, place, folder)  # the task may have filled or emptied the folder
     if updated != record:
         write_durably(_record_path(store, place), msgspec.json.encode(updated))
@@ -220,7 +225,7 @@ def renew(store: VolumeStore, place: Place, folder: Path) -> None:
 def _is_still_mounted(record: MarkRecord, folder: Path) -> bool:
     """Return whether a folder is on the file system on which its running task has started."""
     has_same_id = os.statvfs(folder).f_fsid == record.file_system
-    return has_same_id and not _is_unmounted(record) and record.disk in ("", disk_name(folder))
+    return has_same_id and not _is_unmounted(record) and not _is_other_disk(record, folder)
 
 
 def install(store: VolumeStore, place: Place, folder: Path, mark: DataMark | None) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from cluster.objects import Task, TaskStatus
 from cluster.objects.data_claim import DataMark, DataUse
@@ -231,15 +232,17 @@ def test_thousands_of_guarded_volumes_are_reported() -> None:
     names = [f"{number:030}" for number in range(5000)]
     marked = _within_bound((name, MARK) for name in names)
     assert 4000 < len(marked) < len(names)
-    use = DataUse(service_name="shop_db", path="/data", source=names[0], image=f"redis:8@sha256:{'a' * 64}")
-    assert 2000 < len(_within_bound((name, DataMark(uses=(use,))) for name in names)) < 2500
+    use = DataUse(service_name="shop_db", path="/data", source=names[0])
+    assert 2800 < len(_within_bound((name, DataMark(uses=(use,))) for name in names)) < 3000
     volumes = [Volume(name=name, created_at=1) for name in names]
     assert with_content(volumes, dict.fromkeys(names, 1), marked).keys() == marked.keys()
 
 
 async def test_a_copy_from_the_middle_of_a_run_is_older(store, data, tmp_path) -> None:
     source, folder = data
-    task, clock = Task(id="t", data_marks={source: MARK}), Mock(monotonic=lambda: 0)
+    mark = replace(MARK, uses=(DataUse(service_name="shop_db", path="/data", source=source, at=10),))
+    start(store, source, mark)  # managers send the uses, which the folder's attribute lacks
+    task, clock = Task(id="t", data_marks={source: mark}), Mock(monotonic=lambda: 0)
     reports = MarkReports(store, clock)
     await reports.refresh()
     snapshot = shutil.copytree(folder, tmp_path / "snapshot")
@@ -302,6 +305,7 @@ def mount_without_attributes(data, tmp_path, monkeypatch):
     [
         (("/dev/sdx1", "AAAA-0001"), ("/dev/sdy1", "AAAA-0001"), ("/dev/sdx1", "BBBB-0002")),
         (("nas:/shop",), ("nas:/shop/",), ("nas:/shop-old",)),
+        (("nas:/shop",), ("nas:/shop",), ("tmpfs",)),
         (("//nas/shop",), ("//nas/shop",), ("",)),
     ],
 )

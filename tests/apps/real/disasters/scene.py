@@ -136,19 +136,36 @@ class Scene:
 
     def swap_disk(self) -> None:
         """A blank disk hides the database's, and the database crashes. Its next task must wait."""
-        database = self.project.full_name(self.application.database)
         task = self.project.task(self.application.database)
         self._mount_blank_disk()
         self.cluster.docker("kill", task["Status"]["ContainerStatus"]["ContainerID"], host=self.home)
+        self._await_waiting_database()
+        assert self.shell(f"ls -A {self._database_path()}", self.home) == ""
+
+    def swap_in_snapshot(self) -> None:
+        """A snapshot from the database's last run hides its disk. Its next task must wait."""
+        database, path = self.project.full_name(self.application.database), self._database_path()
+        task = self.project.task(self.application.database)
+        # Only the top folder is copied: it has the marks, and the server changes the files below it.
+        snapshot = "/run/snapshot"
+        self.shell(f"rsync --dirs --perms --xattrs --exclude='*' {path}/ {snapshot}", self.home)
+        self.cluster.docker("service", "scale", "--detach", f"{database}=0")
+        soon("the database stops", lambda: task["ID"] not in self.shell("docker ps --all", self.home))
+        self.shell(f"mount --bind {snapshot} {path}", self.home)
+        self.cluster.docker("service", "scale", "--detach", f"{database}=1")
+        assert "older copy" in self._await_waiting_database()
+
+    def _await_waiting_database(self) -> str:
+        database = self.project.full_name(self.application.database)
 
         def statuses() -> str:
             return str([each["Status"] for each in self.cluster.tasks(database)[-1:]])
 
         soon("the next task waits for its volume", lambda: f"volume {self._database_volume()}" in statuses())
-        assert self.shell(f"ls -A {self._database_path()}", self.home) == ""
+        return statuses()
 
     def return_old_disk(self) -> None:
-        """Undo `swap_disk`, and wait until the database runs."""
+        """Undo a swap, and wait until the database runs."""
         self.shell(f"umount {self._database_path()}", self.home)
         self.project.task(self.application.database)
 

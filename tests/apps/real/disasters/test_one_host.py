@@ -16,7 +16,7 @@ def survive_each_disaster(name: str) -> None:
         procedures.all_managers_are_gone(scene, former_id)
         procedures.bring_the_application_up_to_date(scene)
 
-        scene.swap_disk()
+        scene.swap_in_snapshot()
         procedures.a_disk_is_gone(scene, for_good=False)
         scene.verify()
 
