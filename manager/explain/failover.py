@@ -80,7 +80,8 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
             then = then and f"; else a copy of volume {owned[0]} takes over, once that is safe"
         else:
             why, then, until = f"{waits} without a limit, as volume {owned[0]} has no copy", "", 0
-            drain = f"If node {name} is gone for good, use `shoal volume import --force {owned[0]}`."
+            command = f"shoal restore volume {owned[0]} --force"
+            drain = f"If node {name} is gone for good, restore a backup with `{command}`."
         if guarded:
             drain += f" That alone does not start the task, which also has local data there. {guarded}"
     elif then and has_local_volumes(task):

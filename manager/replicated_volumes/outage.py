@@ -35,8 +35,8 @@ def blocked(nodes: Nodes, volume: ReplicatedVolume, down: int | None = None) -> 
                 f"`shoal volume failover --force --node {there} {name}`"
             )
         return (
-            f"{away}{copies}: bring it back, restore a backup with `shoal volume import --force {name}`, or "
-            f"give the content up: remove its service, then `docker volume rm {name}`"
+            f"{away}{copies}: bring it back, restore a backup with `shoal restore volume {name} --force`, "
+            f"or give the content up: remove its service, then `docker volume rm {name}`"
         )
     there = host(nodes, copy.node_id)
     by_hand = f"`shoal volume failover {'' if fenced(nodes, volume, copy) else '--force '}{name}`"

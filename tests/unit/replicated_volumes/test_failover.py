@@ -210,3 +210,9 @@ def test_what_a_user_removed_is_not_set_aside_for_a_new_volume_of_that_name():
     new = decide.begun(decide.removed(old), "b")
     assert replaceable(State("present", 3), decide.verdict(new, "a"))
     assert not replaceable(State("present", 3), decide.verdict(new, "c"))
+
+
+async def test_a_lost_volume_without_a_copy_is_restored_from_a_backup():
+    leader = await Leader().begin({LABEL: "0"}, copies=())
+    await leader.set("a", NodeState.DOWN)
+    assert "`shoal restore volume data --force`" in leader.why()
