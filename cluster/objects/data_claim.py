@@ -131,3 +131,7 @@ class ForgottenRun(Record, frozen=True):
 
     run: DatabaseRun
     stale_images: tuple[str, ...] = ()
+    overruled: bool = False
+    """The service has gone on with other files, or a person has allowed any image."""
+    chosen_after: int = 0
+    """A person has gone back to this run's files, so runs up to this time (ns) were on other files."""

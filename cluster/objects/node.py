@@ -223,7 +223,7 @@ class Node(StoreObject, frozen=True):
     containers: tuple[ContainerAttachment, ...] = ()
     nat: NodeNAT | None = None
     forgotten_runs: tuple[ForgottenRun, ...] = ()
-    """Recovered managers did not know these of the node's `database_runs`, and nobody has overruled them."""
+    """Recovered managers did not know these of the node's `database_runs`."""
 
     @property
     def display_name(self) -> str:

@@ -1,10 +1,11 @@
 """A database server may have got another image after the backup from which the managers were restored.
 
 That image may have upgraded the files, so the backup's image does not start on them, whatever kind of volume
-or folder they are in. A third image is a person's choice, as in any upgrade. The next run ends the matter.
+or folder they are in. A third image is a person's choice, as in any upgrade. The next run ends the matter,
+until a person goes back to a copy on which the later image was the last to run.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -60,11 +61,28 @@ def _last_if_forgotten(view: View, key: tuple[str, str]) -> list[tuple[Node, For
     found = [(node, each) for node in view.all(Node) for each in node.forgotten_runs if each.run.key == key]
     if not found:
         return []
-    runs = (run for node in view.all(Node) for run in node.description.database_runs if run.key == key)
-    last = max((run.at for run in runs), default=0)
+    last = _last_run_at(view, key)
     home = volume.node_id if (volume := view.get(ReplicatedVolume, key[1])) else ""
-    found.sort(key=lambda pair: (pair[0].id != home, pair[0].id))
-    return [(node, each) for node, each in found if each.run.at >= last]
+    found.sort(key=lambda pair: (pair[0].id != home, -pair[1].run.at, pair[0].id))
+    return [
+        (node, each)
+        for node, each in found
+        if not each.overruled and max(each.run.at, each.chosen_after) >= last
+    ]
+
+
+def _last_run_at(view: View, key: tuple[str, str]) -> int:
+    runs = (run for node in view.all(Node) for run in node.description.database_runs if run.key == key)
+    return max((run.at for run in runs), default=0)
+
+
+def later_image_on(node: Node, source: str, service: Service) -> str:
+    """Return the image for which a service would wait if it went on with this node's copy, or ""."""
+    for each in node.forgotten_runs:
+        is_last = each.run.key == (service.spec.name, source) and each.run in node.description.database_runs
+        if is_last and _is_stale(service.spec.task_template.image, each):
+            return each.run.image
+    return ""
 
 
 def forgotten_runs(view: View, node: Node, reported: tuple[DatabaseRun, ...]) -> tuple[ForgottenRun, ...]:
@@ -85,21 +103,42 @@ def forgotten_runs(view: View, node: Node, reported: tuple[DatabaseRun, ...]) ->
 def _is_known(view: View, run: DatabaseRun) -> bool:
     """Another node may have reported a run before: one with a copy, or the same machine under a former id."""
     return view.get(Task, run.task_id) is not None or any(
-        run in node.description.database_runs and all(each.run != run for each in node.forgotten_runs)
+        run in node.description.database_runs
+        and all(each.run != run or each.overruled for each in node.forgotten_runs)
         for node in view.all(Node)
     )
 
 
 def allow_any_image(tx: Transaction, source: str, service_name: str = "") -> None:
     """End the wait for a later image on this data, for one service or for all."""
+
+    def overrule(_: Node, each: ForgottenRun) -> ForgottenRun:
+        return replace(each, overruled=True) if service_name in ("", each.run.service_name) else each
+
+    _change_runs(tx, source, overrule)
+
+
+def require_image_of_copy(tx: Transaction, source: str, node_id: str | None) -> None:
+    """Let the last run on a node's copy count again, whatever has run on other copies since.
+
+    None stands for files that may be any node's: an archive does not say where it was exported.
+    """
+
+    def choose(node: Node, each: ForgottenRun) -> ForgottenRun:
+        if node_id in (None, node.id) and each.run in node.description.database_runs:
+            return replace(each, overruled=False, chosen_after=_last_run_at(tx, each.run.key))
+        return replace(each, chosen_after=0)
+
+    _change_runs(tx, source, choose)
+
+
+def _change_runs(tx: Transaction, source: str, change: Callable[[Node, ForgottenRun], ForgottenRun]) -> None:
     for node in list(tx.all(Node)) if recoveries(tx) else ():
-        kept = tuple(
-            each
-            for each in node.forgotten_runs
-            if each.run.source != source or service_name not in ("", each.run.service_name)
+        runs = tuple(
+            change(node, each) if each.run.source == source else each for each in node.forgotten_runs
         )
-        if kept != node.forgotten_runs:
-            tx.update(replace(node, forgotten_runs=kept))
+        if runs != node.forgotten_runs:
+            tx.update(replace(node, forgotten_runs=runs))
 
 
 def tell_copies(tx: Transaction, runs: Iterable[DatabaseRun]) -> None:

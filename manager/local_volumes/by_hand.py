@@ -13,6 +13,7 @@ from cluster.volumes.catalog import Claimed, LocalChange, Permit
 from cluster.volumes.local_data import last_use
 from cluster.volumes.local_options import is_local_device, local_settings
 from manager.data.claims import abandon, installed, is_used, relocate
+from manager.data.later_images import require_image_of_copy
 from manager.data.location import holds, is_replicated, location_of
 from manager.data.marks import keeps_marks, known_marks, mark_on, successor_mark
 from manager.local_volumes.catalog import Uses, mount_labels
@@ -167,6 +168,7 @@ def follow(tx: Transaction, change: LocalChange) -> None:
         elif old is not None:
             relocate(tx, name, "", change.node_id)
         installed(tx, name, change.node_id, change.mark)
+        require_image_of_copy(tx, name, None)
         return
     if not uses.tasks_at(name, change.node_id):  # else one has come since, and made the volume anew
         release_claims(tx, name, change.node_id)

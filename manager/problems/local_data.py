@@ -1,5 +1,6 @@
 """These are the problems of services whose local data is left or at risk. Pure."""
 
+import shlex
 from collections.abc import Iterator
 from functools import partial
 
@@ -11,6 +12,7 @@ from cluster.objects.notifications import Told
 from cluster.values.problem import Area, Level, Problem
 from cluster.volumes.databases import database_in
 from manager.data.databases import one_replica_advice, sharing_advice
+from manager.data.later_images import later_image_on
 from manager.data.newest import replaced_copies
 from manager.data.pinning import pinning
 from manager.deployments.releases import released_steps
@@ -123,7 +125,14 @@ def _replaced(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
     )
     if others:
         text += f" The same holds {many(others, 'more time')}."
-    problem = of_service(service, REPLACED_COPY, "replaced", text, replaced_copy_advice(view, first))
+    advice = replaced_copy_advice(view, first)
+    if image := later_image_on(first.node, first.source, service):
+        text += f" {image} last ran on that copy, so {spec.task_template.image} may refuse or damage it."
+        advice += (
+            " If the service is to go on with those files, it needs that image: deploy it, or run "
+            f"`shoal service update --image {shlex.quote(image)} {spec.name}`."
+        )
+    problem = of_service(service, REPLACED_COPY, "replaced", text, advice)
     # A failover delay has accepted this loss beforehand.
     yield problem if AFTER.get(spec.labels) in (None, NEVER) else problem.planned()
 

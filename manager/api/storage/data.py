@@ -19,7 +19,7 @@ from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.api.reads import read
 from manager.data.claims import abandon
-from manager.data.later_images import LaterImage, allow_any_image, later_images
+from manager.data.later_images import LaterImage, allow_any_image, later_images, require_image_of_copy
 from manager.data.later_mounts import LaterMount, later_mounts_of, note_known
 from manager.data.location import Location, holds, is_bound, location_of, locations
 from manager.data.marks import known_copies, mark_on, successor_mark
@@ -91,6 +91,8 @@ async def abandon_data(request: web.Request) -> web.Response:
             abandoned.append({"Source": each.data.source, "Node": each.hostname, "Outcome": outcome})
             mark = successor_mark(tx, each.data.source, each.node_id, request.app[ACCESS].clock.now())
             abandon(tx, each.data.source, each.node_id, target.id if target else "", mark)
+            if target is not None and target.id != each.node_id:
+                require_image_of_copy(tx, each.data.source, target.id)
         return abandoned
 
     return answer({"Abandoned": await writes(request).update_retrying(write)})

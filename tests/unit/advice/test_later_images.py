@@ -8,9 +8,11 @@ from msgspec.structs import replace
 from cluster.objects import ContainerStatus, Node, ReplicatedVolume, Service, Task, TaskStatus
 from cluster.objects.data_claim import DatabaseRun
 from cluster.states import TaskState
+from cluster.volumes.catalog import LocalChange
 from manager.backup.recovery import Phase, recovery_of
 from manager.ca.roles import leave_behind
 from manager.data.claims import installed
+from manager.local_volumes.by_hand import follow
 from tests.support.advice import advised_command
 from tests.unit.advice.reports import claimed_marks, connect
 from tests.unit.advice.shop import DB, deployed, describe, edit, nodes, succeeds, write
@@ -112,6 +114,30 @@ async def test_replaced_data_waits_for_no_image(shoal: Shell, is_restored: bool)
         await succeeds(shoal, "volume abandon shop_data")
     await shoal.live.run(6)
     assert nodes(shoal)
+
+
+@pytest.mark.parametrize("is_imported", [False, True])
+@pytest.mark.parametrize(("words", "image"), [("--image", "v1:2"), ("abandon", "v1:1")])
+async def test_a_replaced_copy_needs_its_own_last_image(shoal: Shell, is_imported, words, image) -> None:
+    await restore(shoal)
+    mark = claimed_marks(shoal)["shop_data"]
+    await connect(shoal, "host1", {"shop_data": mark})
+    await connect(shoal, "host2", {"shop_data": replace(mark, generation=1, used_at=1)}, database_runs=(RUN,))
+    await shoal.live.store.update(lambda tx: installed(tx, "shop_data", "host1", mark))
+    await describe(shoal, "host1", database_runs=(replace(RUN, image="v1:1", task_id="next", at=3),))
+    await succeeds(shoal, START)
+    assert nodes(shoal) == ["host1"]
+    assert "--image v1:2 shop_db" in advised_command((await shoal(EXPLAIN)).out, "--image")
+    await succeeds(shoal, STOP)
+    if is_imported:
+        change = LocalChange(name="shop_data", node_id="host1", mark=mark)
+        await shoal.live.store.update(lambda tx: follow(tx, change))
+    else:
+        await succeeds(shoal, "volume abandon --node host1 --to host2 shop_data")
+    await succeeds(shoal, START)
+    assert not nodes(shoal)
+    await follow_offline(shoal, words)
+    assert shoal.live.images() == {"db": {image}}
 
 
 async def test_a_later_mount_needs_its_later_image(shoal: Shell) -> None:
