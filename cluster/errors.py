@@ -8,6 +8,8 @@ ERROR_CODE = "X-Shoal-Error"
 """This header of an error response has its `ErrorCode`. The body stays as dockerd's."""
 OVERRIDES = "X-Shoal-Overrides"
 """This header of an error response has the flags of `shoal` that override the refusal, between spaces."""
+NO_NODE = "--node="
+"""Among `overrides`, this is the empty choice of nodes: the command must lose its `--node`."""
 EITHER = "|"
 """This joins the flags of an override among which the user must choose."""
 

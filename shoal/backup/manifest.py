@@ -5,6 +5,7 @@ Without a manifest a backup does not count. Times are Unix time in ns.
 
 import contextlib
 from collections.abc import AsyncIterator, Iterable
+from itertools import takewhile
 from typing import Protocol, TypeVar
 
 import msgspec
@@ -177,6 +178,12 @@ async def manifest_snapshots(repository: Repository, chosen: str = "") -> list[S
     points = await repository.snapshots([TAG, RESTORE_POINT_TAG])
     named = [each for each in points if tag_of(each, "backup") == chosen]
     return sorted([*whole, *named], key=lambda each: each.time)
+
+
+async def latest_restore_points(repository: Repository, cluster_id: str) -> list[Snapshot]:
+    """Return the manifests of a cluster's restore points since its last whole backup, newest first."""
+    own = filter(is_manifest, reversed(await repository.snapshots([TAG, f"cluster={cluster_id}"])))
+    return list(takewhile(lambda each: RESTORE_POINT_TAG in (each.tags or ()), own))
 
 
 async def read_manifest(repository: Repository, snapshot: str) -> Manifest | None:

@@ -147,31 +147,15 @@ class Run:
                 self._begin("the removal of what it has stored")
                 await self._expire()
             raise
-        warnings = [f"{each.what}: {each.reason}" for each in manifest.failed]
-        quotes = [each.quote for each in manifest.failed]
-        if self.damaged:
-            warnings, quotes = [MAY_BE_DAMAGED, *warnings], ["", *quotes]
+        result = result_of(manifest, damaged=self.damaged)
         try:
             if not self.stack:
                 self._begin("the removal of old backups")
                 await self.control.unless_cancelled(self._expire())
         except ShoalError as error:
             if not (self.control.cancelled.is_set() or (self.after_break and isinstance(error, Locked))):
-                warnings.append(f"removing old backups: {error}")
-        unsaved = [each for each in manifest.left_out if self.stack and each.key.startswith(_UNSAVED)]
-        return RunResult(
-            unsaved=tuple(f"{each.what} ({each.reason})" for each in unsaved),
-            warnings=tuple(warnings),
-            left_out=tuple(f"{each.what}: {each.reason}" for each in manifest.left_out),
-            complete=not (manifest.failed or self.damaged),
-            volumes=tuple(
-                VolumeBackup(name=each.name, node=each.node if each.kind == "local" else "", time=each.time)
-                for each in manifest.volumes
-            ),
-            failed=tuple(each.key for each in manifest.failed),
-            damaged=self.damaged,
-            quotes=tuple(quotes) if any(quotes) else (),
-        )
+                return replace(result, warnings=(*result.warnings, f"removing old backups: {error}"))
+        return result
 
     async def check(self) -> RunResult:
         """Verify the repository, and the newest backup against its checksums.
@@ -403,3 +387,25 @@ def expired(snapshots: Sequence[Snapshot], cluster_id: str, keep: set[str]) -> l
     own = (each for each in snapshots if tag_of(each, "cluster") == cluster_id)
     gone = (each for each in own if tag_of(each, "backup") not in keep)
     return sorted(gone, key=lambda each: not is_manifest(each))
+
+
+def result_of(manifest: Manifest, *, damaged: bool) -> RunResult:
+    """Return the result of the run that has stored a backup, perhaps in a `damaged` repository."""
+    warnings = [f"{each.what}: {each.reason}" for each in manifest.failed]
+    quotes = [each.quote for each in manifest.failed]
+    if damaged:
+        warnings, quotes = [MAY_BE_DAMAGED, *warnings], ["", *quotes]
+    unsaved = [each for each in manifest.left_out if manifest.stack and each.key.startswith(_UNSAVED)]
+    return RunResult(
+        unsaved=tuple(f"{each.what} ({each.reason})" for each in unsaved),
+        warnings=tuple(warnings),
+        left_out=tuple(f"{each.what}: {each.reason}" for each in manifest.left_out),
+        complete=not (manifest.failed or damaged),
+        volumes=tuple(
+            VolumeBackup(name=each.name, node=each.node if each.kind == "local" else "", time=each.time)
+            for each in manifest.volumes
+        ),
+        failed=tuple(each.key for each in manifest.failed),
+        damaged=damaged,
+        quotes=tuple(quotes) if any(quotes) else (),
+    )

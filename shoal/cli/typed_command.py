@@ -6,7 +6,7 @@ from itertools import pairwise, product
 
 import click
 
-from cluster.errors import EITHER, ShoalError
+from cluster.errors import EITHER, NO_NODE, ShoalError
 from shoal.cli.advised import SECRET, connection_options
 from shoal.cli.session import ARGUMENTS
 
@@ -21,7 +21,7 @@ def with_command(error: ShoalError, arguments: Sequence[str] | None = None) -> s
         arguments = context.meta.get(ARGUMENTS, ()) if context else ()
     if any(flag.startswith("--node=") for flag in error.overrides):  # these are the whole choice of nodes
         arguments = _without_option(arguments, "--node")
-    flags = [flag for flag in error.overrides if flag not in arguments]
+    flags = [flag for flag in error.overrides if flag not in (*arguments, NO_NODE)]
     if not flags or not arguments or SECRET.search(" ".join(arguments)):
         return str(error)
     end = _end_of_options(arguments)

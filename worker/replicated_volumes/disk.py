@@ -21,6 +21,7 @@ from worker.runtime.spawn import ENVIRONMENT, find, find_program
 
 MIN_SIZE, MAX_SIZE = 512 << 20, 15 << 40
 """An image has the first size unless another is asked for. ext4 has no files of 16 TiB."""
+_UNLIMITED = 1 << 60
 RESERVE = 256 << 20
 """Images, copies and imports leave this many bytes of the node's disk free; of a small one, a twentieth."""
 _OPTIONS = "nodatacow,nodiscard"
@@ -129,6 +130,8 @@ def reclaim(target: Path) -> None:
 def spare(folder: Path) -> int:
     """Return the bytes that a folder's disk has free beyond the reserve."""
     disk = os.statvfs(folder)
+    if not disk.f_blocks:  # ramfs and many FUSE file systems report no size, so only a write can tell
+        return _UNLIMITED
     return disk.f_bavail * disk.f_frsize - min(RESERVE, disk.f_blocks * disk.f_frsize // 20)
 
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from cluster.api.request_body import converted
 from cluster.engine_json import Json
-from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
+from cluster.errors import NO_NODE, Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.extensions.failover import AFTER
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, NodeStatus
@@ -90,13 +90,13 @@ def _needs_node(volumes: Sequence[str], hosts: Mapping[str, str], up: Collection
     return _with_choice(refusal, {**hosts, "": min(up)}) if up else refusal
 
 
-def _node_flags(hosts: Mapping[str, str]) -> list[str]:
+def node_flags(hosts: Mapping[str, str]) -> list[str]:
     return [f"--node={old}={new}" if old else f"--node={new}" for old, new in sorted(hosts.items())]
 
 
 def _with_choice(refusal: ShoalError, hosts: Mapping[str, str]) -> ShoalError:
     """Let a refusal end with the typed command, with this choice of nodes in place of the typed one."""
-    flags = _node_flags(hosts)
+    flags = node_flags(hosts)
     refusal.unless(" ".join(flags)).overrides = tuple(flags)
     return refusal
 
@@ -114,6 +114,7 @@ def check_used(hosts: Mapping[str, str], known: Collection[str], up: Collection[
                 "leave it out" + (f", unless the data is to move to {new}" if moves else "")
             )
             named = {host: there for host, there in hosts.items() if host}
+            refusal.overrides = tuple(node_flags(named)) or (NO_NODE,)
             raise _with_choice(refusal, named | moves) if moves else refusal
 
 
@@ -140,7 +141,7 @@ def check_apart(local: Iterable[RestoreStep], hosts: Mapping[str, str], up: Mapp
                 text += f", and no other node is free. Join or bring back {', '.join(absent)}"
             text += ": give each its own node"
             if has_begun:
-                text += f" with `shoal restore resume {shlex.join(_node_flags(choice))}`"
+                text += f" with `shoal restore resume {shlex.join(node_flags(choice))}`"
             refusal = Conflict(text)
             raise refusal if has_begun else _with_choice(refusal, choice)
 

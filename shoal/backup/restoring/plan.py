@@ -84,6 +84,20 @@ def _check_scope(backup: Manifest, stack: str | None) -> None:
         )
 
 
+def can_replace(point: Manifest, point_state: View, backup: Manifest, state: View) -> bool:
+    """Return whether a restore point has all that a backup has of its stack, written by the same images."""
+
+    def images(view: View) -> set[tuple[str, str]]:
+        services = view.of_stack(Service, point.stack)
+        return {(spec.name, spec.task_template.image) for each in services for spec in each.served_specs}
+
+    def parts(manifest: Manifest) -> set[str]:
+        volumes = {each.key for each in manifest.volumes if each.stack == point.stack}
+        return volumes | {each.key for each in manifest.dumps if each.stack == point.stack}
+
+    return not point.failed and parts(backup) <= parts(point) and images(state) == images(point_state)
+
+
 def concerns_stack(missing: Missing, state: View, stack: str) -> bool:
     """Return whether a stack may need a part that a backup lacks. `state` is that backup's."""
     kind, _, image = missing.key.partition(" ")

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import shlex
 import time
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
@@ -27,7 +28,6 @@ from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.spec import ServiceSpec
 from cluster.volumes import calls
 from cluster.volumes.replicated import Locate
-from manager.backup.new_machines import on_new_machines
 from manager.backup.rehearsal import Definitions
 from manager.data.writers import stack_in
 from shoal.backup.manifest import Manifest
@@ -45,6 +45,7 @@ from shoal.backup.restoring.nodes import (
     check_up,
     check_used,
     destination,
+    node_flags,
     of_managers,
     still_awaited,
     volumes_to_follow,
@@ -56,7 +57,12 @@ from shoal.backup.restoring.run import AbsentNode, Run, read_restore, ready_node
 from shoal.backup.restoring.second_writers import check_writers
 from shoal.backup.restoring.source import Source, with_other_backup
 from shoal.backup.restoring.stack import definitions_of, restore_stack
-from shoal.backup.restoring.whole_cluster import former_hostnames, has_survived, propose_cluster
+from shoal.backup.restoring.whole_cluster import (
+    former_hostnames,
+    has_survived,
+    propose_cluster,
+    starting_state,
+)
 from shoal.backup.volumes import claimed_data, list_volumes
 from worker.volumes.store import check_name
 
@@ -91,14 +97,18 @@ class Restorer:
         users = sorted({service for each in present for service in each.services})
         if target and (present or await self._has_data(target)):
             raise Conflict(f"a volume {target} exists: choose another name")
-        backups = await self._source.backups(asked, lambda missing: missing.key.split(" ")[1:2] == [name])
+        backups = await self._source.backups(
+            asked, lambda missing: missing.key.split(" ")[1:2] == [name], volume=name
+        )
         state = await self._source.readable_state(backups[0])
         try:
             plan = restore_plan.volume_plan(backups, name, asked.from_node or "", target, users, state)
         except NotFound as error:
             other = await self._source.with_volume(backups[0], name, asked.from_node)
             raise with_other_backup(error, other) from None
-        outcome = await self.carry_out(Proposal(plan), asked)
+        words = ["volume", name, *(["--as", target] if target else [])]
+        words += ["--from-node", asked.from_node] if asked.from_node else []
+        outcome = await self.carry_out(Proposal(plan, warnings=self._newer_points(asked, words)), asked)
         if not outcome["Errors"] or self.only_waits:
             return outcome
         if (left := await read_restore(self._proxy)) and left.steps[0].done:  # only its login is left
@@ -134,6 +144,7 @@ class Restorer:
         plan = await self._stack_plan(backups, name, present)
         volumes = await list_volumes(self._swarm)
         proposal = Proposal(restore_plan.with_users(plan, volumes))
+        proposal.warnings += self._newer_points(asked, ["stack", name])
         await propose_dumps(self._source, proposal, name, volumes)
         try:
             proposal.warnings += check_writers(state, name, services, asked.backup or "")
@@ -162,7 +173,18 @@ class Restorer:
             asked, lambda missing: not missing.key.startswith("image "), name
         )
         await self._stack_plan(backups, name, ())  # it refuses a backup without the stack
-        return await self.carry_out(await self._copier.propose(backups, name, asked), asked)
+        proposal = await self._copier.propose(backups, name, asked)
+        proposal.warnings += self._newer_points(asked)
+        return await self.carry_out(proposal, asked)
+
+    def _newer_points(self, asked: StackRequest, words: Sequence[str] = ()) -> list[str]:
+        """Warn of newer restore points. `words` follow `shoal restore` in the user's command, if known."""
+        if not words or asked.store is not None:
+            return self._source.newer_points(lambda point: f"To use it, say --backup {point.id}")
+        rest = shlex.join([*words, *node_flags(asked.nodes), *(["--force"] if asked.force else [])])
+        return self._source.newer_points(
+            lambda point: f"To use it, run `shoal restore {rest} --backup {point.id}`"
+        )
 
     async def _stack_plan(self, backups: Sequence[Manifest], name: str, present: Sequence[str]) -> Restore:
         state = await self._source.state(backups[0])
@@ -201,8 +223,10 @@ class Restorer:
         with TemporaryDirectory(prefix="restore.", dir=self._swarm.engine.data_root) as directory:
             file = Path(directory) / "backup"
             await asyncio.to_thread(file.write_bytes, await self._source.sealed(backups[0]))
-            prepare = None if asked.state_only else lambda old: on_new_machines(old, plan, time.time_ns())
-            restored = await self._swarm.node.restore(options, file, prepare)
+            data_plan = None if asked.state_only else plan
+            restored = await self._swarm.node.restore(
+                options, file, lambda old: starting_state(old, backups[0], data_plan, time.time_ns())
+            )
         self._report(f"cluster {restored.cluster_id} is restored, with this node as its only manager")
         encryption = cluster.spec.encryption_config if (cluster := state.cluster()) else None
         if encryption and encryption.auto_lock_managers:

@@ -21,6 +21,7 @@ from shoal.backup.manifest import (
     Missing,
     VolumePart,
     find_manifest,
+    latest_restore_points,
     manifest_snapshots,
     read_manifest,
     stand_in,
@@ -42,6 +43,7 @@ class Source:
         self._states: dict[str, View] = {}
         self.repository: Repository
         self.passphrase = ""
+        self._newer_points: list[Manifest] = []
 
     async def open(self, asked: ResumeRequest) -> None:
         """Open the repository that a request names, or else the cluster's own."""
@@ -55,11 +57,12 @@ class Source:
         self.repository = opened.repository
 
     async def backups(
-        self, asked: StackRequest, concerns: Callable[[Missing], bool], stack: str = ""
+        self, asked: StackRequest, concerns: Callable[[Missing], bool], stack: str = "", volume: str = ""
     ) -> list[Manifest]:
         """Return the chosen backup, then as many earlier ones as its failed parts need.
 
         What it lacks is reported, as far as that `concerns` the restore, and the `stack` if one is given.
+        For a `stack` or a `volume`, a newer restore point is chosen if it can replace the newest backup.
         """
         snapshots = await manifest_snapshots(self.repository, asked.backup or "")
         membership = self._swarm.membership()
@@ -94,7 +97,13 @@ class Source:
         if not manifests:
             which = f" {asked.backup}: leave out --backup for the newest" if asked.backup else ""
             raise NotFound(f"the repository has no backup{which}")
+        points = await self._points_after(manifests[0], stack, volume)
+        for point in points if (stack or volume) and not asked.backup else ():
+            if await self._can_replace(point, manifests[0]):
+                manifests = [point]
+                break
         chosen = manifests[0]
+        self._newer_points = [each for each in points if each.time > chosen.time]
         self._report(f"restoring from backup {chosen.id}, {restore_plan.age(chosen.time, time.time_ns())}")
         state = await self.state(chosen) if stack else None
 
@@ -110,6 +119,34 @@ class Source:
         for missing in filter(matters, chosen.left_out):
             self._report(f"{missing.what} is not in the backup: {missing.reason}")
         return manifests
+
+    async def _points_after(self, backup: Manifest, stack: str, volume: str) -> list[Manifest]:
+        """Return the newer restore points with the stack or volume, if one is given, newest first."""
+        points = []
+        for snapshot in await latest_restore_points(self.repository, backup.cluster_id):
+            try:
+                point = await read_manifest(self.repository, snapshot.id)
+            except ShoalError as error:  # it must not prevent the restore of an intact backup
+                self._report(f"restore point {tag_of(snapshot, 'backup')} can't be read: {error}")
+                continue
+            if point and point.time > backup.time and stack in ("", point.stack):
+                points.append(point)
+        return [each for each in points if volume in ("", *(part.name for part in each.volumes))]
+
+    async def _can_replace(self, point: Manifest, backup: Manifest) -> bool:
+        newer, older = await self.readable_state(point), await self.readable_state(backup)
+        self._states.pop(point.id, None)  # the states of all restore points may not fit into memory
+        return (
+            newer is not None and older is not None and restore_plan.can_replace(point, newer, backup, older)
+        )
+
+    def newer_points(self, advice: Callable[[Manifest], str]) -> list[str]:
+        """Return a warning for each stack's last restore point that is newer than the chosen backup."""
+        return [
+            f"restore point {point.id} of stack {point.stack}, {restore_plan.age(point.time, time.time_ns())}"
+            f", has newer data than this backup, perhaps written by later images. {advice(point)}"
+            for point in {each.stack: each for each in reversed(self._newer_points)}.values()
+        ]
 
     async def manifest(self, backup: str) -> Manifest:
         """Return the manifest of the backup with this id."""

@@ -14,8 +14,12 @@ from cluster.objects import Node, Service
 from cluster.objects.data_claim import slot_name
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.volumes.backup import VolumeSource
+from manager.backup.file import Contents
+from manager.backup.new_machines import on_new_machines
+from manager.backup.schedule import ended
 from manager.explain.formatting import many
-from manager.store import View
+from manager.store import Transaction, View
+from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import migrations
 from shoal.backup.restoring.dump_proposal import propose_dumps
@@ -28,6 +32,7 @@ from shoal.backup.restoring.parts import target_of
 from shoal.backup.restoring.proposal import Proposal
 from shoal.backup.restoring.room import Need, image_size, shortage, tight_room
 from shoal.backup.restoring.source import Source
+from shoal.backup.run import result_of
 from worker.replicated_volumes.disk import spare
 
 
@@ -44,6 +49,10 @@ async def propose_cluster(
     proposal.lines.append(f"+ the cluster, with {many(state.count(Service), 'service')}")
     with proposal.gathering():
         await swarm.node.check_restore(options)
+    when_needed = "If that stack's volumes are lost" if asked.state_only else "To use it"
+    proposal.warnings += source.newer_points(
+        lambda point: f"{when_needed}, run `shoal restore stack {point.stack} --backup {point.id}` afterwards"
+    )
     if asked.state_only:
         proposal.warnings.append(migrations.STATE_ONLY)
         return proposal
@@ -74,6 +83,20 @@ async def propose_cluster(
     proposal.warnings += tight_room("images and dumps", further, free - sum(each.size for each in needs))
     proposal.warnings += left_constraints(state.all(Service), asked.nodes)
     return proposal
+
+
+def starting_state(contents: Contents, backup: Manifest, plan: Restore | None, now: int) -> Contents:
+    """Return the state with which the restored manager starts. Without a `plan`, its nodes keep their data.
+
+    A backup stores the state first, so that state lacks the backup's own result.
+    """
+    cluster, record = contents.cluster, contents.cluster.backups
+    if record and record.running and record.running.id == backup.id:
+        record = ended(record, result_of(backup, damaged=bool(record.damage)), backup.time)
+        tx = Transaction(contents.view)
+        tx.update(replace(cluster, backups=record))
+        contents = contents._replace(view=tx.commit(contents.view.index + 1, now)[0])
+    return contents if plan is None else on_new_machines(contents, plan, now)
 
 
 def left_constraints(services: Iterable[Service], renamed: Mapping[str, str]) -> Iterator[str]:

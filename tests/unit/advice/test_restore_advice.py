@@ -48,6 +48,12 @@ class Backups:
         self.present = [VolumeSource(name="shop_data", hostname="host1", services=("shop_db",))]
         self.room = Room(free=1 << 30)
         self.failures: list[Exception] = []
+        self.points: list[SimpleNamespace] = []
+
+    def take_point(self, id: str, *volumes: VolumePart, stack: str = "shop") -> None:
+        self.take(id, *volumes)
+        self.manifests[id] = replace(self.manifests[id], stack=stack, time=2)
+        self.points.insert(0, self.snapshots.pop())
 
     def take(self, id: str, *volumes: VolumePart, failed: tuple[Missing, ...] = ()) -> None:
         self.manifests[id] = Manifest(
@@ -87,6 +93,7 @@ async def backups(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     manifest = AsyncMock(side_effect=lambda _, id: backups.manifests[id])
     fakes = {
         "manifest_snapshots": AsyncMock(return_value=backups.snapshots),
+        "latest_restore_points": AsyncMock(return_value=backups.points),
         "read_manifest": manifest,
         "find_manifest": manifest,
         "list_volumes": AsyncMock(return_value=backups.present),
@@ -585,3 +592,30 @@ async def test_images_need_room(backups: Backups, monkeypatch, size: int, warns:
     monkeypatch.setattr("shoal.backup.restoring.plan._images", lambda *_: [step])
     plan = await backups.restore("stack shop --dry-run", 0)
     assert ("may lack room for images" in plan.out + plan.err) is warns
+
+
+@pytest.mark.parametrize("subject", ["volume shop_data", "stack shop"])
+async def test_a_newer_restore_point_is_used_unless_a_backup_is_named(backups: Backups, subject: str) -> None:
+    backups.take_point("p1", DATA)
+    backups.take_point("other", stack="blog")
+    plan = await backups.restore(f"{subject} --dry-run", 0)
+    assert "from backup p1" in plan.out + plan.err
+    plan = await backups.restore(f"{subject} --dry-run --backup b1", 0)
+    assert "from backup b1" in plan.out + plan.err
+    assert "other" not in plan.err
+
+
+@pytest.mark.parametrize("subject", ["volume shop_data", "volume shop_data --as copy", "stack shop"])
+async def test_a_restore_point_of_other_images_is_only_named(backups: Backups, subject: str) -> None:
+    await deployed(backups.shoal, DB.replace("v1:1", "v1:2"))
+    backups.take_point("p1", DATA)
+    plan = await backups.restore(f"{subject} --dry-run", 0)
+    assert "from backup b1" in plan.out + plan.err
+    assert f"restore {subject} --backup p1`" in plan.err
+
+
+async def test_the_advised_command_lacks_a_node_that_has_no_effect(backups: Backups) -> None:
+    backups.take("b2", replace(DATA, kind="replicated", driver="shoal"))
+    backups.present[0] = replace(backups.present[0], driver="shoal", problem=NODE_DOWN)
+    refusal = await backups.restore("volume shop_data --node host2")
+    assert advised_command(refusal.err, "--force").endswith("restore volume shop_data --force")

@@ -2,6 +2,7 @@
 
 from datetime import UTC
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -9,9 +10,16 @@ from msgspec.structs import replace
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.objects.backup import BackupSettings, Retention
 from shoal.backup.catalog import Entry
-from shoal.backup.manifest import MANIFEST_TAG, RESTORE_POINT_TAG, Manifest
+from shoal.backup.manifest import (
+    MANIFEST_TAG,
+    RESTORE_POINT_TAG,
+    Manifest,
+    Missing,
+    VolumePart,
+    latest_restore_points,
+)
 from shoal.backup.restic import Stored
-from shoal.backup.restoring.plan import cluster_plan, stack_plan
+from shoal.backup.restoring.plan import can_replace, cluster_plan, stack_plan
 from shoal.backup.run import Inventory, Run, kept
 from tests.unit.backup.runs import DAY, Contents, Sink, confirm
 from tests.unit.backup.samples import state
@@ -85,3 +93,20 @@ async def test_a_backup_follows_a_volume_that_has_moved(node, slot, stored):
     opened = SimpleNamespace(repository=Sink())
     result = await Run("b", "c", BackupSettings(), opened, int, confirm, stack="shop").back_up(contents)
     assert ([each.node for each in result.volumes], result.complete) == (stored, bool(stored))
+
+
+def test_only_a_complete_one_replaces_a_backup():
+    stored, view = Stored("", 0, ""), state()
+    volume = VolumePart(name="db", kind="local", node="host1", time=0, stored=stored, stack="shop")
+    whole = Manifest(id="b", cluster_id="c", time=0, state=stored, volumes=(volume,))
+    point = replace(whole, stack="shop")
+    assert can_replace(point, view, whole, view)
+    assert not can_replace(replace(point, volumes=()), view, whole, view)
+    assert not can_replace(replace(point, failed=(Missing("dump db", "dump", "failed"),)), view, whole, view)
+
+
+async def test_a_whole_backup_outdates_earlier_ones():
+    tags = (RESTORE_POINT_TAG, MANIFEST_TAG, RESTORE_POINT_TAG, "part", RESTORE_POINT_TAG)
+    snapshots = [SimpleNamespace(id=number, tags=[tag]) for number, tag in enumerate(tags)]
+    repository = SimpleNamespace(snapshots=AsyncMock(return_value=snapshots))
+    assert [each.id for each in await latest_restore_points(repository, "c")] == [4, 2]

@@ -8,6 +8,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cluster.objects import Cluster, ManagerStatus, Node, Secret
+from cluster.objects.backup import BackupRun, Backups
 from cluster.objects.notifications import Channel, Told
 from cluster.pki.identity import check_identity
 from cluster.seams import SECOND, SystemClock
@@ -15,11 +16,16 @@ from cluster.spec import NodeSpec
 from cluster.states import Role
 from manager.backup.file import Contents, read_backup
 from manager.backup.restore import ManagerAddresses, restore
+from manager.backup.schedule import last_backed_up
 from manager.raft import Raft, TlsMaterial
 from manager.raft.storage.disk import SystemDisk
 from manager.store import Store
 from manager.store.transaction import Transaction
+from shoal.backup.manifest import Manifest, VolumePart
+from shoal.backup.restic import Stored
+from shoal.backup.restoring.whole_cluster import starting_state
 from tests.unit.backup.samples import PASSPHRASE, backup, state
+from worker.replicated_volumes.disk import check_room
 
 CHANNELS = [Channel(name=each, type=each, url="http://127.0.0.1:9/") for each in ("webhook", "heartbeat")]
 
@@ -89,3 +95,18 @@ async def test_the_restored_manager_leads_alone_with_all_of_the_state(tmp_path: 
         await raft.stop()
     for path in (tmp_path / "raft").iterdir():
         assert b"hidden" not in path.read_bytes()
+
+
+def test_the_restored_backup_is_the_last_one() -> None:
+    contents, stored = old_cluster(), Stored("", 0, "")
+    tx = Transaction(contents.view)
+    tx.update(replace(contents.cluster, backups=Backups(running=BackupRun(id="b", started_at=5))))
+    volume = VolumePart(name="db", kind="local", node="host1", time=6, stored=stored)
+    manifest = Manifest(id="b", cluster_id="c", time=5, state=stored, volumes=(volume,))
+    record = starting_state(contents._replace(view=tx.commit(9, 1)[0]), manifest, None, 7).cluster.backups
+    assert record.last_backup.id == "b"
+    assert last_backed_up(record, "db", "host1") == 6
+
+
+def test_a_file_system_without_a_size_does_not_count_as_full() -> None:
+    assert check_room(Path("/proc")) > 1 << 40
