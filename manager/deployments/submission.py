@@ -27,6 +27,7 @@ from manager.data.upgrades import interruption_warnings, steps_setting_up, upgra
 from manager.deployments import expiry
 from manager.deployments.context import Context
 from manager.deployments.images.lost import lost_images
+from manager.deployments.judging.changed_passwords import password_warnings
 from manager.deployments.judging.commits import confirm_commit
 from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.earlier_images import downgrade_warnings, with_earlier_images
@@ -159,6 +160,7 @@ def _planned(
         added = (planner.view.get(Service, id) for id in judged if view.get(Service, id) is None)
         told += (text for new in filter(None, added) for text in rename_warnings(view, new, staying))
     steps, refusals = with_earlier_images(view, stack, planner.steps), planner.refusals
+    told = [*password_warnings(view, planner.view, deployment, steps), *told]
     told += downgrade_warnings(view, deployment, steps)
     told += [] if wanted.backup else interruption_warnings(view, steps)
     releases = history(view, stack) if present and not (restores or wanted.backup) else []

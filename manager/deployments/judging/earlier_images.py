@@ -33,7 +33,7 @@ def with_earlier_images(view: View, stack: str, steps: Sequence[DeploymentStep])
     in_use = {source for step in staying for source in data_of_step(view, step, with_shared=True)}
     names = {step.name for step in steps if step.service}
     writers: dict[str, dict[str, str]] = {}  # for each source, the last image of each service
-    for service_id, spec in _earlier_services(view, stack):
+    for service_id, spec in earlier_services(view, stack):
         for source in written_data(view, service_id, spec, with_shared=True):
             writers.setdefault(source, {}).setdefault(spec.name, spec.task_template.image)
 
@@ -51,7 +51,7 @@ def with_earlier_images(view: View, stack: str, steps: Sequence[DeploymentStep])
     return [replace(step, earlier_image=earlier_image(step)) if step.id in wanted else step for step in steps]
 
 
-def _earlier_services(view: View, stack: str) -> Iterator[tuple[str, ServiceSpec]]:
+def earlier_services(view: View, stack: str) -> Iterator[tuple[str, ServiceSpec]]:
     """Yield the ids and specs of a stack's present services, and then those that its releases have left."""
     for service in services_of(view, stack):
         yield service.id, (service.last_good or service).spec

@@ -6,6 +6,7 @@ from cluster.objects import Deployment, Service
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.states import UpdateState
 from manager.data.upgrades import has_data, has_new_image, is_back, new_image
+from manager.deployments.judging.changed_passwords import password_causes
 from manager.deployments.releases import history, last_good
 from manager.deployments.restore_points.reporting import restore_advice
 from manager.planning.comparison import listed
@@ -28,6 +29,11 @@ def way_out(view: View, release: Deployment) -> list[str]:
     releases = history(view, release.stack)
     if not releases or releases[0].id != release.id:
         return _first_restore_point(view, [release])
+    return [*password_causes(view, release), *_repairs(view, release, releases)]
+
+
+def _repairs(view: View, release: Deployment, releases: Sequence[Deployment]) -> list[str]:
+    """Return the ways out of a stack's newest release."""
     good = last_good(releases)
     if good is None:
         since = " since the stack was last removed" if _was_removed(releases) else ""
@@ -49,12 +55,17 @@ def way_out(view: View, release: Deployment) -> list[str]:
         ]
     attempts = [release, *(each for each in failures if each.restores == good.number)]
     if tried := next(filter(_is_failed_rollback, attempts), None):
+        command = f"shoal rollback --stack {release.stack} --release {tried.restores}"
         if any(step.object_kind is StepKind.IMAGE and step.error for step in view.steps_of(tried.id)):
-            command = f"shoal rollback --stack {release.stack} --release {tried.restores}"
             return [f"When the nodes can get the images of release {tried.restores}, run `{command}` again."]
         later = [release, *(each for each in oldest_first if each.number > tried.restores)]
         why = f"The rollback to release {tried.restores} has not worked."
-        return [why, _GO_FORWARD, *(_first_restore_point(view, later) or _other_backups(view, release))]
+        repair = _GO_FORWARD
+        if tried is release and password_causes(view, release):
+            repair = (
+                f"Once the password is set, run `{command}` again. If it was set, deploy a corrected version."
+            )
+        return [why, repair, *(_first_restore_point(view, later) or _other_backups(view, release))]
 
     lasting = [each for each in reversed(failures) if _has_left_changes(view, each)]
     restore = _first_restore_point(view, [release, *lasting])

@@ -13,10 +13,11 @@ from cluster.protocol.one_offs import RUN_TIMEOUT
 from cluster.protocol.tunnels import TunnelRequest
 from cluster.seams import SECOND
 from cluster.values.task_output import quote_of
+from manager.deployments.passwords.servers import SERVERS
 from shoal.backup.dumps import CommandFailed, read_dump, tunnel_output
 from shoal.backup.node import Manager
 from shoal.backup.restoring.dump_loader import START_SECONDS
-from shoal.backup.restoring.logins.servers import SERVERS, mysql_options
+from shoal.backup.restoring.logins.servers import SCRIPTS, mysql_options
 from shoal.backup.restoring.run import PAUSE_SECONDS
 
 _RETRY_SECONDS = 2.0
@@ -26,7 +27,7 @@ _PLACEMENT_SECONDS = RUN_TIMEOUT / SECOND / 2
 async def set_login(proxy: Manager, name: str, change: LoginChange) -> None:
     """Make the data of the service `name` accept its present login. Raises ShoalError."""
     server = next(each for each in SERVERS if each.folder == change.folder)
-    shell = ("sh", "-c", server.script, "sh")
+    shell = ("sh", "-c", SCRIPTS[server], "sh")
     try:
         service = await proxy.call("GET", f"/services/{name}")
         if server.offline:

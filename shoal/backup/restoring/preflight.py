@@ -224,7 +224,7 @@ class Preflight:
             proposal.lines.append(f"these services stop until the data is back: {', '.join(stopping)}")
         kept = [each for each in services if each["Spec"]["Name"] not in findings.rewritten]
         proposal.warnings += nodes.warnings(placed, list(self._up.values()), kept)
-        when = " before the next deployment" if definitions else ""
+        when = " before the next deployment or rollback" if definitions else ""
         proposal.warnings += [
             f"{listed(changed)} of service {name} changed since the backup. If the restored data has an "
             f"earlier password, set the present one in the database{when}, or deploy the earlier value"

@@ -1,21 +1,18 @@
 """Two stacks name their volumes differently, so their data is compared by where it is mounted. Pure."""
 
-import base64
-import posixpath
 from collections.abc import Iterator
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cluster.extensions.secret_env import secret_variables
-from cluster.objects import Node, Secret, Service, Task
+from cluster.objects import Node, Service, Task
 from cluster.objects.data_claim import slot_name
-from cluster.spec import ContainerSpec, Mount, SecretReference
-from cluster.volumes.image_volumes import slug
+from cluster.spec import ContainerSpec, Mount
 from cluster.volumes.local_data import local_names
 from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec
 from manager.data.host_names import ON_HOST
 from manager.data.location import holds, location_of
+from manager.deployments.passwords.servers import data_path
 from manager.deployments.releases import services_of
 from manager.orchestrator.global_ import is_global
 from manager.orchestrator.replicated import replicas
@@ -74,35 +71,6 @@ class Side:
         return name.removeprefix(f"{self.stack}_")
 
 
-def secret_files(service: Service, *views: View) -> dict[str, str]:
-    """Return the contents of a service's secrets by their paths, each from the first view that has it."""
-    return {
-        posixpath.join("/run/secrets", each.file.name): _content(each, views)
-        for each in container_of(service).secrets or ()
-        if each.file is not None
-    }
-
-
-def variables_of(service: Service, *views: View) -> dict[str, str]:
-    """Return a service's variables. As in the official images, a secret at NAME_FILE stands for NAME."""
-    container, files = container_of(service), secret_files(service, *views)
-    variables = {}
-    for name, _, value in (each.partition("=") for each in container.env or ()):
-        variables[name.removesuffix("_FILE")] = files.get(value, value)
-    of_secrets = secret_variables(service.spec.labels, container)
-    return variables | {name: _content(each, views) for name, each in of_secrets.items()}
-
-
-def _content(reference: SecretReference, views: tuple[View, ...]) -> str:
-    secret = next(filter(None, (view.get(Secret, reference.secret_id) for view in views)), None)
-    return base64.b64decode(secret.spec.data).decode(errors="replace").rstrip("\n") if secret else ""
-
-
-def container_of(service: Service) -> ContainerSpec:
-    """Return a service's container spec."""
-    return service.spec.task_template.container_spec or ContainerSpec()
-
-
 def uses_of(view: View, service: Service, short_name: str) -> Iterator[Use]:
     """Yield the data of each of a service's replicas."""
     for number, task in _replicas(view, service).items():
@@ -115,7 +83,7 @@ def uses_of(view: View, service: Service, short_name: str) -> Iterator[Use]:
         found += (Data(DataKind.VOLUME, each.source) for each in claims if each.of_image)
         by_path: dict[str, Data] = {}
         for data in found:
-            by_path.setdefault(_path(service, data), data)
+            by_path.setdefault(data_path(service, data.source, data.mount), data)
         for path, data in by_path.items():
             yield Use(Place(short_name, number, path), service, data, claimed_on.get(data.source) or home)
 
@@ -144,10 +112,3 @@ def _data_on_node(task: Task, node: Node | None) -> Iterator[Data]:
     yield from data_of(task)
     for mount in task.spec.mounts:
         yield from (Data(DataKind.VOLUME, name, mount) for name in local_names(with_only(mount), node))
-
-
-def _path(service: Service, data: Data) -> str:
-    """Return the mount's path as it is spelt in the name of an image's volume, SERVICE.PATH.SLOT."""
-    if data.mount is None:
-        return data.source.removeprefix(f"{service.spec.name}.").rpartition(".")[0]
-    return slug(posixpath.normpath(data.mount.target).lstrip("/"))

@@ -12,11 +12,12 @@ from cluster.objects import Service
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.task_data import DataKind
 from manager.deployments.judging.earlier_images import has_lower_version
+from manager.deployments.passwords.variables import container_of, secret_files, variables_of
 from manager.orchestrator.replicated import replicas
 from manager.store.tables import stack_of
 from shoal.backup.manifest import DumpPart, VolumePart
 from shoal.backup.restoring.into.mapping import DataMapping
-from shoal.backup.restoring.sides import Side, Use, container_of, secret_files, uses_of, variables_of
+from shoal.backup.restoring.sides import Side, Use, uses_of
 
 _CONFIDENTIAL = re.compile("PASS|SECRET|KEY", re.IGNORECASE)
 

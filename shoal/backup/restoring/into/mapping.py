@@ -18,13 +18,15 @@ from cluster.volumes.replicated import DRIVER
 from cluster.volumes.task_data import DataKind
 from manager.constraint.enforcer import unfit
 from manager.data.host_names import names_of
+from manager.deployments.passwords.servers import RABBITMQ
+from manager.deployments.passwords.variables import container_of, variables_of
 from shoal.backup.manifest import DumpPart, Manifest, VolumePart
 from shoal.backup.restic import Stored
 from shoal.backup.restoring.dump_plan import dumps_of
 from shoal.backup.restoring.logins.plan import Login, by_service, login_of, not_needed_by, with_logins
-from shoal.backup.restoring.logins.servers import RABBITMQ
+from shoal.backup.restoring.logins.servers import server_of
 from shoal.backup.restoring.plan import volumes_of
-from shoal.backup.restoring.sides import Side, Use, container_of, variables_of
+from shoal.backup.restoring.sides import Side, Use
 
 
 class Copy(NamedTuple):
@@ -88,7 +90,7 @@ class DataMapping:
 
         Those keep their own, since a host name is also a name in the networks' DNS.
         """
-        if not RABBITMQ.runs_on(copy.target) or isinstance(copy.part, DumpPart):
+        if server_of(copy.target) is not RABBITMQ or isinstance(copy.part, DumpPart):
             return ""
         kept = names_of(self.source.view, [copy.source.service.spec.name])
         return container_of(copy.source.service).hostname or kept.get(copy.source.replica, "")

@@ -8,12 +8,14 @@ from msgspec.structs import replace
 from cluster.extensions.depends_on import depends_on
 from cluster.objects import Service
 from cluster.objects.restore import NO_FILES, LoginChange, Restore, RestoreStep, StepKind
+from manager.deployments.passwords.servers import Server
+from manager.deployments.passwords.variables import variables_of
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.replicated import replicas
 from manager.store import View
 from manager.store.tables import stack_of
-from shoal.backup.restoring.logins.servers import Server, server_of
-from shoal.backup.restoring.sides import Use, uses_of, variables_of
+from shoal.backup.restoring.logins.servers import server_of
+from shoal.backup.restoring.sides import Use, uses_of
 
 
 class Login(NamedTuple):

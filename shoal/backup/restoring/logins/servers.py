@@ -5,10 +5,9 @@ the names of the backup's user and database, but never its password: that may be
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
-from manager.orchestrator.jobs.job import is_job
-from shoal.backup.restoring.sides import Use, container_of
+from manager.deployments.passwords.servers import MYSQL, POSTGRES, RABBITMQ, SERVERS, Server
+from shoal.backup.restoring.sides import Use
 
 _POSTGRES_SCRIPT = r"""
 user=${POSTGRES_USER:-$(cat "${POSTGRES_USER_FILE:-/dev/null}")}
@@ -109,59 +108,15 @@ exit $code
 """Its arguments are the differing variables, as one word, and the options of the service's server."""
 
 
-class Server(NamedTuple):
-    """A server's official `images` keep its data in `folder`, and make its users from these variables.
-
-    The `script` sets them again. Its arguments are the backup's values of the `names`.
-    """
-
-    images: tuple[str, ...]
-    folder: str
-    names: tuple[str, ...]
-    passwords: tuple[str, ...]
-    script: str
-    offline: bool = False
-    """It lets nobody in without the earlier password, so the script starts its own on the stopped volume."""
-
-    def runs_on(self, use: Use) -> bool:
-        """Return whether a replica is this server. Clients have the same variables, but not its folder."""
-        if not use.data.written or is_job(use.service):
-            return False
-        image = use.service.spec.task_template.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
-        container = container_of(use.service)
-        program = next(iter(container.command or container.args or ()), image)
-        is_official = image in self.images and program.startswith((image, "-"))
-        return is_official or f"{use.place.path}.".startswith(f"{self.folder.strip('/').replace('/', '.')}.")
-
-
-POSTGRES = Server(
-    ("postgres",),
-    "/var/lib/postgresql",
-    ("POSTGRES_USER", "POSTGRES_DB"),
-    ("POSTGRES_PASSWORD",),
-    _POSTGRES_SCRIPT,
-)
-RABBITMQ = Server(
-    ("rabbitmq",),
-    "/var/lib/rabbitmq",
-    ("RABBITMQ_DEFAULT_USER", "RABBITMQ_DEFAULT_VHOST"),
-    ("RABBITMQ_DEFAULT_PASS",),
-    _RABBITMQ_SCRIPT,
-)
-MYSQL = Server(
-    ("mysql", "mariadb"),
-    "/var/lib/mysql",
-    ("MYSQL_USER", "MYSQL_DATABASE", "MARIADB_USER", "MARIADB_DATABASE"),
-    ("MYSQL_PASSWORD", "MYSQL_ROOT_PASSWORD", "MARIADB_PASSWORD", "MARIADB_ROOT_PASSWORD"),
-    _MYSQL_SCRIPT,
-    offline=True,
-)
-SERVERS = (POSTGRES, RABBITMQ, MYSQL)
+SCRIPTS = {POSTGRES: _POSTGRES_SCRIPT, RABBITMQ: _RABBITMQ_SCRIPT, MYSQL: _MYSQL_SCRIPT}
+"""Each sets its server's login again. Its arguments are the backup's values of the server's `names`."""
 
 
 def server_of(use: Use) -> Server | None:
     """Return the known server that writes this data, if there is one."""
-    return next((each for each in SERVERS if each.runs_on(use)), None)
+    return next(
+        (each for each in SERVERS if use.data.written and each.runs_in(use.service, use.place.path)), None
+    )
 
 
 def mysql_options(command: Sequence[str]) -> Sequence[str]:
