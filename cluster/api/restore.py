@@ -57,6 +57,7 @@ class _Planned(ResumeRequest, frozen=True, kw_only=True):
     dry_run: bool = False
     confirmed: bool = False
     allow_unready: bool = False
+    allow_incomplete: bool = False
 
 
 class StackRequest(_Planned, frozen=True):
@@ -64,6 +65,7 @@ class StackRequest(_Planned, frozen=True):
 
     A `dry_run` only checks the restore and shows its plan. A plan that the user has `confirmed` is not shown
     again. With `allow_unready`, a service that lacks its image, a node or room for its dump is no obstacle.
+    With `allow_incomplete`, a stack is restored without the volumes and dumps that its backup lacks.
     """
 
     backup: str | None = None

@@ -53,7 +53,7 @@ DUMP = Option(
     "shoal.backup.dump",
     _command,
     "Command whose output is stored in each backup",
-    "pg_dumpall -U postgres",
+    "pg_dumpall -U postgres --clean --if-exists",
     sensitive=True,
 )
 LOAD = Option(

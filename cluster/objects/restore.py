@@ -55,7 +55,7 @@ class RestoreStep(Record, frozen=True):
     node_id: str = ""
     """A local volume was written on this node."""
     failed: bool = False
-    """A run has stopped at this step, and has said why."""
+    """A run has stopped at this step, and has said why. If it is also done, it was given up."""
     claims: tuple[DataClaim, ...] = ()
     """These claims named the volume when the backup was made. They will name the node that gets it."""
     destination: str = ""
@@ -67,6 +67,21 @@ class RestoreStep(Record, frozen=True):
     source: str = ""
     """The step reads the part with this key: another stack's, or a dump for which a volume is emptied."""
     login: LoginChange | None = None
+
+    @property
+    def brings_data(self) -> bool:
+        """Return whether the step is for a volume's files or for a dump."""
+        return self.kind in (StepKind.VOLUME, StepKind.DUMP) and self.source != NO_FILES
+
+    @property
+    def is_lacking(self) -> bool:
+        """Return whether the step waits for data that no backup has."""
+        return self.brings_data and not (self.backup or self.done)
+
+    @property
+    def is_given_up(self) -> bool:
+        """Return whether the restore has gone on without this step."""
+        return self.done and self.failed and not self.node_id
 
     @property
     def needs_services(self) -> bool:
@@ -95,8 +110,8 @@ class Restore(Record, frozen=True):
 
     @property
     def resume_command(self) -> str:
-        """Return the command that can finish the restore. It goes without the volumes that no backup has."""
-        lacking = {s.name for s in self.steps if s.kind is StepKind.VOLUME and not (s.backup or s.done)}
+        """Return the command that can finish the restore. It goes without the data that no backup has."""
+        lacking = {s.name for s in self.steps if s.is_lacking}
         return " ".join(("shoal restore resume", *(f"--without {name}" for name in sorted(lacking))))
 
     @property

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from cluster.extensions.backup import DUMP, excludes
 from cluster.objects import DataClaim, Node, ReplicatedVolume, Service, Task, Volume
-from cluster.objects.restore import Restore
+from cluster.objects.restore import Restore, StepKind
 from cluster.states import TaskState
 from cluster.volumes.task_data import data_of_spec
 from manager.backup.file import Contents
@@ -30,17 +30,25 @@ def on_new_machines(contents: Contents, restore: Restore, now: int) -> Contents:
     for task in view.all(Task):
         if task.job_iteration is None or task.status.state not in (TaskState.COMPLETE, TaskState.FAILED):
             tx.delete(Task, task.id)
+    loaders = {step.name for step in restore.steps if step.kind is StepKind.EMPTY}
     for claim in view.all(DataClaim):
-        if all(_is_excluded(view, each) for each in view.claims_on(claim.source)):
+        if all(_is_excluded(view, each, loaders) for each in view.claims_on(claim.source)):
             tx.delete(DataClaim, claim.id)  # no restore will bring its volume
     tx.update(replace(cluster, removed_nodes=(*cluster.removed_nodes, *former), restore=restore))
     return contents._replace(view=tx.commit(max(view.index, 1) + 1, now)[0])
 
 
-def _is_excluded(view: View, claim: DataClaim) -> bool:
-    """Return whether a claim's service leaves the volume out of backups, and has no dump in its place."""
+def _is_excluded(view: View, claim: DataClaim, loaders: set[str]) -> bool:
+    """Return whether a claim's service leaves the volume out of backups, and may start without it.
+
+    One with a dump may only if it is among the `loaders`, which must start to load theirs.
+    """
     service = view.by_name(Service, claim.service_name)
-    if service is None or claim.is_folder or DUMP.get(service.spec.labels):
+    if (
+        service is None
+        or claim.is_folder
+        or (DUMP.get(service.spec.labels) and claim.service_name not in loaders)
+    ):
         return False
     mounted = data_of_spec(service.id, service.spec, claim.slot)
     return any(

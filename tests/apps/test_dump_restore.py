@@ -22,8 +22,8 @@ SERVICE = {
     "healthcheck": {"test": "pg_isready -h 127.0.0.1 -U postgres", "interval": "1s", "start_period": "2m"},
     "x-shoal": {
         "backup.exclude": ["/var/lib/postgresql/data"],
-        "backup.dump": "pg_dump -U postgres --clean --if-exists shop",
-        "backup.load": "psql -U postgres -v ON_ERROR_STOP=1 shop",
+        "backup.dump": "pg_dumpall -U postgres --clean --if-exists",
+        "backup.load": "psql -U postgres",
     },
 }
 ROWS = 400_000

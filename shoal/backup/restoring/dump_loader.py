@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import json
 import shlex
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 from urllib.parse import urlencode
 
@@ -13,7 +13,7 @@ from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.extensions.backup import LOAD
 from cluster.objects.restore import NO_FILES, RestoreStep, StepKind
 from cluster.values.task_output import quote_of
-from shoal.backup.dumps import CommandFailed, write_dump
+from shoal.backup.dumps import CommandFailed, StatementsFailed, write_dump
 from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restic import Repository, Stored
@@ -38,7 +38,7 @@ class _Empty(NamedTuple):
 class DumpLoader:
     """A loader takes the steps EMPTY and DUMP for one command.
 
-    What it finds is not recorded: once that command has ended, a service may have data, and gets no dump.
+    What it finds is not recorded: once that command has ended, a load begins anew, with empty volumes.
     """
 
     def __init__(
@@ -46,22 +46,16 @@ class DumpLoader:
     ) -> None:
         self._swarm, self._proxy, self._has_data, self._report = swarm, swarm.proxy, has_data, report
         self._found: dict[str, _Empty | NotLoaded] = {}
-        self._passed_over: set[str] = set()
         self._emptied: set[str] = set()
+        self.start_seconds = START_SECONDS
 
     def note_written(self, step: RestoreStep) -> None:
-        """Note a step that has succeeded. The restore's record calls a skipped one done, too."""
+        """Note a step that has succeeded."""
         if step.source == NO_FILES:
             self._emptied.add(step.name)
 
-    def not_loaded(self, steps: Sequence[RestoreStep]) -> list[str]:
-        """Return the services whose dumps a finished restore has left to the user."""
-        dumped = {step.name for step in steps if step.kind is StepKind.DUMP}
-        loaders = {step.name for step in steps if step.kind is StepKind.EMPTY}
-        return sorted(self._passed_over | (dumped - loaders))
-
     async def take(self, step: RestoreStep, manifest: Manifest, repository: Repository) -> None:
-        """Take a step. Raises ShoalError, also if a dump should be loaded and is not."""
+        """Take a step. Raises NotLoaded if the dump is left to the user, and ShoalError if it fails."""
         name = step.name
         if step.kind is StepKind.EMPTY:
             try:
@@ -71,49 +65,35 @@ class DumpLoader:
             return
         dumped = step.source.removeprefix("dump:") or name
         fetching = f"(`shoal backup dump {manifest.id} {dumped} FILE` fetches the dump)"
-        target = self._found.get(name) or await self._why_not(step)
-        # The load command and its output may hold a password: as quotes, they stay out of the record.
-        by_hand = await self._load_advice(name, target)
-        if target is None:
-            raise CommandFailed(
-                f"the restore was interrupted, so it may not be loaded, or only in part {fetching}", by_hand
-            )
-        if isinstance(target, NotLoaded):
-            if step.source and not step.failed:  # its volume was emptied for the dump
-                raise CommandFailed(f"it was not loaded: {target} {fetching}", by_hand)
-            self._passed_over.add(name)
-            self._report(f"the dump of {name} was not loaded: {target} {fetching}; {by_hand}")
-            return
-        stored = next(part.stored for part in manifest.dumps if part.service == name)
+        spec: Json = {"Name": name}
         try:
+            target = self._found.get(name)
+            spec = (target.service if isinstance(target, _Empty) else await self._service(name))["Spec"]
+            if isinstance(target, NotLoaded):
+                raise target
+            if target is None:
+                volumes_to_fill(spec)
+                raise Unavailable("its service has started before, and may have data")
+            stored = next(part.stored for part in manifest.dumps if part.service == name)
             await self._load(name, target, repository, stored)
-        except (ShoalError, OSError) as error:
-            quote = "; ".join(filter(None, (quote_of(error), by_hand)))
-            raise CommandFailed(f"it was not loaded, or only in part: {error} {fetching}", quote) from error
-
-    async def _load_advice(self, name: str, target: _Empty | NotLoaded | None) -> str:
-        command = None
-        with contextlib.suppress(NotLoaded):
-            service = target.service if isinstance(target, _Empty) else await self._service(name)
-            command = LOAD.get(service["Spec"].get("Labels"))
-        advice = "to load it, the database has to be empty, or rows are duplicated. Then run"
-        if command:
-            return f"{advice} `shoal exec {name} {shlex.join(command)} < FILE`"
-        return f"{advice} `shoal exec {name} COMMAND < FILE`, with the database's client as COMMAND"
+        except (NotLoaded, ShoalError, OSError) as error:
+            if isinstance(error, NotLoaded) and not step.source:  # no volume was emptied for the dump
+                raise NotLoaded(f"{error} {fetching}; {_by_hand(spec)}") from None
+            # The load command and its output may hold a password: as quotes, they stay out of the record.
+            quotes = (
+                quote_of(error),
+                _without_seeds(spec) if isinstance(error, StatementsFailed) else "",
+                f"{_by_hand(spec)}, and `shoal restore resume --without {name}`",
+            )
+            raise CommandFailed(
+                f"it was not loaded, or only in part: {error} {fetching}", ";\n".join(filter(None, quotes))
+            ) from error
 
     async def _service(self, name: str) -> Json:
         services: list[Json] = await self._proxy.call("GET", "/services")
         if (service := next((each for each in services if each["Spec"]["Name"] == name), None)) is None:
             raise NotLoaded("the service is gone")
         return service
-
-    async def _why_not(self, step: RestoreStep) -> NotLoaded | None:
-        """Return why a resumed restore goes on without the dump, or None if the user has yet to be told."""
-        try:
-            volumes_to_fill((await self._service(step.name))["Spec"])
-        except NotLoaded as reason:
-            return reason
-        return NotLoaded("the service was free to start before, and may have data") if step.failed else None
 
     async def _inspect(self, name: str) -> _Empty:
         service = await self._service(name)
@@ -156,11 +136,34 @@ class DumpLoader:
     async def _running_task(self, service_id: str) -> Json:
         path = "/tasks?" + urlencode({"filters": json.dumps({"service": [service_id]})})
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(START_SECONDS):
+            async with asyncio.timeout(self.start_seconds):
                 while True:
                     tasks: list[Json] = await self._proxy.call("GET", path)
                     for task in tasks:
                         if task["DesiredState"] == task["Status"]["State"] == "running":
                             return task
                     await asyncio.sleep(PAUSE_SECONDS)
-        raise Unavailable(f"the service had no running task within {START_SECONDS:.0f} s")
+        raise Unavailable(f"the service had no running task within {self.start_seconds:.0f} s")
+
+
+def _by_hand(spec: Json) -> str:
+    advice = "to load it by hand, the database has to be empty, or rows are duplicated. Then run"
+    if command := LOAD.get(spec.get("Labels")):
+        return f"{advice} `shoal exec {spec['Name']} {shlex.join(command)} < FILE`"
+    return f"{advice} `shoal exec {spec['Name']} COMMAND < FILE`, with the database's client as COMMAND"
+
+
+def _without_seeds(spec: Json) -> str:
+    """Advise a load command that first drops what PostgreSQL's init scripts have made."""
+    variables = dict(
+        each.partition("=")[::2] for each in spec["TaskTemplate"]["ContainerSpec"].get("Env") or ()
+    )
+    user = variables.get("POSTGRES_USER") or "postgres"
+    database = shlex.join(("-U", user, variables.get("POSTGRES_DB") or user))
+    script = f"dropdb {database} && createdb {database} && {shlex.join(LOAD.get(spec['Labels']) or ())}"
+    escaped = script.replace("\\", "\\\\").replace('"', '\\"')
+    command = shlex.quote(f'sh -c "{escaped}"')
+    return (
+        "if an init script has filled the database, let the load drop that first: run "
+        f"`shoal service update --detach --backup-load {command} {spec['Name']}`, and resume the restore"
+    )

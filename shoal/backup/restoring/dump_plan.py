@@ -11,7 +11,7 @@ from cluster.volumes.replicated import DRIVER
 from cluster.volumes.task_data import DataKind
 from manager.store import View
 from manager.store.tables import stack_of
-from shoal.backup.manifest import DumpPart, Manifest
+from shoal.backup.manifest import DumpPart, Manifest, stand_in
 from shoal.backup.restoring.logins.plan import not_needed_by
 from shoal.backup.restoring.logins.servers import server_of
 from shoal.backup.restoring.sides import uses_of
@@ -31,18 +31,27 @@ def dump_steps(backups: Sequence[Manifest], state: View, stack: str | None) -> I
     """
     services = [each for each in state.all(Service) if stack in (None, stack_of(each))]
     loaders = {each.spec.name for each in services if LOAD.get(each.spec.labels)}
+    clients = not_needed_by(loaders, services)  # a database can't start without its dependencies
+    chosen, *earlier = backups
+
+    def waiting_in(own_stack: str) -> tuple[str, ...]:
+        return tuple(each.spec.name for each in clients if own_stack and stack_of(each) == own_stack)
+
+    lacking = {each.key for each in (*chosen.failed, *chosen.left_out)}
     for backup, part in dumps_of(backups):
-        if stack not in (None, part.stack) or saved_volumes(part.service, backups[0], state):
+        name = part.service
+        lacking.discard(part.key)
+        if stack not in (None, part.stack) or saved_volumes(name, chosen, state, earlier):
             continue
-        waiting: set[str] = set()
-        if part.service in loaders:
-            yield RestoreStep(kind=StepKind.EMPTY, name=part.service, backup=backup, services=(part.service,))
-            clients = not_needed_by(loaders, services)  # a database can't start without its dependencies
-            waiting = {each.spec.name for each in clients if part.stack and stack_of(each) == part.stack}
-        others = tuple(sorted(waiting))
-        yield RestoreStep(
-            kind=StepKind.DUMP, name=part.service, backup=backup, services=others, as_of=part.time
-        )
+        if name in loaders:
+            yield RestoreStep(kind=StepKind.EMPTY, name=name, backup=backup, services=(name,))
+        waiting = waiting_in(part.stack) if name in loaders else ()
+        yield RestoreStep(kind=StepKind.DUMP, name=name, backup=backup, services=waiting, as_of=part.time)
+    for service in (each for each in services if f"dump:{each.spec.name}" in lacking):
+        name = service.spec.name
+        if dumped_volumes(name, state) and not saved_volumes(name, chosen, state, earlier):
+            held = {name, *waiting_in(stack_of(service))}  # they must not start unasked on an empty database
+            yield RestoreStep(kind=StepKind.DUMP, name=name, services=tuple(sorted(held)))
 
 
 def dumps_of(backups: Sequence[Manifest]) -> Iterator[tuple[str, DumpPart]]:
@@ -81,10 +90,23 @@ def volumes_to_fill(spec: Json) -> list[str]:
     return [each["Source"] for each in mounts]
 
 
-def saved_volumes(name: str, backup: Manifest, state: View) -> list[str]:
-    """Return the volumes with the data that a service dumps, if the backup has them all; else nothing."""
+def saved_volumes(name: str, backup: Manifest, state: View, earlier: Sequence[Manifest] = ()) -> list[str]:
+    """Return the volumes with the data that a service dumps, if the backup has them all; else nothing.
+
+    One that failed in the backup may come from an `earlier` one.
+    """
+    saved, lost = {part.name for part in backup.volumes}, set[str]()
+    for missing in backup.failed:
+        is_replaced = any(stand_in(missing, each.volumes) for each in earlier)
+        (saved if is_replaced else lost).update(missing.key.split(" ")[1:2])
+    needed = dumped_volumes(name, state)
+    return sorted(needed) if needed <= saved - lost else []
+
+
+def dumped_volumes(name: str, state: View) -> set[str]:
+    """Return the volumes with the data that a service dumps."""
     if (service := state.by_name(Service, name)) is None:
-        return []
+        return set()
     spec = service.spec
     written = [use for use in uses_of(state, service, name) if use.data.written]
     excluded = [use for use in written if use.data.mount and excludes(spec, use.data.mount)]
@@ -92,9 +114,7 @@ def saved_volumes(name: str, backup: Manifest, state: View) -> list[str]:
     loaded_into = excluded if LOAD.get(spec.labels) else []
     of_known_server = [use for use in written if server_of(use)]
     declared = [use for use in written if use.data.mount and use.data.kind is not DataKind.FOLDER]
-    needed = {use.name for use in loaded_into or of_known_server or declared or written}
-    failed = {volume for each in backup.failed for volume in each.key.split(" ")[1:2]}
-    return sorted(needed) if needed <= {part.name for part in backup.volumes} - failed else []
+    return {use.name for use in loaded_into or of_known_server or declared or written}
 
 
 def _is_plain(mount: Json) -> bool:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from cluster.api.spec_json import spec_json
 from cluster.objects import Node, Service
 from cluster.objects.formats import RESTORES_INTO
-from cluster.objects.restore import NO_FILES, RestoreStep, StepKind
+from cluster.objects.restore import NO_FILES, Restore, RestoreStep, StepKind
 from cluster.states import NodeState
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.replicated import DRIVER
@@ -29,7 +29,7 @@ async def propose_dumps(
     for name in (part.service for part in backup.dumps if stack in (None, part.stack)):
         if names := ", ".join(saved_volumes(name, backup, saved)):
             proposal.lines.append(f"the dump of {name} is not needed: the data comes back in {names}")
-    for dump in [step for step in proposal.restore.steps if step.kind is StepKind.DUMP]:
+    for dump in [step for step in proposal.restore.steps if step.kind is StepKind.DUMP and step.backup]:
         if (service := saved.by_name(Service, dump.name)) is None:
             continue
         try:
@@ -38,7 +38,8 @@ async def propose_dumps(
                 present = await source.present_state()
                 for copy in copies:
                     _check_replaceable(copy, service, present)
-                _set_aside(proposal, dump, service, copies, present)
+                if emptying := _emptying_steps(dump, service, copies, present):
+                    proposal.restore = _with_emptying(proposal.restore, dump, emptying)
         except NotLoaded as reason:
             proposal.warnings.append(
                 f"the backup has the data of {dump.name} only as a dump, which can't be loaded: {reason}"
@@ -47,6 +48,37 @@ async def propose_dumps(
             proposal.lines.append(f"service {dump.name} gets its dump, in an empty {', '.join(to_fill)}")
             parts = (await source.manifest(dump.backup)).dumps
             proposal.dump_sizes[to_fill[0]] = next(e.stored.size for e in parts if e.service == dump.name)
+
+
+def unfinished_loads(restore: Restore) -> list[RestoreStep]:
+    """Return the dumps that are not loaded although their services were let start."""
+    started = {step.name for step in restore.steps if step.kind is StepKind.EMPTY and step.done}
+    return [e for e in restore.steps if e.kind is StepKind.DUMP and not e.done and e.name in started]
+
+
+def with_load_repeated(
+    restore: Restore, dump: RestoreStep, volumes: Sequence[VolumeSource], present: View
+) -> Restore:
+    """Return a restore that begins a dump's load anew, with empty volumes. Raises NotLoaded.
+
+    What the last attempt has left is set aside like any other data, as clients may have written to it.
+    """
+    if (service := present.by_name(Service, dump.name)) is None:
+        raise NotLoaded("the service is gone")
+    if not allows(present, RESTORES_INTO):
+        raise NotLoaded("the upgrade is not finalized")
+    to_fill = volumes_to_fill(spec_json(service.spec))
+    copies = [each for each in volumes if each.name in to_fill and not each.left_behind]
+    for copy in copies:
+        _check_replaceable(copy, service, present)
+    repeated = [step for step in restore.steps if step.source == NO_FILES and step.name in to_fill]
+    emptied = {(step.name, step.node_id) for step in repeated}
+    new = [e for e in copies if (e.name, "" if e.driver == DRIVER else e.node_id) not in emptied]
+    # These hostnames are today's, so the user's choice for the backup's nodes does not apply to them.
+    added = [replace(step, destination=step.host) for step in _emptying_steps(dump, service, new, present)]
+    repeated += [step for step in restore.steps if (step.kind, step.name) == (StepKind.EMPTY, dump.name)]
+    steps = (replace(e, done=False, failed=False, node_id="") if e in repeated else e for e in restore.steps)
+    return _with_emptying(replace(restore, steps=tuple(steps)), dump, added)
 
 
 def _check_replaceable(volume: VolumeSource, service: Service, present: View) -> None:
@@ -75,14 +107,14 @@ def _users(volume: VolumeSource, present: View) -> set[str]:
     return {*volume.services, *(each.spec.name for each in services_naming(present, volume.name))}
 
 
-def _set_aside(
-    proposal: Proposal, dump: RestoreStep, service: Service, copies: Sequence[VolumeSource], present: View
-) -> None:
-    """Add the steps that empty these volumes. The stack's own step gives up local ones of lost nodes."""
+def _emptying_steps(
+    dump: RestoreStep, service: Service, copies: Sequence[VolumeSource], present: View
+) -> list[RestoreStep]:
+    """Return the steps that empty these volumes. The stack's own step gives up local ones of lost nodes."""
     up = {each.description.hostname for each in present.all(Node) if each.status.state is NodeState.READY}
     mounts = service.spec.task_template.mounts
     declared = {each.source: each.volume_options.labels for each in mounts if each.volume_options}
-    emptying = [
+    return [
         RestoreStep(
             kind=StepKind.VOLUME,
             name=copy.name,
@@ -96,8 +128,10 @@ def _set_aside(
         for copy in copies
         if copy.driver == DRIVER or copy.hostname in up
     ]
-    if emptying:
-        loading = replace(dump, source=f"dump:{dump.name}")
-        steps = [*(loading if step == dump else step for step in proposal.restore.steps), *emptying]
-        steps.sort(key=lambda step: list(StepKind).index(step.kind))
-        proposal.restore = replace(proposal.restore, steps=tuple(steps))
+
+
+def _with_emptying(restore: Restore, dump: RestoreStep, emptying: Sequence[RestoreStep]) -> Restore:
+    loading = replace(dump, source=dump.source or f"dump:{dump.name}", failed=False)
+    steps = [loading if step == dump else step for step in restore.steps]
+    position = sum(step.kind in (StepKind.NODE, StepKind.IMAGE, StepKind.VOLUME) for step in steps)
+    return replace(restore, steps=(*steps[:position], *emptying, *steps[position:]))

@@ -183,11 +183,14 @@ def without(restore: Restore, names: Sequence[str]) -> Restore:
     skipped: list[RestoreStep] = []
     for name in names:
         named = [step for step in left if step.name == name]
-        stuck = [step for step in named if step.failed or (step.kind is StepKind.VOLUME and not step.backup)]
+        stuck = [step for step in named if step.failed or step.is_lacking]
         if not (meant := stuck or [s for s in named if s.kind in (StepKind.VOLUME, StepKind.NODE)]):
             raise InvalidArgument(f"--without {name}: the restore is not stopped by a part of this name")
         skipped += meant
-    steps = (replace(step, done=True, host_names={}) if step in skipped else step for step in restore.steps)
+    steps = (
+        replace(step, done=True, failed=True, host_names={}) if step in skipped else step
+        for step in restore.steps
+    )
     return replace(restore, steps=tuple(steps))
 
 

@@ -18,6 +18,7 @@ from shoal.backup.node import ThisNode
 from shoal.backup.restoring import migrations, nodes
 from shoal.backup.restoring.logins.others import settings_to_compare
 from shoal.backup.restoring.parts import target_of
+from shoal.backup.restoring.plan import without
 from shoal.backup.restoring.proposal import Proposal
 from shoal.backup.restoring.room import Need, image_size, room_obstacles, tight_room
 from shoal.backup.restoring.run import read_restore, ready_nodes
@@ -47,7 +48,7 @@ class Preflight:
         self._present, self._claimed = await list_volumes(self._swarm), await claimed_data(self._swarm)
         self._up = await ready_nodes(self._swarm.proxy)
         await self._check_unfinished()
-        self._check_parts()
+        await self._check_parts()
         await self._check_drivers()
         places: dict[tuple[str, str], str] = {}
         with self._proposal.gathering():
@@ -82,15 +83,18 @@ class Preflight:
             advice = f"run `{unfinished.resume_command}` or `shoal restore abort`"
             self._refuse(Conflict(f"the restore of {unfinished.subject} is not finished: {advice}"))
 
-    def _check_parts(self) -> None:
-        backup, steps = self._restore.backup, self._restore.steps
-        if lacking := [step.name for step in steps if not step.backup]:
-            others = (step.name for step in steps if step.kind is StepKind.VOLUME and step.backup)
-            lines = [
-                *(f"volume {name} failed in backup {backup}, and no earlier one has it" for name in lacking),
-                *(f"`shoal restore volume {name} --backup {backup}` restores {name}" for name in others),
-            ]
-            self._refuse(NotFound("\n".join(lines)))
+    async def _check_parts(self) -> None:
+        lacking = [step for step in self._restore.steps if step.is_lacking]
+        for step in lacking:
+            text, other = await self._source.describe_lack(self._restore.backup, step)
+            if other:
+                text += f": choose that with `--backup {other.id}`"
+            text += f". Without it, {listed(step.services)} would start with the data that is there, or none"
+            if self._asked.allow_incomplete:
+                self._proposal.warnings.append(text)
+            else:
+                self._refuse(NotFound(text).unless("--allow-incomplete"))
+        self._proposal.restore = without(self._restore, [step.name for step in lacking])
 
     async def _check_drivers(self) -> None:
         replaced = {s.name for s in self._restore.steps if s.kind is StepKind.VOLUME and not s.target}
@@ -184,10 +188,11 @@ class Preflight:
             for name, reason in findings.without_node.items()
             if name not in waiting | self._proposal.contested
         ]
+        loaders = {step.name for step in self._restore.steps if step.kind is StepKind.EMPTY}
         for name, reason in sorted([*findings.without_image.items(), *without_node]):
             text = f"service {name} could not start, as {reason}"
-            # A service that keeps its spec is no worse off for the restore.
-            if name in findings.rewritten and not self._asked.allow_unready:
+            # A service that keeps its spec is no worse off for the restore, unless it must load a dump.
+            if name in {*findings.rewritten, *loaders} and not self._asked.allow_unready:
                 self._refuse(Conflict(text).unless("--allow-unready"))
             else:
                 self._proposal.warnings.append(text)

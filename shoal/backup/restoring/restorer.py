@@ -33,8 +33,9 @@ from manager.data.writers import stack_in
 from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import plan as restore_plan
-from shoal.backup.restoring.dump_loader import DumpLoader
-from shoal.backup.restoring.dump_proposal import propose_dumps
+from shoal.backup.restoring.dump_loader import START_SECONDS, DumpLoader
+from shoal.backup.restoring.dump_plan import NotLoaded
+from shoal.backup.restoring.dump_proposal import propose_dumps, unfinished_loads, with_load_repeated
 from shoal.backup.restoring.final_check import conclude, servers_to_restart, working_routes
 from shoal.backup.restoring.into.copier import Copier
 from shoal.backup.restoring.login_proposal import propose_logins
@@ -247,6 +248,7 @@ class Restorer:
             raise NotFound(NO_RESTORE)
         held, restore = restore.held, restore_plan.without(restore, without)
         await self._open(asked)
+        restore = await self._repeat_loads(restore)
         if restore.source:
             await self._copier.await_backup()
             await self._copier.resume(restore)
@@ -279,6 +281,18 @@ class Restorer:
             self._report(f"going on without {', '.join(without)}{also}")
         await self._present(Proposal(restore))
         return await self._run(replace(restore, run=_new_run(), hosts=hosts), restore.run, asked)
+
+    async def _repeat_loads(self, restore: Restore) -> Restore:
+        """Return a restore in which each load that has failed or was interrupted begins anew."""
+        for dump in unfinished_loads(restore):
+            volumes, present = await list_volumes(self._swarm), await self._source.present_state()
+            try:
+                restore = with_load_repeated(restore, dump, volumes, present)
+            except NotLoaded as reason:
+                self._report(f"the load of the dump of {dump.name} can't be repeated: {reason}")
+            else:
+                self._report(f"the dump of {dump.name} will be loaded anew, into empty volumes")
+        return restore
 
     async def carry_out(
         self, proposal: Proposal, asked: StackRequest, definitions: Definitions | None = None
@@ -335,6 +349,9 @@ class Restorer:
             self._dumps.note_written(step)
             return node_id
 
+        for step in (each for each in restore.steps if each.done and not each.is_given_up):
+            self._dumps.note_written(step)
+        self._dumps.start_seconds = asked.timeout or START_SECONDS
         run = Run(self._proxy, restore, take, self._report)
         await run.run(expected)
         awaited = still_awaited(run.steps, await claimed_data(self._swarm))
@@ -352,8 +369,10 @@ class Restorer:
         """Wait for the services of a restore that has taken all its steps."""
         self.only_waits = True
         outcome: Json = {"AbsentNodes": [], "Errors": [], "Warnings": [], "Restored": True}
-        if not_loaded := self._dumps.not_loaded(restore.steps):
-            outcome["DumpsNotLoaded"] = not_loaded
+        given_up = [step for step in restore.steps if step.brings_data and step.is_given_up]
+        for field, kind in (("DumpsNotLoaded", StepKind.DUMP), ("VolumesNotRestored", StepKind.VOLUME)):
+            if names := sorted({step.name for step in given_up if step.kind is kind}):
+                outcome[field] = names
         if asked.detach:
             return outcome
         next_steps: list[str] = []
@@ -435,6 +454,7 @@ async def status(swarm: ThisNode, *, runs_here: bool = True) -> Json | None:
         return None
     steps = [
         {"Kind": s.kind, "Name": s.name, "Node": s.host, "Done": s.done, "Backup": s.backup}
+        | ({"Failed": True} if s.failed else {})
         for s in restore.steps
     ]
     shown = {"Subject": restore.subject, "Backup": restore.backup, "StoppedBecause": restore.waits}

@@ -12,7 +12,7 @@ from cluster.errors import NotFound, ShoalError, Unavailable
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.values.task_output import quote_of, with_quote
 from shoal.backup.node import Manager
-from shoal.backup.restoring.dump_plan import too_early
+from shoal.backup.restoring.dump_plan import NotLoaded, too_early
 from shoal.backup.restoring.nodes import check_apart, destination_of, unused_copies, warnings
 
 STOP_SECONDS = 600.0
@@ -104,12 +104,15 @@ class Run:
         except AbsentNode:
             self.absent.add(host)
             return False
+        except NotLoaded as reason:
+            self._report(f"the dump of {step.name} was not loaded: {reason}")
+            await self._note(index, replace(step, done=True, failed=True))
         except (ShoalError, OSError) as error:
             self._plain_errors.append(f"{step.kind} {step.name}: {error}")
             self.errors.append(with_quote(self._plain_errors[-1], quote_of(error)))
             await self._note(index, replace(step, failed=True))
         else:
-            await self._note(index, replace(step, done=True, node_id=node_id))
+            await self._note(index, replace(step, done=True, failed=False, node_id=node_id))
         return True
 
     async def _note(self, index: int, step: RestoreStep) -> None:

@@ -30,6 +30,7 @@ from shoal.backup.manifest import (
 from shoal.backup.node import ThisNode
 from shoal.backup.restic import Repository
 from shoal.backup.restoring import plan as restore_plan
+from shoal.backup.restoring.dump_plan import saved_volumes
 from shoal.backup.restoring.parts import volume_of
 from shoal.backup.settings import open_own, open_store, read_record
 
@@ -204,6 +205,24 @@ class Source:
             state = await self.readable_state(other)
             self._states.pop(other.id, None)  # the states of all backups may not fit into memory
             if state is not None and services_of(state, name):
+                return other
+        return None
+
+    async def describe_lack(self, backup: str, step: RestoreStep) -> tuple[str, Manifest | None]:
+        """Say what data a backup lacks for a step, and return the newest other backup that has it."""
+        chosen = await self.manifest(backup)
+        if step.kind is StepKind.VOLUME:
+            text = f"volume {step.name} failed in backup {backup}"
+            other = await self.with_volume(chosen, step.name, step.host)
+        else:
+            text = f"backup {backup} has neither a dump of {step.name} nor its volume"
+            other = await self._with_data_of(chosen, step.name)
+        return f"{text}. {_has_it(other) if other else 'No other backup has it'}", other
+
+    async def _with_data_of(self, chosen: Manifest, service: str) -> Manifest | None:
+        state = await self.state(chosen)
+        async for other in other_backups(self.repository, chosen):
+            if any(each.service == service for each in other.dumps) or saved_volumes(service, other, state):
                 return other
         return None
 

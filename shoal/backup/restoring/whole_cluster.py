@@ -77,6 +77,9 @@ async def propose_cluster(
         "services get the backup's; with --state-only they keep the data that the machines have"
         for name in sorted(here & {step.name for step in local})
     ]
+    for step in (each for each in plan.steps if each.is_lacking):
+        text, _ = await source.describe_lack(plan.backup, step)
+        proposal.warnings.append(f"{text}. These services will wait for it: {', '.join(step.services)}")
     await propose_dumps(source, proposal)
     images = [await image_size(source, step) for step in plan.steps if step.kind is StepKind.IMAGE]
     further = sum(images) + sum(proposal.dump_sizes.values())

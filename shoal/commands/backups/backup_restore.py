@@ -90,6 +90,7 @@ def volume(
 @one("--into", "Copy only its data, into this other stack, such as shop-staging", metavar="STACK")
 @flag("--allow-production", "With --into: replace production's data")
 @flag("--allow-mismatch", "With --into: copy although a service may be unable to use the data")
+@flag("--allow-incomplete", "Restore although the backup lacks a volume or a dump")
 @flag("--allow-unready", "Restore although a service would lack its image, a node or room for its dump")
 @_BACKUP
 @_IN_A_CLUSTER
@@ -153,13 +154,15 @@ def status(session: Session) -> None:
         print_line("No restore is under way.")
         return
     subject, interrupted = f"{current['Subject']} from backup {current['Backup']}", current.get("Interrupted")
-    print_line(
-        f"The restore of {subject} was interrupted." if interrupted == "yes" else f"Restoring {subject}."
-    )
-    rows = [
-        [s["Kind"], s["Name"], s["Node"], "done" if s["Done"] else "pending", s.get("Backup", "")]
-        for s in current["Steps"]
-    ]
+    if current["StoppedBecause"]:
+        print_line(f"The restore of {subject} has stopped.")
+    elif interrupted:
+        print_line(
+            f"The restore of {subject} {'was interrupted' if interrupted == 'yes' else 'is not finished'}."
+        )
+    else:
+        print_line(f"Restoring {subject}.")
+    rows = [[s["Kind"], s["Name"], s["Node"], _state(s), s.get("Backup", "")] for s in current["Steps"]]
     table(["STEP", "NAME", "FROM NODE", "STATE", "BACKUP"], rows)
     print_line(f"Waiting services: {', '.join(current['WaitingServices']) or 'none'}")
     if current["StoppedBecause"]:
@@ -180,6 +183,12 @@ def abort(session: Session) -> None:
         eprint(f"these services start without all of the backup's data: {', '.join(services)}")
 
 
+def _state(step: Json) -> str:
+    if step.get("Failed"):
+        return "skipped" if step["Done"] else "failed"
+    return "done" if step["Done"] else "pending"
+
+
 def _consequence(subject: str, backup: str | None) -> str:
     source = f"backup {backup}" if backup else "the newest backup"
     return f"This returns {subject} to {source}: its services stop, and any present data is set aside."
@@ -194,7 +203,8 @@ def _common(node: tuple[str, ...], repository: str | None, force: bool, **files:
         if nodes.setdefault(old, new) != new:
             raise click.UsageError(f"--node names both {nodes[old]} and {new} for {old or 'the same data'}")
     later = {
-        _field(name): files.pop(name, None) for name in ("dry_run", "detach", "timeout", "allow_unready")
+        _field(name): files.pop(name, None)
+        for name in ("dry_run", "detach", "timeout", "allow_unready", "allow_incomplete")
     }
     request = {"Store": store_request(repository, **files), "Nodes": nodes, "Force": force}
     return request | {field: value for field, value in later.items() if value}  # 0.3.0 refuses these fields
@@ -252,7 +262,11 @@ def _restore(session: Session, path: str, common: Json, own: Json) -> None:
             if time.monotonic() > deadline:
                 raise Unavailable(f"the restore still waits for {', '.join(absent)}: {_next(left, common)}")
             time.sleep(_POLL_SECONDS)
-        again = {field: value for field, value in common.items() if field != "AllowUnready"}
+        again = {
+            field: value
+            for field, value in common.items()
+            if field not in ("AllowUnready", "AllowIncomplete")
+        }
         left = _follow(session, "resume", again | {"Force": False} if path == "cluster" else again)
     _conclude(left, common)
 
@@ -263,9 +277,10 @@ def _conclude(left: Json, common: Json) -> None:
         eprint(line)
     for line in left["Errors"]:
         eprint(f"failed: {line}")
-    not_loaded = ", ".join(left.get("DumpsNotLoaded", ()))
-    if not_loaded and left["Errors"]:
-        raise Unavailable(f"the restore has not loaded the dump of {not_loaded}, and services are not ready")
+    lacking = [f"the dump of {name}" for name in left.get("DumpsNotLoaded", ())]
+    lacking += [f"volume {name}" for name in left.get("VolumesNotRestored", ())]
+    if lacking:
+        raise Unavailable(f"the restore is incomplete: it has ended without {', '.join(lacking)}")
     if left["Errors"] and left.get("Restored"):
         raise Unavailable(
             "the data is restored, but not all services are ready. Correct the cause, or restore another "
@@ -273,9 +288,7 @@ def _conclude(left: Json, common: Json) -> None:
         )
     if left["Errors"]:
         raise Unavailable(f"the restore is not finished, and services may wait for it: {_next(left, common)}")
-    if not_loaded:
-        print_line(f"The restore has ended without the data of {not_loaded}: it has not loaded the dump.")
-    elif left.get("Ready"):
+    if left.get("Ready"):
         print_line("The restore is complete.")
     elif left.get("Waiting"):
         print_line("This part is restored, but services still wait for other nodes, volumes or images.")

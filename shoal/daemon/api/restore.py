@@ -75,7 +75,8 @@ class _Handlers:
         steps wait for, with the command that can `Resume`. `Overrides` are flags that get past the `Error`.
         Once the data is `Restored`, the services are `Ready`, or are named in `Errors`, or are `Waiting` for
         further nodes or volumes. A dry run ends with the id of the `Backup` that it has planned for.
-        `DumpsNotLoaded` names the services whose data is only in a dump that the restore has not loaded.
+        `DumpsNotLoaded` names the services whose data is only in a dump that the restore has not loaded,
+        and `VolumesNotRestored` the volumes that it went without. With either, it is incomplete.
         """
         asked = await body(request, VolumeRequest)
         return await self._stream(

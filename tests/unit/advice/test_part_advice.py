@@ -30,7 +30,7 @@ async def test_a_dump_that_is_not_loaded(engine, run: Run, tmp_path: Path, node:
     loader = DumpLoader(
         Mock(proxy=Mock(call=AsyncMock(return_value={"Spec": "changed"}))), AsyncMock(), print
     )
-    loader._found["db"] = _Empty({"ID": "db", "Spec": {}}, frozenset({"old"}), "")
+    loader._found["db"] = _Empty({"ID": "db", "Spec": {"Name": "db"}}, frozenset({"old"}), "")
     loader._running_task = AsyncMock(return_value={"NodeID": node})
     with pytest.raises(Unavailable, match=why) as refusal:
         await loader.take(

@@ -21,7 +21,7 @@ from cluster.volumes.backup import NODE_DOWN, Room, VolumeSource
 from manager.data.copies import awaited_data
 from shoal.backup.manifest import DumpPart, ImagePart, Manifest, Missing, VolumePart, tags
 from shoal.backup.restic import Stored
-from shoal.backup.restoring import final_check, preflight, restorer, room, source
+from shoal.backup.restoring import dump_loader, final_check, preflight, restorer, room, source
 from shoal.backup.restoring.into import copier
 from shoal.backup.restoring.run import RECORD
 from shoal.daemon.api.restore import _Handlers
@@ -208,7 +208,8 @@ async def test_volumes_that_a_stack_can_t_get_back(shoal: Shell, backups: Backup
     backups.take(
         "b2", DATA, failed=(Missing("local shop_new host1", "volume shop_new", "full", stack="shop"),)
     )
-    await backups.follow(await backups.restore("stack shop"))
+    assert "--allow-incomplete" in (await backups.restore("stack shop")).err
+    assert "ended without volume shop_new" in (await backups.restore("stack shop --allow-incomplete")).err
     backups.present[0] = replace(backups.present[0], driver="shoal")
     await backups.follow(await backups.restore("stack shop --backup b1"))
     assert backups.written == [("shop_data", "host1"), ("shop_data-restored", "host1")]
@@ -272,7 +273,9 @@ async def test_a_volume_that_no_backup_has(shoal: Shell, backups: Backups) -> No
     )
     refusal = await backups.restore("resume")
     assert "no backup has it" in refusal.err
-    await backups.follow(refusal, "--without")
+    ended = await backups.restore(advised_command(refusal.err, "--without").partition(" restore ")[2])
+    assert "ended without volume shop_data" in ended.err
+    assert shoal.live.view.cluster().restore is None
 
 
 async def test_a_cluster_s_restore_on_a_member(backups: Backups, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -530,9 +533,50 @@ async def test_a_dump_replaces_only_its_own_stacks_volume(shoal: Shell, backups:
 async def test_a_restore_without_its_dump_is_not_complete(backups: Backups) -> None:
     dump = DumpPart(service="shop_db", stack="shop", stored=STORED)
     backups.manifests["b1"] = replace(backups.manifests["b1"], volumes=(), dumps=(dump,))
-    ended = await backups.restore("stack shop", 0)
+    ended = await backups.restore("stack shop")
     assert "only as a dump, which can't be loaded" in ended.out + ended.err
-    assert "without the data of shop_db" in ended.out.splitlines()[-1]
+    assert "without the dump of shop_db" in ended.err.splitlines()[-1]
+
+
+async def back_up_only_a_dump(backups: Backups) -> None:
+    await deployed(backups.shoal, DB.replace("]", "], x-shoal: {backup: {dump: a, load: b, exclude: [/d]}}"))
+    backups.take("b2")
+    dump = DumpPart(service="shop_db", stack="shop", stored=STORED)
+    backups.manifests["b2"] = replace(backups.manifests["b2"], dumps=(dump,))
+
+
+@pytest.mark.parametrize("field", ["failed", "left_out"])
+async def test_a_backup_without_the_dump_is_refused(backups: Backups, field: str) -> None:
+    await back_up_only_a_dump(backups)
+    missing = Missing("dump:shop_db", "dump of shop_db", "no task", stack="shop")
+    backups.manifests["b2"] = replace(backups.manifests["b2"], dumps=(), **{field: (missing,)})
+    choice = (await backups.restore("stack shop --dry-run")).err.split("`")[1]
+    await backups.restore(f"stack shop {choice} --detach", 0)
+    assert backups.written == [("shop_data", "host1")]
+
+
+async def test_a_dump_needs_a_node_for_its_service(shoal: Shell, backups: Backups) -> None:
+    await back_up_only_a_dump(backups)
+    for host in ("host1", "host2"):
+        await succeeds(shoal, f"node update --availability pause {host}")
+    assert "would find no node" in (await backups.restore("stack shop")).err
+    assert not backups.written
+
+
+@pytest.mark.parametrize("existed", [True, False])
+async def test_a_resumed_load_begins_with_an_empty_volume(backups: Backups, monkeypatch, existed) -> None:
+    await back_up_only_a_dump(backups)
+    load = AsyncMock(side_effect=[Unavailable("it broke off"), None])
+    monkeypatch.setattr(dump_loader.DumpLoader, "_load", load)
+    monkeypatch.setattr(dump_loader, "held_volumes", AsyncMock(return_value={}))
+    monkeypatch.setattr(dump_loader, "VOLUMES_INTERVAL_SECONDS", -1)
+    volume = replace(backups.present[0], node_id="host1")
+    backups.present[:] = [volume] if existed else []
+    await backups.restore("stack shop")
+    assert "has stopped" in (await backups.restore("status", 0)).out
+    backups.present[:], backups.written = [volume], []
+    assert "The restore is complete" in (await backups.restore("resume", 0)).out
+    assert (backups.written, load.await_count) == ([("shop_data", "host1")], 2)
 
 
 async def test_a_copy_names_no_missing_image(shoal: Shell, backups: Backups) -> None:

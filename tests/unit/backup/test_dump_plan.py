@@ -14,7 +14,7 @@ from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
 from manager.backup.rehearsal import may_be_login
 from manager.store import Transaction, View
-from shoal.backup.dumps import CommandFailed
+from shoal.backup.dumps import CommandFailed, LoadErrors, StatementsFailed
 from shoal.backup.manifest import Missing, VolumePart
 from shoal.backup.restoring.dump_loader import DumpLoader, _Empty
 from shoal.backup.restoring.dump_plan import (
@@ -126,18 +126,7 @@ def test_a_load_waits_for_all_other_steps_but_a_notice_does_not():
     assert [too_early(each, steps) for each in steps] == [False, False, True, False]
 
 
-async def test_a_resumed_restore_loads_nothing_into_a_service_that_may_have_run():
-    async def call(method, path):
-        return [{"Spec": spec()}]
-
-    said = []
-    loader = DumpLoader(SimpleNamespace(proxy=SimpleNamespace(call=call)), None, said.append)
-    await loader.take(RestoreStep(kind=StepKind.DUMP, name="db", failed=True), backup("b", "db"), None)
-    assert "was not loaded: the service was free to start" in said[0]
-    assert "`shoal backup dump b db FILE`" in said[0]
-
-
-async def test_an_interrupted_load_keeps_the_stack_waiting_until_the_user_was_told():
+async def test_a_load_that_can_t_begin_anew_keeps_the_stack_waiting():
     empty = RestoreStep(kind=StepKind.EMPTY, name="db", backup="b", done=True)
     dump = RestoreStep(kind=StepKind.DUMP, name="db", backup="b", services=("web",))
     records = [Restore(subject="stack shop", backup="b", steps=(empty, dump))]
@@ -161,4 +150,32 @@ async def test_an_interrupted_load_keeps_the_stack_waiting_until_the_user_was_to
     assert records[-1].held == {"web"}
     assert "`shoal backup dump b db FILE`" in records[-1].waits
     await resume()
-    assert records[-1] is None
+    assert records[-1].held == {"web"}
+
+
+@pytest.mark.parametrize("prefix", [b"", b"psql:<stdin>:12: "])
+@pytest.mark.parametrize("size", [1, 4096])
+def test_only_harmful_errors_of_psql_fail_a_load(prefix, size):
+    errors = LoadErrors()
+
+    def feed(*messages):
+        output = b"\n".join(prefix + b"ERROR:  " + each for each in messages)
+        for start in range(0, len(output), size):
+            errors.feed(output[start : start + size])
+
+    feed(b'role "postgres" already exists', b'database "a" already exists', b"current user cannot be dropped")
+    errors.check()
+    feed(b'relation "users" already exists', b"duplicate key value")
+    with pytest.raises(StatementsFailed, match="2 of its statements") as failure:
+        errors.check()
+    assert "duplicate key" in failure.value.quote
+
+
+def test_a_volume_of_an_earlier_backup_needs_no_dump():
+    state, mount = Transaction(View.empty()), Mount(type="volume", source="data", target="/data")
+    task = TaskSpec(container_spec=ContainerSpec(mounts=[mount]))
+    state.create(Service(id="db", spec=ServiceSpec(name="db", task_template=task)))
+    part = VolumePart(name="data", kind="local", node="a", time=1, stored=NOTHING)
+    new = backup("new", failed=(Missing(part.key, "", ""), Missing("dump:db", "", "")))
+    assert [(step.is_lacking, step.services) for step in dump_steps([new], state, None)] == [(True, ("db",))]
+    assert not list(dump_steps([new, replace(backup("old", "db"), volumes=(part,))], state, None))
