@@ -52,7 +52,7 @@ class LoadErrors:
         """Raise StatementsFailed if there were any. The first ones are quoted, as they cause the others."""
         self.feed(b"\n")
         if self._count:
-            quote = ";\n".join(quoted("it", line) for line in self._first)
+            quote = "; ".join(quoted("it", line) for line in self._first)
             raise StatementsFailed(f"{self._count} of its statements failed", quote)
 
 

@@ -86,7 +86,7 @@ class DumpLoader:
                 f"{_by_hand(spec)}, and `shoal restore resume --without {name}`",
             )
             raise CommandFailed(
-                f"it was not loaded, or only in part: {error} {fetching}", ";\n".join(filter(None, quotes))
+                f"it was not loaded, or only in part: {error} {fetching}", "; ".join(filter(None, quotes))
             ) from error
 
     async def _service(self, name: str) -> Json:
