@@ -117,6 +117,13 @@ def dumped_volumes(name: str, state: View) -> set[str]:
     return {use.name for use in loaded_into or of_known_server or declared or written}
 
 
+def is_sidecar(name: str, state: View) -> bool:
+    """Return whether a service writes no mount and excludes none, and so dumps another server's data."""
+    if (service := state.by_name(Service, name)) is None or EXCLUDE.get(service.spec.labels):
+        return False
+    return all(mount.read_only or mount.type == "tmpfs" for mount in service.spec.task_template.mounts)
+
+
 def _is_plain(mount: Json) -> bool:
     """Return whether a mount is of a volume with a fixed name, whose content the nodes report."""
     source = mount.get("Source")

@@ -34,7 +34,7 @@ from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import plan as restore_plan
 from shoal.backup.restoring.dump_loader import START_SECONDS, DumpLoader
-from shoal.backup.restoring.dump_plan import NotLoaded
+from shoal.backup.restoring.dump_plan import NotLoaded, is_sidecar
 from shoal.backup.restoring.dump_proposal import propose_dumps, unfinished_loads, with_load_repeated
 from shoal.backup.restoring.final_check import conclude, servers_to_restart, working_routes
 from shoal.backup.restoring.into.copier import Copier
@@ -373,6 +373,9 @@ class Restorer:
         for field, kind in (("DumpsNotLoaded", StepKind.DUMP), ("VolumesNotRestored", StepKind.VOLUME)):
             if names := sorted({step.name for step in given_up if step.kind is kind}):
                 outcome[field] = names
+        if (dumps := outcome.get("DumpsNotLoaded")) and not restore.source:
+            saved = await self._source.state(await self._source.manifest(restore.backup))
+            outcome["SidecarDumps"] = [name for name in dumps if is_sidecar(name, saved)]
         if asked.detach:
             return outcome
         next_steps: list[str] = []

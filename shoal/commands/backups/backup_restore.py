@@ -268,19 +268,20 @@ def _restore(session: Session, path: str, common: Json, own: Json) -> None:
             if field not in ("AllowUnready", "AllowIncomplete")
         }
         left = _follow(session, "resume", again | {"Force": False} if path == "cluster" else again)
-    _conclude(left, common)
+    _conclude(left, common, own.get("Without", ()))
 
 
-def _conclude(left: Json, common: Json) -> None:
+def _conclude(left: Json, common: Json, without: tuple[str, ...]) -> None:
     """Say how a restore has ended. Raises Unavailable if it has failed."""
     for line in left.get("Waiting", ()):
         eprint(line)
     for line in left["Errors"]:
         eprint(f"failed: {line}")
-    lacking = [f"the dump of {name}" for name in left.get("DumpsNotLoaded", ())]
-    lacking += [f"volume {name}" for name in left.get("VolumesNotRestored", ())]
-    if lacking:
-        raise Unavailable(f"the restore is incomplete: it has ended without {', '.join(lacking)}")
+    dumps, volumes = left.get("DumpsNotLoaded", ()), left.get("VolumesNotRestored", ())
+    lacking = ", ".join([*(f"the dump of {name}" for name in dumps), *(f"volume {name}" for name in volumes)])
+    unexpected = {*dumps, *volumes} - {*without, *left.get("SidecarDumps", ())}
+    if unexpected or (lacking and left["Errors"]):
+        raise Unavailable(f"the restore is incomplete: it has ended without {lacking}")
     if left["Errors"] and left.get("Restored"):
         raise Unavailable(
             "the data is restored, but not all services are ready. Correct the cause, or restore another "
@@ -288,7 +289,9 @@ def _conclude(left: Json, common: Json) -> None:
         )
     if left["Errors"]:
         raise Unavailable(f"the restore is not finished, and services may wait for it: {_next(left, common)}")
-    if left.get("Ready"):
+    if lacking:
+        print_line(f"The restore has ended without {lacking}.")
+    elif left.get("Ready"):
         print_line("The restore is complete.")
     elif left.get("Waiting"):
         print_line("This part is restored, but services still wait for other nodes, volumes or images.")

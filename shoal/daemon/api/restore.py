@@ -77,6 +77,7 @@ class _Handlers:
         further nodes or volumes. A dry run ends with the id of the `Backup` that it has planned for.
         `DumpsNotLoaded` names the services whose data is only in a dump that the restore has not loaded,
         and `VolumesNotRestored` the volumes that it went without. With either, it is incomplete.
+        `SidecarDumps` are those of the dumps whose services have no data of their own.
         """
         asked = await body(request, VolumeRequest)
         return await self._stream(

@@ -273,8 +273,8 @@ async def test_a_volume_that_no_backup_has(shoal: Shell, backups: Backups) -> No
     )
     refusal = await backups.restore("resume")
     assert "no backup has it" in refusal.err
-    ended = await backups.restore(advised_command(refusal.err, "--without").partition(" restore ")[2])
-    assert "ended without volume shop_data" in ended.err
+    ended = await backups.restore(advised_command(refusal.err, "--without").partition(" restore ")[2], 0)
+    assert "ended without volume shop_data" in ended.out
     assert shoal.live.view.cluster().restore is None
 
 
@@ -536,6 +536,15 @@ async def test_a_restore_without_its_dump_is_not_complete(backups: Backups) -> N
     ended = await backups.restore("stack shop")
     assert "only as a dump, which can't be loaded" in ended.out + ended.err
     assert "without the dump of shop_db" in ended.err.splitlines()[-1]
+
+
+async def test_a_sidecars_dump_is_named_and_fails_no_restore(shoal: Shell, backups: Backups) -> None:
+    await deployed(shoal, DB + ", dumper: {image: 'db:1', x-shoal: {backup.dump: a}}")
+    backups.take("b2", DATA)
+    dump = DumpPart(service="shop_dumper", stack="shop", stored=STORED)
+    backups.manifests["b2"] = replace(backups.manifests["b2"], dumps=(dump,))
+    ended = await backups.restore("stack shop", 0)
+    assert "without the dump of shop_dumper" in ended.out.splitlines()[-1]
 
 
 async def back_up_only_a_dump(backups: Backups) -> None:
