@@ -1,6 +1,5 @@
 """A manager runs a service's dump or load command in one of its tasks, as `shoal exec` does."""
 
-import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, suppress
 
@@ -11,56 +10,20 @@ from cluster.protocol.frames import MAX_PAYLOAD, WINDOW, Frame, FrameParser, Kin
 from cluster.protocol.tunnels import TunnelRequest
 from cluster.values.task_output import QuotingError, quoted
 from shoal.backup.node import Manager
+from shoal.backup.psql_errors import LoadErrors, with_error_codes
 
 _ERROR_BYTES = 200
-_LINE_BYTES = 1000
-_QUOTED_ERRORS = 3
-_PSQL_ERROR = re.compile(rb"(?:psql:.*?:\d+: )?ERROR:  (?:[0-9A-Z]{5}: )?(.*)")
-_HARMLESS = re.compile(
-    rb'(role|database|schema|extension) ".*" already exists'
-    rb'|(role|database) ".*" does not exist'
-    rb'|(current user|role ".*") cannot be dropped'
-)
-"""A sound dump causes these errors in a new server, and they cost no rows."""
 
 
 class CommandFailed(QuotingError, Unavailable):
     """A dump or load command has exited with a non-zero code, or could not run."""
 
 
-class StatementsFailed(CommandFailed):
-    """PostgreSQL has refused statements of a dump."""
-
-
-class LoadErrors:
-    """This finds the failed statements in a load's standard error, as psql exits with 0 after them."""
-
-    def __init__(self) -> None:
-        self._partial_line = b""
-        self._count = 0
-        self._first: list[bytes] = []
-
-    def feed(self, piece: bytes) -> None:
-        """Read the next piece of the standard error."""
-        *lines, self._partial_line = (e[:_LINE_BYTES] for e in (self._partial_line + piece).split(b"\n"))
-        for line in lines:
-            if (error := _PSQL_ERROR.match(line)) and not _HARMLESS.match(error[1]):
-                self._count += 1
-                self._first = [*self._first, line][:_QUOTED_ERRORS]
-
-    def check(self) -> None:
-        """Raise StatementsFailed if there were any. The first ones are quoted, as they cause the others."""
-        self.feed(b"\n")
-        if self._count:
-            quote = "; ".join(quoted("it", line) for line in self._first)
-            raise StatementsFailed(f"{self._count} of its statements failed", quote)
-
-
 async def write_dump(proxy: Manager, task: str, command: tuple[str, ...], dump: AsyncIterator[bytes]) -> None:
     """Give a command a dump as its input. Raises ShoalError unless it takes it without an error."""
     request, errors = TunnelRequest("exec", task, wait=True, command=command, dump=True), LoadErrors()
     try:
-        async with aclosing(tunnel_output(proxy, request, dump, errors.feed)) as output:
+        async with aclosing(tunnel_output(proxy, request, with_error_codes(dump), errors.feed)) as output:
             async for _ in output:
                 pass
     except CommandFailed:

@@ -13,9 +13,10 @@ from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.extensions.backup import LOAD
 from cluster.objects.restore import NO_FILES, RestoreStep, StepKind
 from cluster.values.task_output import quote_of
-from shoal.backup.dumps import CommandFailed, StatementsFailed, write_dump
+from shoal.backup.dumps import CommandFailed, write_dump
 from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
+from shoal.backup.psql_errors import StatementsFailed
 from shoal.backup.restic import Repository, Stored
 from shoal.backup.restoring.dump_plan import NotLoaded, volumes_to_fill
 from shoal.backup.restoring.run import PAUSE_SECONDS, read_restore

@@ -14,8 +14,9 @@ from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
 from manager.backup.rehearsal import may_be_login
 from manager.store import Transaction, View
-from shoal.backup.dumps import CommandFailed, LoadErrors, StatementsFailed
+from shoal.backup.dumps import CommandFailed
 from shoal.backup.manifest import Missing, VolumePart
+from shoal.backup.psql_errors import LoadErrors, StatementsFailed, with_error_codes
 from shoal.backup.restoring.dump_loader import DumpLoader, _Empty
 from shoal.backup.restoring.dump_plan import (
     NotLoaded,
@@ -169,6 +170,35 @@ def test_only_harmful_errors_of_psql_fail_a_load(prefix, size):
     with pytest.raises(StatementsFailed, match="2 of its statements") as failure:
         errors.check()
     assert "duplicate key" in failure.value.quote
+
+
+@pytest.mark.parametrize("severity", ["FEHLER", "ОШИБКА", "ERROR"])
+def test_errors_are_told_apart_in_any_language(severity):
+    errors = LoadErrors()
+    errors.feed(f"{severity}:  42710: translated\nORT:  CreateRole, user.c:378\n".encode())
+    errors.feed(b"WARNUNG:  01007: translated\nORT:  restrict_and_check_grant, aclchk.c:330\n")
+    errors.check()
+    errors.feed(f"{severity}:  42710: translated\nORT:  DefineEnum, typecmds.c:1180\n".encode())
+    errors.feed(f"{severity}:  translated, without a code\n".encode())
+    with pytest.raises(StatementsFailed, match="2 of its statements"):
+        errors.check()
+
+
+@pytest.mark.parametrize(
+    ("dump", "prefix"),
+    [
+        (b"--\n-- PostgreSQL database cluster dump\n--\n", rb"\set VERBOSITY verbose \\ "),
+        (b"--\n-- A dump of another kind of database\n", b""),
+        (b"PGDMP", b""),
+        (b"", b""),
+    ],
+)
+async def test_only_a_psql_script_is_asked_for_error_codes(dump, prefix):
+    async def pieces():
+        for byte in dump:
+            yield bytes([byte])
+
+    assert b"".join([piece async for piece in with_error_codes(pieces())]) == prefix + dump
 
 
 def test_a_volume_of_an_earlier_backup_needs_no_dump():

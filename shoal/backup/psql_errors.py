@@ -1,0 +1,90 @@
+"""Finding the failed statements of a PostgreSQL dump, as psql exits with 0 after them."""
+
+import re
+from collections.abc import AsyncIterator
+
+from cluster.errors import Unavailable
+from cluster.values.task_output import QuotingError, quoted
+
+_LINE_BYTES = 1000
+_QUOTED_ERRORS = 3
+_SCRIPT_HEADER = b"--\n-- PostgreSQL database "
+_PRINT_CODES = rb"\set VERBOSITY verbose \\ "
+"""This psql command shares the dump's first line, so errors keep their line numbers."""
+_ERROR_WORDS = (
+    "ERROR|ERRORE|ERRO|ERREUR|FEHLER|FEL|BŁĄD|CHYBA|HATA|ОШИБКА|ПОМИЛКА|შეცდომა|오류|错误|錯誤|エラー"
+)
+"""The server translates the severity along with the message."""
+_ERROR = re.compile(rf"(?:psql:.*?:\d+: )?(?:{_ERROR_WORDS}):  (?:([0-9A-Z]{{5}}): )?(.*)".encode())
+_HARMLESS_TEXT = re.compile(
+    rb'(role|database|schema|extension) ".*" already exists'
+    rb'|(role|database) ".*" does not exist'
+    rb'|(current user|role ".*") cannot be dropped'
+)
+"""A sound dump causes these errors in a new server, and they cost no rows."""
+_HARMLESS_ORIGINS = {
+    (b"42710", b"CreateRole"),
+    (b"42710", b"CreateExtension"),
+    (b"42P04", b"createdb"),
+    (b"42P06", b"NamespaceCreate"),
+    (b"42704", b"get_role_oid"),
+    (b"42704", b"get_rolespec_tuple"),
+    (b"42704", b"DropRole"),
+    (b"55006", b"DropRole"),
+    (b"2BP01", b"DropRole"),
+    (b"3D000", b"dropdb"),
+    (b"3D000", b"get_database_oid"),
+}
+"""These are the same errors in any language, by SQLSTATE and by the server's function that raises them."""
+_LOCATION = re.compile(rb"(\w+), \w+\.[cyl]:\d+$")
+
+
+class StatementsFailed(QuotingError, Unavailable):
+    """PostgreSQL has refused statements of a dump."""
+
+
+async def with_error_codes(dump: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    """Yield a dump. If it is a psql script, first make psql print each error's SQLSTATE and origin."""
+    start = b""
+    while len(start) < len(_SCRIPT_HEADER) and (piece := await anext(dump, None)) is not None:
+        start += piece
+    yield _PRINT_CODES + start if start.startswith(_SCRIPT_HEADER) else start
+    async for piece in dump:
+        yield piece
+
+
+class LoadErrors:
+    """This counts the errors in a load's standard error, except for the harmless ones."""
+
+    def __init__(self) -> None:
+        self._partial_line = b""
+        self._undecided: re.Match[bytes] | None = None  # the last error, until its origin is known
+        self._count = 0
+        self._first: list[bytes] = []
+
+    def feed(self, piece: bytes) -> None:
+        """Read the next piece of the standard error."""
+        *lines, self._partial_line = (e[:_LINE_BYTES] for e in (self._partial_line + piece).split(b"\n"))
+        for line in lines:
+            if error := _ERROR.match(line):
+                self._decide()
+                self._undecided = error
+            elif self._undecided and (location := _LOCATION.search(line)):
+                self._decide(origin=location[1])
+
+    def _decide(self, origin: bytes = b"") -> None:
+        error, self._undecided = self._undecided, None
+        if error is None:
+            return
+        code, text = error.groups()
+        if not _HARMLESS_TEXT.match(text) and (code, origin) not in _HARMLESS_ORIGINS:
+            self._count += 1
+            self._first = [*self._first, error[0]][:_QUOTED_ERRORS]
+
+    def check(self) -> None:
+        """Raise StatementsFailed if there were any. The first ones are quoted, as they cause the others."""
+        self.feed(b"\n")
+        self._decide()
+        if self._count:
+            quote = "; ".join(quoted("it", line) for line in self._first)
+            raise StatementsFailed(f"{self._count} of its statements failed", quote)
