@@ -23,6 +23,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from cluster.system import oom_scores
 from netplane.errors import NetworkError
 from netplane.relays import http_launch as launch
 from netplane.relays.http_backends import Backend, Options
@@ -144,6 +145,7 @@ class HttpProxy:
                 process = Process(Handle(left.pid, left.stats, left.files), self._mark)
                 self._sockets = {name: process.duplicate(number) for name, number in left.sockets.items()}
                 self._running = process
+                oom_scores.protect(process.pid)
         except (OSError, msgspec.MsgspecError) as error:
             log.info("no HTTP ingress proxy was adopted", extra={"reason": str(error)})
         if self._running is None:  # they would hold the ports

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from cluster.children import python
 from cluster.files import closing_fd
+from cluster.system import oom_scores
 from netplane.errors import NetworkError
 
 _IDLE_SECONDS = 10.0  # for which it may do nothing before it listens
@@ -149,6 +150,7 @@ class RelaySupervisor:
             arguments = Path(f"/proc/{relay[0]}/cmdline").read_bytes().split(b"\0")
             if os.fsencode(self._state) in arguments:
                 self._descriptor, self.pid = descriptor, relay[0]
+                oom_scores.protect(self.pid)
                 return relay
             os.close(descriptor)
         return None

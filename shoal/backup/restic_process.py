@@ -17,6 +17,7 @@ from urllib.parse import quote
 
 from cluster.errors import ShoalError, Unavailable
 from cluster.objects.backup import BackupStore
+from cluster.system import oom_scores
 from cluster.system.programs import oldest, require
 from cluster.validation.backup import REST_PASSWORD, REST_USER, REST_VARIABLES, sftp_server
 
@@ -227,6 +228,7 @@ async def restic(
                 cwd="/",
                 start_new_session=True,
             )
+            oom_scores.expose(process.pid)
         except OSError as error:
             raise ResticError(f"restic can't be run: {error}") from error
         running = Restic(process, store, strict)

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from cluster.cancellation import cancel_and_wait, whole
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.rbac import STACK
+from cluster.system import oom_scores
 from cluster.values.quantities import amount
 from worker.build.files import Tree
 from worker.build.mounting import SCRIPTS, MountProvider
@@ -149,6 +150,7 @@ class Commands:
                     order.host,
                     mounts=mounted.mounts,
                     network_mode=network,
+                    oom_score_adj=oom_scores.BUILD,
                     log_config=LogSettings(type="json-file"),
                 ),
             )

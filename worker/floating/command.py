@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from cluster.objects import FloatingAddress
 from cluster.seams import SECOND, Clock
+from cluster.system import oom_scores
 from cluster.values.quantities import duration_text
 
 log = logging.getLogger("shoal.floating")
@@ -42,6 +43,7 @@ async def run_once(wanted: FloatingAddress, variables: Mapping[str, str]) -> Fai
                 cwd="/",
                 start_new_session=True,
             )
+            oom_scores.expose(process.pid)
         except OSError as error:
             return Failure("the command could not be started", str(error))
         try:

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from cluster.errors import InvalidArgument
+from cluster.system import oom_scores
 from cluster.values.linux import RLIMITS
 from worker.model import edits
 from worker.model.container import (
@@ -73,6 +74,7 @@ class Host:
     open_files: int | None = None  # soft limit of containers that ask for none
     apparmor: bool = False
     selinux: bool = False
+    oom_score: int = 0  # this process's own, which a container would inherit
 
 
 @dataclass(frozen=True)
@@ -109,8 +111,8 @@ def build(config: ContainerConfig, user: User, host: Host, sources: Sources, cgr
     rlimits = _rlimits(config, host)
     if rlimits:
         process["rlimits"] = rlimits
-    score = _oom_score_adj(config, host)
-    if score:
+    score = oom_score(config, host)
+    if score or host.oom_score:
         process["oomScoreAdj"] = score
     if profile := apparmor_profile(config, host):
         process["apparmorProfile"] = profile
@@ -270,14 +272,17 @@ def _unlimited(value: int) -> int:
     return (1 << 64) - 1 if value < 0 else value
 
 
-def _oom_score_adj(config: ContainerConfig, host: Host) -> int:
+def oom_score(config: ContainerConfig, host: Host) -> int:
+    """Return the OOM score of a container's processes: the one that it asks for, or one above shoald's."""
     if not -1000 <= config.oom_score_adj <= 1000:
         raise InvalidArgument(
             f"invalid value {config.oom_score_adj}, range for oom score adj is [-1000, 1000]"
         )
-    if "CAP_SYS_RESOURCE" in host.capabilities:
+    if not config.oom_score_adj:
+        return oom_scores.workload_score(host.oom_score)
+    if config.oom_score_adj > 0 or "CAP_SYS_RESOURCE" in host.capabilities:
         return config.oom_score_adj
-    return max(0, config.oom_score_adj)
+    return max(host.oom_score, config.oom_score_adj)
 
 
 def _resources(config: ContainerConfig, host: Host) -> dict[str, Any]:

@@ -4,9 +4,11 @@ from collections.abc import Sequence
 
 import msgspec
 
+from cluster.system import oom_scores
 from worker.model.container import ContainerConfig
 from worker.runtime import rootfs
 from worker.runtime.directory import ContainerPaths
+from worker.runtime.sealed import runnable
 from worker.runtime.security import apparmor, capabilities
 from worker.runtime.users import User, resolve_user
 
@@ -49,6 +51,8 @@ def exec_process(
     process = msgspec.json.decode((paths.bundle / "config.json").read_bytes())["process"]
     process["terminal"] = tty
     process["args"] = list(argv)
+    if not config.oom_score_adj:  # the daemon that wrote the bundle may have had another score
+        process["oomScoreAdj"] = oom_scores.workload_score(oom_scores.score_of())
     fixed = {item.partition("=")[0]: item for item in config.env if "=" in item}
     given = {item.partition("=")[0] for item in config.edits.env}
     merged = {name: item for item in process["env"] if (name := item.partition("=")[0]) not in given}
@@ -72,3 +76,10 @@ def exec_process(
         if "apparmorProfile" in process:
             process["apparmorProfile"] = apparmor.UNCONFINED
     return msgspec.json.encode(process)
+
+
+def ranked(command: Sequence[str], process: bytes) -> list[str]:
+    """Return an OCI runtime's exec command so that it has the OOM score of the process spec. A runtime
+    may ignore that field in an exec, whose process would inherit shoald's protection."""
+    score = msgspec.json.decode(process).get("oomScoreAdj", 0)
+    return oom_scores.with_score(score, [runnable(command[0]), *command[1:]])

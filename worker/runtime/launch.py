@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from cluster import log_drivers
 from cluster.errors import InvalidArgument, MissingBindSource, ShoalError, Unavailable
 from cluster.files import closing_fd
+from cluster.system import oom_scores
 from cluster.system.programs import Ability, require
 from worker import syscalls
 from worker.logs.attributes import tag_or_id
@@ -97,6 +98,7 @@ def inspect_host(cgroups: Cgroups, open_files: int | None = None, init: str = ""
         open_files=open_files,
         apparmor=apparmor.supported(),
         selinux=selinux.supported(),
+        oom_score=oom_scores.score_of(),
     )
 
 
@@ -175,6 +177,8 @@ class Launcher:
                     block_io.apply(self.cgroups, self.cgroup(config.id), (), wanted.resources.block_devices)
                     if checkpoint is None:
                         spawn.start_created(programs, config.id, hooks=bool(config.edits.hooks))
+                    else:
+                        self.rank(config, pid)
                 except (RuntimeFailed, InvalidArgument):
                     send_signal(pidfd, 9)
                     raise
@@ -307,6 +311,16 @@ class Launcher:
             limits.lift(self.cgroups.directories(self.cgroup(config.id)), had, limited.resources)
         except OSError as error:
             raise RuntimeFailed(f"a limit can't be lifted: {error}") from error
+
+    def rank(self, config: ContainerConfig, pid: int) -> None:
+        """Raise the OOM scores of a container that another daemon started. `pid` is its first process."""
+        wanted = bundle.oom_score(config, self.host)
+        if oom_scores.score_of(pid) >= wanted:
+            return
+        oom_scores.set_score(pid, wanted)  # first, for what it forks meanwhile
+        for each in self.cgroups.processes(self.cgroup(config.id)):
+            if oom_scores.score_of(each) < wanted:
+                oom_scores.set_score(each, wanted)
 
     def out_of_memory(self, id: str) -> bool:
         """Return whether the OOM killer killed a process of the container."""

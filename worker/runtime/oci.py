@@ -167,6 +167,7 @@ class OCIRuntime(Execs):
         if pidfd is not None:
             log.info("adopted a running container", extra={"container": config.id})
             self._ends.hold(config.id, pidfd)
+            self._launcher.rank(config, state.pid)
             await self._end_own_freeze(entry)
             await self._recording.finish_update(config)
         elif state.running:

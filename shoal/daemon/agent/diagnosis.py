@@ -25,6 +25,7 @@ from cluster.protocol.diagnosis import (
     TraceQuery,
 )
 from cluster.protocol.messages import DiagnosisRequest, ManagerAddress
+from cluster.system import oom_scores
 from manager.rpc.join import posting
 from netplane.errors import NetworkError
 from netplane.plane import NetPlane
@@ -129,6 +130,7 @@ class NodeExaminer:
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
         )
+        oom_scores.expose(looking.pid)
         try:
             async with asyncio.timeout(seconds):
                 told, errors = await looking.communicate()

@@ -13,6 +13,7 @@ import socket
 import tempfile
 
 from cluster.cancellation import until_ready
+from cluster.system import oom_scores
 from cluster.validation.acme import MAX_DNS_COMMAND_BYTES
 
 log = logging.getLogger("shoal.daemon.manager")
@@ -69,6 +70,7 @@ async def _run(action: str, record: str, value: str, command: str) -> str:
                 cwd="/",
                 start_new_session=True,
             )
+            oom_scores.expose(process.pid)
             try:
                 status = await asyncio.wait_for(process.wait(), TIMEOUT_SECONDS)
             except TimeoutError:

@@ -18,6 +18,8 @@ def test_the_unit_takes_nothing_from_containers_and_ends_none() -> None:
     settings = unit["Service"]
     assert settings["ExecStart"] == "/opt/shoal/current/bin/shoald"
     assert settings["KillMode"] == "process"
+    assert settings["OOMScoreAdjust"] == "-500"
+    assert settings["OOMPolicy"] == "continue"
     assert settings["Delegate"] == "yes"
     taking = {"CapabilityBoundingSet", "NoNewPrivileges", "SystemCallFilter", "ProtectHome", "PrivateTmp"}
     assert not taking & set(settings)

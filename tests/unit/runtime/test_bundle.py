@@ -170,3 +170,12 @@ def test_the_domain_name_is_set_where_the_container_has_names_of_its_own() -> No
 def test_a_terminal_begins_with_the_size_that_the_user_has() -> None:
     assert build(tty=True, console_size=(24, 80))["process"]["consoleSize"] == {"height": 24, "width": 80}
     assert "consoleSize" not in build(tty=True)["process"]
+
+
+@pytest.mark.parametrize(
+    ("own", "asked", "given"),
+    [(-500, 0, 0), (0, 0, 300), (900, 0, 1000), (-500, 100, 100), (0, 100, 100), (-500, -900, -900)],
+)
+def test_a_container_ranks_above_shoald_unless_it_asks_for_a_score(own: int, asked: int, given: int) -> None:
+    spec = build(dataclasses.replace(HOST, oom_score=own), oom_score_adj=asked)
+    assert spec["process"]["oomScoreAdj"] == given

@@ -19,6 +19,7 @@ import traceback
 from contextlib import suppress
 from pathlib import Path
 
+from cluster.system import oom_scores
 from worker.build.process.channel import Channel
 
 
@@ -65,7 +66,7 @@ def _live(calls: int, lifeline: int) -> None:
     if shut.poll(0):
         return
     Path("/proc/self/comm").write_text("shoal-build")
-    Path("/proc/self/oom_score_adj").write_text("500")  # a node that is out of memory ends a build first
+    oom_scores.set_score("self", oom_scores.BUILD)
     asyncio.new_event_loop().run_until_complete(_answer(socket.socket(fileno=calls)))
 
 

@@ -13,6 +13,7 @@ from uuid import uuid4
 from cluster.cancellation import cancel_and_wait, owning, until_ready, whole
 from cluster.children import python
 from cluster.errors import ShoalError
+from cluster.system import oom_scores
 from worker.build.process import child
 from worker.build.process.channel import MAX_MESSAGE, MAX_TEXTS, Channel
 from worker.build.workspace import Workspaces, in_thread
@@ -190,6 +191,7 @@ class Processes:
                     pass_fds=(control.fileno(),),
                     start_new_session=True,  # what a terminal sends to shoald's group is for shoald
                 )
+                oom_scores.expose(server.pid, oom_scores.BUILD)
         except OSError as error:
             log.error("the builds' fork server can't be started", extra={"reason": str(error)})
             return

@@ -7,6 +7,7 @@ import shutil
 from pathlib import Path
 
 from cluster.errors import InvalidArgument, ShoalError
+from cluster.system import oom_scores
 from cluster.system.programs import require
 from cluster.values.git_url import PROTOCOLS, Checkout, without_login
 from cluster.values.redaction import redacted
@@ -81,6 +82,7 @@ async def _git(place: Path, *arguments: str, config: list[str] | None = None) ->
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
     )
+    oom_scores.expose(process.pid, oom_scores.BUILD)
     try:
         output, errors = await process.communicate()
     except asyncio.CancelledError:

@@ -13,6 +13,7 @@ import msgspec
 
 from cluster.errors import InvalidArgument
 from cluster.seams import SECOND, Clock
+from cluster.system import oom_scores
 from cluster.values.reference import DEFAULT_DOMAIN, Reference, other_spelling
 from worker.images.background import SharedWork
 from worker.images.distribution.auth import RegistryAuth
@@ -144,6 +145,7 @@ async def _run(program: str, server: str) -> tuple[int, bytes, bytes]:
             env={"HOME": str(Path.home()), **os.environ},  # systemd sets none; helpers keep their files there
             start_new_session=True,
         )
+        oom_scores.expose(process.pid)
         try:
             status = await process.wait()
         except BaseException:

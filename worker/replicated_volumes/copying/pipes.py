@@ -10,6 +10,7 @@ from typing import Protocol
 
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
+from cluster.system import oom_scores
 from cluster.system.turns import Pace
 from worker.runtime.spawn import ENVIRONMENT
 
@@ -52,6 +53,7 @@ async def speak(
                 start_new_session=True,
                 limit=PIECE,
             )
+            oom_scores.expose(process.pid)
         entry.setblocking(False)
         output.setblocking(False)
         return await _converse(process, entry, output, stream)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from cluster.cancellation import whole
 from cluster.errors import ShoalError
+from cluster.system import oom_scores
 from worker.runtime.rootfs import remove_tree
 from worker.runtime.spawn import ENVIRONMENT
 
@@ -49,6 +50,7 @@ async def make(data: Path, place: Path) -> None:
     """Copy `data` to `place` with reflinks. Raises NotCopied."""
     command = ("cp", "--archive", "--reflink=always", str(data), str(place))
     process = await asyncio.create_subprocess_exec(*command, stderr=asyncio.subprocess.PIPE, env=ENVIRONMENT)
+    oom_scores.expose(process.pid)
     try:
         _, said = await process.communicate()
     finally:

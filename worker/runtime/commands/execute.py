@@ -12,9 +12,8 @@ from worker.model.container import ContainerConfig, ExecResult
 from worker.runtime.commands import relayed_pipes
 from worker.runtime.commands.session import Session
 from worker.runtime.directory import Layout
-from worker.runtime.exec_process import changes_groups, exec_process
+from worker.runtime.exec_process import changes_groups, exec_process, ranked
 from worker.runtime.process import send_signal
-from worker.runtime.sealed import runnable
 from worker.runtime.spawn import ENVIRONMENT, Programs
 
 _KILL = 9
@@ -69,7 +68,7 @@ class Executor:
         self._check_groups(id, user, process)
         spec.write_bytes(process)
         command = self._programs(id).command("exec", "--process", str(spec), "--pid-file", str(pid_file), id)
-        running = _Exec(command, pid_file, self._programs(id).null, output_limit)
+        running = _Exec(ranked(command, process), pid_file, self._programs(id).null, output_limit)
         self._running.add(running)
         self._note(id, running)
         try:
@@ -123,7 +122,7 @@ class _Exec:
         self._pipe, write_end = relayed_pipes.from_command()
         try:
             self._pid = os.posix_spawn(
-                runnable(command[0]),
+                command[0],
                 command,
                 ENVIRONMENT,
                 file_actions=[

@@ -17,8 +17,8 @@ from pathlib import Path
 
 from cluster.cancellation import cancel_and_wait, until_ready
 from worker.runtime.commands import relayed_pipes
+from worker.runtime.exec_process import ranked
 from worker.runtime.process import send_signal
-from worker.runtime.sealed import runnable
 from worker.runtime.spawn import ENVIRONMENT, Programs, explain, start_exit_code
 
 STDOUT, STDERR = 1, 2
@@ -57,7 +57,7 @@ class Session:
         if tty:
             self._console = _listen(console)
             command.append(f"--console-socket=/proc/self/fd/9/{console.name}")
-        self._pid = self._spawn([*command, id], bundle, stdin=stdin)
+        self._pid = self._spawn(ranked([*command, id], process), bundle, stdin=stdin)
         self._pidfd = os.pidfd_open(self._pid)
         self._loop.add_reader(self._pidfd, self._reap)
         if self._console is not None:
@@ -88,7 +88,7 @@ class Session:
                 actions.append((os.POSIX_SPAWN_DUP2, write_end, stream))
                 self._outputs[stream] = read_end
             actions.append((os.POSIX_SPAWN_DUP2, directory, 9))
-            return os.posix_spawn(runnable(command[0]), command, ENVIRONMENT, file_actions=actions)
+            return os.posix_spawn(command[0], command, ENVIRONMENT, file_actions=actions)
         except BaseException:
             for descriptor in ours:
                 os.close(descriptor)
