@@ -63,6 +63,7 @@ def main(arguments: list[str] | None = None) -> int:
     """Run; returns the exit status."""
     settings = parse_settings(sys.argv[1:] if arguments is None else arguments)
     logs.configure(settings.log_level, settings.log_format)
+    log.info("the manager starts", extra=logs.versions())
     report_stalls("manager")
     try:
         settings = confine(settings)

@@ -2,8 +2,12 @@
 
 import json
 import logging
+import os
 import sys
+from collections.abc import Mapping
 from datetime import UTC, datetime
+
+from cluster.values.version import VERSION
 
 logging.addLevelName(logging.WARNING, "WARN")
 logging.addLevelName(logging.CRITICAL, "FATAL")
@@ -45,12 +49,22 @@ class TextFormatter(_Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Return the record as key=value pairs."""
-        return " ".join(f"{key}={self._quote(value)}" for key, value in self.fields(record).items())
+        return logfmt(self.fields(record))
 
-    @staticmethod
-    def _quote(value: object) -> str:
-        text = str(value)
-        return json.dumps(text) if not text or any(c in text for c in ' ="\n') else text
+
+def logfmt(fields: Mapping[str, object]) -> str:
+    """Return fields as one line of key=value pairs."""
+    return " ".join(f"{key}={_quote(value)}" for key, value in fields.items())
+
+
+def versions() -> dict[str, str]:
+    """Return the fields of the line with which a process starts."""
+    return {"version": VERSION, "python": sys.version.split()[0], "kernel": os.uname().release}
+
+
+def _quote(value: object) -> str:
+    text = str(value)
+    return json.dumps(text) if not text or any(c in text for c in ' ="\n') else text
 
 
 def _worth_a_line(record: logging.LogRecord) -> bool:

@@ -67,6 +67,7 @@ _SECTIONS = {
         "swarm": ("commands.cluster.swarm", "Manage the cluster: create, join, leave, unlock."),
         "cluster": ("commands.cluster.cluster", "Check the managers, and back up their state."),
         "doctor": ("tools.doctor.commands", "Check this machine or the cluster, and suggest fixes."),
+        "support-bundle": ("tools.support.commands", "Write an archive for a bug report, without secrets."),
         "upgrade": ("tools.upgrade.commands", "Perform a rolling upgrade of the cluster."),
         "backup": ("commands.backups.backup", "Manage scheduled backups."),
         "restore": ("commands.restore", "Restore volumes, stacks, the managers or the cluster."),
@@ -126,7 +127,7 @@ class LazyGroup(click.Group):
 
             if cmd_name in systems.LINUX_ONLY and not systems.is_linux():
                 return systems.stand_in(cmd_name, summary)
-        attribute = "execute" if cmd_name == "exec" else cmd_name
+        attribute = "execute" if cmd_name == "exec" else cmd_name.replace("-", "_")
         command: click.Command = getattr(importlib.import_module(f"shoal.{module}"), attribute)
         return command
 

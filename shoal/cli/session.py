@@ -82,6 +82,8 @@ class Session:
     project: ProjectChoice = field(default_factory=ProjectChoice)
     prompts: bool = True
     """ssh may ask for a password, or about a host's key."""
+    timeout_seconds: float = 60.0
+    """The engine has this long for each answer."""
 
     @cached_property
     def endpoint(self) -> Endpoint:
@@ -110,6 +112,7 @@ class Session:
             any_manager=not self.stale and _is_about_the_cluster(),
             stale=self.stale,
             prompts=self.prompts,
+            timeout=self.timeout_seconds,
         )
         engine.check_write = self._check_write
         return engine

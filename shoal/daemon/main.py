@@ -92,6 +92,7 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
         click.echo("configuration OK")
         return
     logs.configure(config.level, config.log_format)
+    log.info("shoald starts", extra=logs.versions())
     tell_idle(config)
     for name in ("http_proxy", "https_proxy", "no_proxy"):
         if value := getattr(config, name):

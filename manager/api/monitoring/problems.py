@@ -8,6 +8,7 @@ from aiohttp import web
 
 from cluster.api.documented import Query, documented
 from cluster.api.problems import ProblemRow, problem_rows
+from cluster.api.request import flag
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Service
 from cluster.seams import SECOND, Clock
@@ -31,6 +32,7 @@ _FILTERS = (
     Query("stack", "Only problems of this stack"),
     Query("service", "Only problems that concern this service"),
 )
+_OUTPUT = Query("output", "With false, the texts don't quote what tasks printed")
 _PAUSE, _ANSWER_SECONDS = 10 * SECOND, 0.3
 
 
@@ -77,13 +79,13 @@ async def visible_problems(
     return (await monitor.look(snapshot, access.logs)).problems
 
 
-@documented(*_FILTERS, returns=list[ProblemRow])
+@documented(*_FILTERS, _OUTPUT, returns=list[ProblemRow])
 async def list_problems(request: web.Request) -> web.Response:
     """List the problems, the most urgent first and each with its effects behind it.
 
     A filter that is given several times matches any of its values.
     """
-    _check("filter", request.query.keys(), [each.name for each in _FILTERS])
+    _check("filter", request.query.keys() - {_OUTPUT.name}, [each.name for each in _FILTERS])
     kinds, levels, stacks, names = (request.query.getall(each.name, []) for each in _FILTERS)
     _check("kind", kinds, sorted(KINDS))
     _check("severity", levels, list(Level))
@@ -91,6 +93,8 @@ async def list_problems(request: web.Request) -> web.Response:
     visible = await paced_seen(request, view)
     services = {find_service(visible, name).id for name in names}
     problems = await visible_problems(request, view)
+    if _OUTPUT.name in request.query and not flag(request, _OUTPUT.name):
+        problems = [each._replace(text=each.plain or each.text) for each in problems]
     for stack in set(stacks) - {each.stack for each in problems}:
         if not visible.of_stack(Service, stack):
             raise NotFound(f"stack {stack} not found")

@@ -7,7 +7,18 @@ from cluster.telemetry.tracing import Tracer
 from manager.serving.guard import Guard
 from manager.serving.routing import ignore_versions
 from shoal.daemon.agent import diagnosis
-from shoal.daemon.api import backup, builds, cluster, overview, page, restore, trace, tunnel, web_login
+from shoal.daemon.api import (
+    backup,
+    builds,
+    cluster,
+    overview,
+    page,
+    restore,
+    support_bundle,
+    trace,
+    tunnel,
+    web_login,
+)
 from shoal.daemon.api import volumes as volume_api
 from shoal.daemon.api.bodies import json_bodies
 from shoal.daemon.api.events import ClusterEvents, EventsAPI, LocalEvents, Source
@@ -94,4 +105,5 @@ def node_app(
     if web_port is not None and logins is not None:
         web_login.routes(app, web_port, logins, swarm.membership, web_page=web_page)
     diagnosis.routes(app, engine.network, proxy, swarm.store, swarm.membership)
+    support_bundle.routes(app)
     return app

@@ -163,7 +163,7 @@ class _Reading:
         for place in self._file.twice:
             if len(place) == 1:
                 self.idle[str(place[0])] = "it is in the file twice, and the last one holds"
-        for place, value in _settings(self._file.values):
+        for place, value in settings_in(self._file.values):
             key = str(place[-1])
             if key == "host-gateway-ip" and isinstance(value, str):  # as older versions of dockerd have it
                 key, value = "host-gateway-ips", [value] if value else []
@@ -256,8 +256,8 @@ def _needs_more(kind: Kind) -> bool:
     return isinstance(kind, Number) and kind.least > 0
 
 
-def _settings(values: Mapping[str, Any]) -> Iterator[tuple[Place, Any]]:
-    """Every setting of the file, also inside of groups."""
+def settings_in(values: Mapping[str, Any]) -> Iterator[tuple[Place, Any]]:
+    """Yield every setting of the file, also inside of groups."""
     for key, value in values.items():
         if key in _GROUPS and isinstance(value, dict):
             for inner, held in value.items():

@@ -22,7 +22,7 @@ from netplane.sandbox import resolv
 from shoal import needs
 from shoal.daemon.api.socket_holder import holder
 from shoal.daemon.membership import Membership
-from shoal.daemon.settings.config import listeners
+from shoal.daemon.settings.config import DaemonConfig, listeners
 from shoal.daemon.settings.loading import load
 from shoal.tools.doctor import addresses, listening, trials
 from shoal.tools.doctor.host_traffic import traffic_obstacles
@@ -51,7 +51,7 @@ def look(place: Place | None = None) -> Machine:
         )  # first: then a container is tried with those that it can have
         tried, untried = trials.run(TRIALS, place.data_root) if seen.may_try else ({}, "")
     api = {path: who for path in place.api if (who := holder(path)) is not None}
-    own = [path for path, who in api.items() if _is_shoald(who.pid)]
+    own = [path for path, who in api.items() if is_shoald(who.pid)]
     serving = bool(own) or not alone
     claims, subnets = addresses.read() if seen.may_try else ([], [])
     return Machine(
@@ -96,12 +96,17 @@ def _configured() -> tuple[Place, str]:
         api = tuple(each.path for each in listeners(settings) if each.path)
     except InvalidArgument as error:
         return Place(), str(error)
+    return place_of(settings, api), ""
+
+
+def place_of(settings: DaemonConfig, api: tuple[str, ...] = ()) -> Place:
+    """Return where a shoald with these settings and sockets is, with the ports of its membership."""
     root, run_dir = Path(settings.data_root), Path(settings.exec_root, "network")
     try:
         node = msgspec.json.decode((root / "swarm" / "state.json").read_bytes(), type=Membership)
     except (OSError, *UNREADABLE):  # in no cluster, or not for this user's eyes
-        return Place(root, api, network_run_dir=run_dir), ""
-    return Place(root, api, int(node.listen_address.rpartition(":")[2]), node.data_path_port, run_dir), ""
+        return Place(root, api, network_run_dir=run_dir)
+    return Place(root, api, int(node.listen_address.rpartition(":")[2]), node.data_path_port, run_dir)
 
 
 def _capabilities() -> frozenset[str]:
@@ -169,7 +174,8 @@ def _managers() -> list[ManagerProcess]:
     return processes
 
 
-def _is_shoald(pid: int) -> bool:
+def is_shoald(pid: int) -> bool:
+    """Return whether a process is one of Shoal's daemons."""
     try:
         command = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")
     except OSError:
