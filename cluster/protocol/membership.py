@@ -21,6 +21,10 @@ class Membership(msgspec.Struct, frozen=True, kw_only=True):
     data_path_port: int = DATA_PATH_PORT
     managers: tuple[ManagerAddress, ...] = ()
     former_managers: tuple[str, ...] = ()
+    former_address: str = ""
+    """The node advertised this before it moved. If it is a clone, the original may still be there."""
+    clone_of: str = ""
+    """This machine is refused, because the one at this IP has the same identity."""
 
     @property
     def address(self) -> str:

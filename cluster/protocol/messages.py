@@ -53,6 +53,7 @@ class Hello(Message, frozen=True, tag="hello"):
     stays: bool = False  # it answers LeaderChanged
     peer_sums: bytes = b""  # which peers it knows (peer_digests.py); empty: it is to be told of all
     users: bool = False  # it takes UsersChanged
+    instance: str = ""  # random for each start of shoald; with it, the agent knows Ping and IdentityTaken
 
 
 class Heartbeat(Message, frozen=True, tag="heartbeat"):
@@ -351,6 +352,16 @@ class Removed(Message, frozen=True, tag="removed"):
     message: str = ""
 
 
+class Ping(Message, frozen=True, tag="ping"):
+    """Another machine claims to be this node: the agent answers with a heartbeat at once."""
+
+
+class IdentityTaken(Message, frozen=True, tag="identity_taken"):
+    """The hello is refused, because the machine at the IP `holder` is connected as this node."""
+
+    holder: str
+
+
 AgentMessage = (
     Hello
     | Heartbeat
@@ -390,6 +401,8 @@ ManagerMessage = (
     | FloatingWanted
     | ImagesChanged
     | Removed
+    | Ping
+    | IdentityTaken
 )
 
 

@@ -6,6 +6,7 @@ from typing import NamedTuple, Protocol
 from aiohttp import web
 
 from cluster.objects import Cluster
+from cluster.protocol.clones import Claim, Verdict
 from cluster.protocol.diagnosis import ClusterDiagnosis, DataPath, NodeReport, TraceQuery
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.protocol.registries import RegistryAnswer, RegistryQuestion
@@ -50,6 +51,9 @@ class Agents(Protocol):
     def has_left(self, node_id: str) -> bool:
         """Return whether the node has taken its leave, though it may not count as down yet; only on the
         leader."""
+
+    async def judge(self, node_id: str, claim: Claim) -> Verdict:
+        """Say whether another machine is connected as this node; only on the leader."""
 
     async def diagnose(self, asker: str = "", *, brief: bool = False) -> ClusterDiagnosis:
         """Return how the nodes are and reach each other; only on the leader. `asker`: a worker that asks of

@@ -11,11 +11,13 @@ from msgspec.structs import replace
 from cluster.errors import Unavailable
 from cluster.ids import new_id
 from cluster.objects import Node, Task
+from cluster.protocol.clones import Claim, Verdict
 from cluster.protocol.csi import Order, Outcome
 from cluster.protocol.diagnosis import ClusterDiagnosis, DataPath, NodeReport, TraceQuery
 from cluster.protocol.log_search import LOG_SEARCH
 from cluster.protocol.messages import (
     Hello,
+    IdentityTaken,
     LeaderChanged,
     LogChunk,
     LogRequest,
@@ -38,7 +40,7 @@ from manager.dispatcher.liveness import SLOWEST, heartbeat_period
 from manager.dispatcher.queries.answers import Heard
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
-from manager.dispatcher.registration import is_valid_hello, register
+from manager.dispatcher.registration import advertised_address, is_valid_hello, register
 from manager.dispatcher.relay.passing import Relay
 from manager.dispatcher.relay.relays import ELECTED_WITHIN, Relays, many
 from manager.dispatcher.session import Session
@@ -246,7 +248,9 @@ class Dispatcher(ControlLoop):
         if self._term is None:
             return Observed()
         observed = self._term.inquiries.observed(self._term.left)
-        return observed._replace(raft=self._raft_status(), managers=self._managers())
+        return observed._replace(
+            clones=self._term.clones.look(), raft=self._raft_status(), managers=self._managers()
+        )
 
     def usage(self, tasks: Mapping[str, tuple[str, ...]]) -> Mapping[str, Used]:
         """Return these nodes' resource usage by node id, with the connection counts of the given tasks. The
@@ -279,6 +283,24 @@ class Dispatcher(ControlLoop):
         if self._term is not None:
             self._term.inquiries.refusals.note(node_id, reason)
 
+    async def judge(self, node_id: str, claim: Claim) -> Verdict:
+        """Say whether another machine is connected as this node. Raises Unavailable on a follower."""
+        if (term := self._term) is None:
+            raise Unavailable("this manager does not lead; ask again")
+        if claim.refused:
+            term.clones.note(node_id, claim.address)
+        holder = "" if claim.refused else await term.holder(node_id, claim)
+        return Verdict(holder, manager_addresses(self.store.view()))
+
+    async def _refuse_clone(self, term: Term, peer: PeerIdentity, hello: Hello, channel: Channel) -> bool:
+        """Refuse a hello if another machine is connected as its node; return whether it was refused."""
+        claim = Claim(hello.instance, advertised_address(peer, hello))
+        if holder := await term.holder(peer.node_id, claim):
+            if not hello.instance:  # an earlier release does not report itself, but says hello again
+                term.clones.note(peer.node_id, claim.address)
+            await channel.send(IdentityTaken(holder=holder))
+        return bool(holder)
+
     async def _admit(self, peer: PeerIdentity, hello: Hello, channel: Channel, *, again: bool) -> bool:
         """Serve a session; True when the agent is to say hello once more, as another manager leads.
 
@@ -299,6 +321,8 @@ class Dispatcher(ControlLoop):
             if address:
                 await channel.send(SessionRedirect(leader=address, managers=managers))
                 return False
+        if await self._refuse_clone(self._term, peer, hello, channel):
+            return False
         if peer.node_id in self._in_line:
             # It waits already, by way of another manager. A second session would end the one that it takes.
             await channel.send(SessionRedirect(leader="", managers=managers))

@@ -47,13 +47,18 @@ def _host(address: str) -> str:
     return host[1:-1] if host.startswith("[") and host.endswith("]") else host
 
 
+def advertised_address(peer: PeerIdentity, hello: Hello) -> str:
+    """Return the IP that a node advertises, or else the one that it connects from."""
+    return _host(hello.address) or peer.address
+
+
 def register(tx: Transaction, peer: PeerIdentity, hello: Hello) -> Node | None:
     """Store a node as ready, with its own description. Return None if the cluster does not know it.
 
     Nothing is written if nothing changed, so that reconnecting costs no Raft entry.
     """
     node = tx.get(Node, peer.node_id)
-    address = _host(hello.address) or peer.address
+    address = advertised_address(peer, hello)
     if node is None:
         note_forgotten_node(tx, peer.node_id, address, hello.description)
         return None

@@ -8,6 +8,7 @@ from cluster.protocol.messages import AgentMessage, Hello, ManagerMessage
 from manager.dispatcher.assignments import AssignmentTracker
 from manager.dispatcher.channel import Channel, ChannelClosed, PeerIdentity
 from manager.dispatcher.dataplane import Delta
+from manager.dispatcher.registration import advertised_address
 
 log = logging.getLogger("shoal.dispatcher.session")
 
@@ -30,6 +31,10 @@ class Session:
         self.usage = hello.usage
         self.users = hello.users
         self.peer = peer
+        self.instance = hello.instance
+        self.address = advertised_address(peer, hello)
+        self.messages = 0
+        """This counts the messages from the agent."""
         self.told = AssignmentTracker(peer.node_id, hello.peer_sums)
         self.applied = 0
         self.period = 0
@@ -118,3 +123,4 @@ class Session:
     async def _receive_all(self, received: Callable[[AgentMessage], None]) -> None:
         while True:
             received(await self._channel.receive())
+            self.messages += 1

@@ -10,6 +10,7 @@ from itertools import filterfalse
 from cluster.errors import ShoalError
 from cluster.objects import Cluster, Config, Network, Node, Secret, Service, Task
 from cluster.objects.ingress import Ingress
+from cluster.protocol.clones import Claim
 from cluster.protocol.messages import (
     AgentMessage,
     Applied,
@@ -33,6 +34,7 @@ from manager.controller.retries import Retries
 from manager.dispatcher.activation import ServiceActivity
 from manager.dispatcher.admissions import Admissions, awaits
 from manager.dispatcher.assignments import only_progress
+from manager.dispatcher.clones import ANSWER_WITHIN, POLL, Clones
 from manager.dispatcher.dataplane import DataplaneIndex, Delta, hand_over
 from manager.dispatcher.liveness import Liveness, heartbeat_period
 from manager.dispatcher.queries.inquiries import Inquiries
@@ -97,6 +99,7 @@ class Term:
         self._withdrawals.inherit(self._view, self._index, clock.monotonic())
         self._descriptions = DescriptionWriter(store, clock)
         self.sessions = Sessions()
+        self.clones = Clones(self.sessions, clock, lambda id: self._liveness.heard(id, clock.monotonic()))
         self.left: set[str] = set()
         """These nodes announced that they were leaving; they count as ready until they are overdue."""
         self.statuses = StatusWriter(store, clock)
@@ -140,6 +143,16 @@ class Term:
 
     # --- sessions -------------------------------------------------------------------------------------
 
+    async def holder(self, node_id: str, claim: Claim) -> str:
+        """Return the IP of another machine that is connected as this node, or ""."""
+        if (node := self._store.view().get(Node, node_id)) is None:
+            return ""
+        known = node.nat.advertised if node.nat is not None else node.status.address
+        if claim.instance and known not in ("", claim.address):  # a new leader waits for the original
+            while node_id in self._missed and self._clock.monotonic() < self._began + ANSWER_WITHIN:
+                await self._clock.sleep(POLL)
+        return self.sessions[node_id].address if await self.clones.is_taken(node_id, claim) else ""
+
     def opened(self, session: Session) -> None:
         """Add a registered and welcomed session; it gets its full assignments in its turn."""
         older = self.sessions.get(session.node_id)
@@ -149,6 +162,7 @@ class Term:
         self.sessions.add(session)
         self._missed.pop(session.node_id, None)
         self.left.discard(session.node_id)
+        self.clones.forget(session.node_id, session.address)
         self.inquiries.refusals.forget(session.node_id)
         session.period = self.period()
         self._liveness.opened(session.node_id, session.period, self._clock.monotonic())

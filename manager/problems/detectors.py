@@ -18,11 +18,13 @@ from manager.problems import (
     traffic,
     volumes,
 )
+from manager.problems.accidents import clones
 
 DETECTORS = (
     managers.DETECTOR,
     failures.DETECTOR,
     nodes.DETECTOR,
+    clones.DETECTOR,
     volumes.DETECTOR,
     volumes.ILLEGAL_CHANGES,
     local_data.DETECTOR,

@@ -19,7 +19,18 @@ from manager.ca.authority import Authority
 from manager.dispatcher.channel import Sessions
 from manager.dispatcher.relay.relays import Relays
 from manager.problems.monitor import Monitor
-from manager.rpc import attachments, diagnosis, floating, health, images, layers, logs, relay, trends
+from manager.rpc import (
+    attachments,
+    diagnosis,
+    floating,
+    health,
+    images,
+    layers,
+    logs,
+    machines,
+    relay,
+    trends,
+)
 from manager.rpc.leader import Barrier
 from manager.rpc.membership import Membership, admit_manager, dismiss_manager
 from manager.rpc.peers import OutOfDate, certificate_of, identity, require_manager, require_node
@@ -70,6 +81,7 @@ def port_app(port: Port, monitor: Monitor | None = None) -> web.Application:
     replicated_volumes.routes(app, handlers.own_node, FORWARD, port.sessions)
     live_migration.routes(app, handlers.own_node, FORWARD)
     diagnosis.routes(app, handlers.own_node, FORWARD)
+    machines.routes(app, handlers.own_node, FORWARD)
     volumes.routes(app, handlers.own_node)
     logs.routes(app, FORWARD)
     app.router.add_get(f"{FORWARD}{relay.PATH}", handlers.relay)

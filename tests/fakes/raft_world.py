@@ -167,6 +167,10 @@ class SimTransport(Transport):
     def complain(self, about: str, text: str) -> None:
         """Nobody reads a simulated node's log."""
 
+    def connected_elsewhere(self, node_id: str, address: str) -> str:
+        """The world has one machine for each node."""
+        return ""
+
     def reached(self, node_id: str, address: str) -> bool:
         """Connections of the world lead to where the node is now."""
         up = frozenset((self.node_id, node_id)) in self.world.connected

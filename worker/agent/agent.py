@@ -23,13 +23,16 @@ from cluster.protocol.messages import (
     DiagnosisRequest,
     DiagnosisStep,
     FloatingWanted,
+    Heartbeat,
     Hello,
+    IdentityTaken,
     ImagesChanged,
     LogCancel,
     LogRead,
     LogRequest,
     ManagerAddress,
     ManagerMessage,
+    Ping,
     Removed,
     RoleChanged,
     StatusAck,
@@ -138,6 +141,10 @@ class Agent:
     images_changed: Callable[[], None] = lambda: None
     tunnel: Callable[[TunnelWanted], None] = lambda _: None
     set_passwords: Callable[[Mapping[str, Mapping[str, str]]], None] | None = None
+    instance: str = ""
+    """This tells the daemon from that of a clone."""
+    identity_taken: Callable[[str], None] = lambda _: None
+    """This callback gets the IP of another machine that is connected as this node."""
 
     def __post_init__(self) -> None:
         self._drivers: dict[str, TaskDriver] = {}
@@ -259,6 +266,7 @@ class Agent:
             diagnosis=self._diagnosing.possible,
             usage=self._metering.possible,
             stays=True,
+            instance=self.instance,
             users=self.users is not None,
             peer_sums=peer_digests.sums(self._records.peers) if self._peers_sure else b"",
         )
@@ -327,6 +335,10 @@ class Agent:
                 self.moves.wanted(message)
             case UsersChanged() if self.users is not None:
                 self.users.told(message)
+            case Ping():
+                await self._channel.send(Heartbeat())
+            case IdentityTaken(holder=holder):
+                self.identity_taken(holder)
             case RoleChanged(role=role):
                 self.events.role_changed(role)
             case Removed(message=text):

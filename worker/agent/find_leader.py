@@ -13,6 +13,7 @@ from cluster.errors import ShoalError
 from cluster.protocol.messages import (
     AgentMessage,
     Hello,
+    IdentityTaken,
     ManagerAddress,
     ManagerMessage,
     Removed,
@@ -84,7 +85,7 @@ class LeaderConnection(NamedTuple):
 
     address: str
     channel: Channel
-    first: Welcome | Removed
+    first: Welcome | Removed | IdentityTaken
 
 
 class LeaderFinder:
@@ -186,7 +187,7 @@ class LeaderFinder:
         except BaseException:
             self.close_soon(channel)
             raise
-        if isinstance(first, Welcome | Removed):
+        if isinstance(first, Welcome | Removed | IdentityTaken):
             return LeaderConnection(address, channel, first)
         self.close_soon(channel)
         if isinstance(first, SessionRedirect):

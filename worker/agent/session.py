@@ -11,6 +11,7 @@ from cluster.protocol.messages import (
     Heartbeat,
     HeartbeatAck,
     Hello,
+    IdentityTaken,
     LeaderChanged,
     Leaving,
     ManagerAddress,
@@ -193,6 +194,9 @@ class Session:
             if isinstance(leader.first, Removed):
                 await self._handler.received(leader.first)
                 raise SessionClosed(leader.first.message)
+            if isinstance(leader.first, IdentityTaken):
+                await self._handler.received(leader.first)
+                raise SessionClosed(f"the machine at {leader.first.holder} is connected as this node")
             self._learn(leader.first.managers)
             self._bound_logs(leader.first.bounded_logs)
             log.info("session opened", extra={"manager": leader.address, "session": leader.first.session_id})

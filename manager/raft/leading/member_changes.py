@@ -101,6 +101,10 @@ class MemberChanges:
             self._delivery.answer(waiter, None)
         elif node_id in self._moving:
             self._delivery.answer(waiter, Unavailable(f"manager {node_id} is moving already: try again"))
+        elif taken := self._transport.connected_elsewhere(node_id, address):
+            self._delivery.answer(waiter, Unavailable(taken))
+        elif node_id == self._core.selfNode.id and address != self._core.selfNode.address:
+            self._delivery.answer(waiter, Unavailable(f"manager {node_id} leads, so {address} is a clone"))
         else:
             deadline = self._clock.monotonic() + MOVING_TIMEOUT
             self._moving[node_id] = Move(Peer(node_id, address), waiter, deadline)

@@ -111,6 +111,7 @@ class _Incoming:
         self._transport = transport
         self.link: Link | None = None
         self.peer: Peer | None = None
+        self.address = ""  # as its hello announced
         self._refused = False
         self._reader = FrameReader()
 
@@ -271,6 +272,14 @@ class PeerTransport(Admission):
             stream.link.abort()
         self._dial(moved)
 
+    def connected_elsewhere(self, node_id: str, address: str) -> str:
+        """Return why a member can't be at this address, or "". A clone must not get its vote; the connection
+        of a machine that has moved ends within seconds, by TCP's keepalive."""
+        stream = self._incoming.get(node_id)
+        if stream is None or stream.address == address:
+            return ""
+        return f"manager {node_id} is still connected from {stream.address}, so {address} may be a clone"
+
     def reached(self, node_id: str, address: str) -> bool:
         """Return whether the member answers at this address."""
         stream = self._outgoing.get(node_id)
@@ -281,7 +290,9 @@ class PeerTransport(Admission):
     def incoming_up(self, stream: _Incoming, link: Link, hello: Hello) -> Peer | None:
         """Decide about a connection that was opened to us; returns the peer, or None if it is refused."""
         identity = link.identity
-        peer = self.admit(identity, hello)
+        taken = self.connected_elsewhere(identity.node_id, hello.address)
+        peer = Refused(taken) if taken else self.admit(identity, hello)
+        stream.address = hello.address
         if isinstance(peer, Refused):
             self.complain(
                 f"in {identity}", f"refused manager connection of node {identity.node_id}: {peer.reason}"

@@ -201,6 +201,14 @@ def leave(session: Session, force: bool) -> None:
     print_line("Node left the swarm.")
 
 
+@swarm.command()
+@pass_session
+def reclaim(session: Session) -> None:
+    """Let this refused clone replace an original that is gone."""
+    node_id = session.engine.post("/shoal/cluster/reclaim")["NodeID"]
+    print_line(f"This machine is now node {node_id}.")
+
+
 @swarm.command(name="join-token")
 @click.argument("role", type=click.Choice(["worker", "manager"], case_sensitive=False))
 @flag("--rotate", "Create a new token; the old one stops working")

@@ -8,7 +8,8 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
-from cluster.errors import NotFound
+from cluster.errors import NotFound, ShoalError
+from cluster.ids import new_id
 from cluster.objects import NodeDescription, NodeSubnet, Task, TaskStatus
 from cluster.objects.replicated_volume import SYNC_VOLUMES
 from cluster.protocol.dataplane import NetworkRecord
@@ -108,6 +109,12 @@ class AgentRunner:
         """This callback begins a tunnel to a task. Until it is set, the manager asks again."""
         self.check_disk: Callable[[], Awaitable[None]] | None = None
         """This callback calls `tell_disk_full` before the node first describes itself, if it has to."""
+        self.instance = new_id(rng)
+        """This tells the daemon from that of a clone."""
+        self.holder = ""
+        """The leader has refused the agent, because the machine at this IP is connected as its node."""
+        self.turned_away = asyncio.Event()
+        """This event is set with `holder`."""
         self._keeps_sync = False
         self._agent: Agent | None = None
         self._session: Session | None = None
@@ -186,6 +193,8 @@ class AgentRunner:
             floating=self.floating,
             images_changed=self.images_changed,
             tunnel=lambda wanted: self.tunnel(wanted),
+            instance=self.instance,
+            identity_taken=self._identity_taken,
         )
         self._agent = agent
         self._volumes.changed()
@@ -204,6 +213,10 @@ class AgentRunner:
         ]
         for task in self._tasks:
             task.add_done_callback(self._ended)
+
+    def _identity_taken(self, holder: str) -> None:
+        self.holder = holder
+        self.turned_away.set()
 
     async def _tell_changes(self, agent: Agent) -> None:
         """Tell the managers what changes in this node's network, and now and then what devices it has."""
@@ -300,7 +313,27 @@ class AgentRunner:
         await self.one_offs.close()
         self._tasks = []
         self._agent = self._session = None
+        self.holder = ""
         await self._prober.stop()
+
+    async def stand_down(self) -> None:
+        """Stop the agent and the tasks' containers, and leave the cluster's networks. Containers and volumes
+        stay, and no hook runs: the tasks go on at another machine."""
+        await self.stop()
+        await self._for_remains(self._executor().stop)
+        await self._network.leave()
+        self._volumes.changed()
+
+    async def _for_remains(self, act: Callable[[Task], Awaitable[object]]) -> None:
+        """Act on each task that has a container here, while no agent runs."""
+
+        async def one(task_id: str) -> None:
+            try:
+                await act(Task(id=task_id))
+            except (ShoalError, OSError) as error:
+                log.error("can't end a task's container", extra={"task": task_id, "error": str(error)})
+
+        await asyncio.gather(*map(one, self._executor().remains()))
 
     async def abandon(self) -> None:
         """End the node's tasks and its part in the cluster's networks, when it leaves."""
@@ -311,6 +344,8 @@ class AgentRunner:
         self._log_limit.set(False)
         if self._agent is not None:
             await self._agent.abandon()
+        else:
+            await self._for_remains(self.remove_container)
         await self.stop()
         await asyncio.to_thread(self._archive.clear)
         await self._network.leave()

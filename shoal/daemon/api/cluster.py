@@ -59,6 +59,12 @@ def routes(
         await node.unlock((await body(request, UnlockRequest)).unlock_key)
         return web.Response()
 
+    @documented(returns=Json)
+    async def reclaim(request: web.Request) -> web.Response:
+        """Let this machine, which was refused as a clone, replace its node's other machine."""
+        await node.reclaim()
+        return answer({"NodeID": node.state.info(None)["NodeID"]})
+
     @documented(body="application/octet-stream", returns=Json)
     async def restore(request: web.Request) -> web.Response:
         """Restore a backup, with this node as the only manager.
@@ -73,6 +79,7 @@ def routes(
         return answer({"NodeID": restored.node_id, "ClusterID": restored.cluster_id})
 
     add_route(app, "POST", "/shoal/cluster/restore", restore, ADMIN)
+    add_route(app, "POST", "/shoal/cluster/reclaim", reclaim, ADMIN)
     add_route(app, "POST", "/swarm/init", init, ADMIN)
     add_route(app, "POST", "/swarm/join", join, ADMIN)
     add_route(app, "POST", "/swarm/leave", leave, ADMIN)

@@ -6,6 +6,8 @@ import logging
 import socket
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from cluster.errors import ShoalError
 from cluster.seams import SECOND, Clock
 from cluster.states import Role
@@ -128,6 +130,7 @@ class Moving:
         if now.advertise_address != membership.advertise_address:
             old, new = membership.advertise_address, now.advertise_address
             log.warning("this node has another address", extra={"was": old, "is": new})
+            now = replace(now, former_address=membership.former_address or old)
         if now != membership:
             self._member.store.save(now)
         return now

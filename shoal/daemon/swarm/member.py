@@ -51,6 +51,8 @@ class Member:
         self.manager = ManagerProcess(self._manager_arguments, files, clock)
         self.lock = asyncio.Lock()
         self.membership: Membership | None = None
+        self.refused: Membership | None = None
+        """The membership is here instead while the machine is refused as a clone."""
         self.error = ""
         """This says why the node has left its cluster, or has no manager."""
         self.requested_roles: asyncio.Queue[RequestedRole] = asyncio.Queue()
@@ -92,7 +94,9 @@ class Member:
         finally:
             await self.stop_manager(NOT_IN_SWARM)
             self.store.forget()
-            self.membership = None
+            if self.refused is not None:
+                self.error = ""
+            self.membership = self.refused = None
 
     async def log_as(self, level: str, log_format: str) -> None:
         """Set the manager process's log level and format, now and for its next start."""

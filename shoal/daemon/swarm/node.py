@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections.abc import Coroutine
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -20,6 +21,7 @@ from manager.keys.sealing import new_key
 from shoal.daemon.manager.proxy import NOT_A_MANAGER, NOT_IN_SWARM, NoManagerHere
 from shoal.daemon.membership import LOCKED, Membership
 from shoal.daemon.swarm.address_change import Moving
+from shoal.daemon.swarm.clones import CloneGuard
 from shoal.daemon.swarm.join import join
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.recovery import Recovery
@@ -54,19 +56,21 @@ class NodeState(NamedTuple):
     """This says why the agent has no session."""
     exit_reason: str = ""
     """This says why the previous manager process failed, if that was recently."""
+    refused: bool = False
+    """The machine is refused as a clone; `failure` says so."""
 
     @property
     def ping(self) -> str:
         """Return the Swarm header of /_ping."""
         if self.membership is None:
-            return self.pending or "inactive"
+            return "error" if self.refused else self.pending or "inactive"
         return "locked" if self.locked else f"active/{self.membership.role.value}"
 
     def info(self, seen: dict[str, Any] | None) -> dict[str, Any]:
         """Return the Swarm part of GET /info; `seen` is the answer of this node's manager."""
         membership = self.membership
         if membership is None or self.pending:
-            return _outside(self.pending or "inactive", "", self.failure)
+            return _outside(self.pending or self.ping, "", self.failure)
         if self.locked:
             return _outside("locked", membership.address, LOCKED)
         if seen is not None:
@@ -107,6 +111,7 @@ class SwarmNode:
         self._renewal = Renewal(member, clock, rng)
         self._moving = Moving(member, clock, advertise_address)
         self._recovery = Recovery(member, clock, rng)
+        self._clones = CloneGuard(member, clock)
         self.usual_address = ""
         """`swarm init` and `join` advertise this address or interface when they name none."""
         self._pending = ""  # "pending" while a join is under way
@@ -116,13 +121,18 @@ class SwarmNode:
 
     async def start(self) -> None:
         """Resume the membership on disk, if there is one."""
-        self._member.membership = self._member.store.load()
-        if self._member.membership is None:
+        self._member.membership = membership = self._member.store.load()
+        if membership is not None:
+            if membership.role is Role.MANAGER:
+                self._member.store.look_at_lock()
+            await self._resume(membership)
+
+    async def _resume(self, membership: Membership) -> None:
+        self._member.membership = await self._moving.settle(membership)
+        if not await self._clones.admits(self._member.membership):
             return
-        self._member.membership = await self._moving.settle(self._member.membership)
         if self._member.membership.role is Role.MANAGER:
             # Without its manager the node still runs its tasks; `docker info` shows the error.
-            self._member.store.look_at_lock()
             if self._member.store.locked:
                 self._member.proxy.refusal = LOCKED
                 log.warning("this manager is locked; `docker swarm unlock` starts it")
@@ -144,6 +154,10 @@ class SwarmNode:
         """Move the node whenever this machine's address changes, until cancelled."""
         await self._moving.follow()
 
+    async def guard_identity(self) -> None:
+        """Keep this machine out of the cluster if it turns out to be a clone, until cancelled."""
+        await self._clones.run()
+
     async def stop(self) -> None:
         """End the manager process and the agent; containers run on."""
         await cancel_and_wait(*self._under_way)
@@ -157,7 +171,9 @@ class SwarmNode:
         """Create a cluster, and return this node's id."""
         async with self._member.lock:
             if request.force_new_cluster and self._member.membership is not None:  # a fresh node founds one
-                return await self._recovery.force_new_cluster(request)
+                node_id = await self._recovery.force_new_cluster(request)
+                self._clones.stop_watching()
+                return node_id
             self._must_be_outside()
             request.check()
             self._begin()
@@ -265,17 +281,22 @@ class SwarmNode:
 
     async def check_restore(self, request: RestoreRequest) -> None:
         """Raise ShoalError if a restored manager could not use the request's addresses."""
+        self._clones.check()
         await self._recovery.usable_addresses(request)
 
     async def restore(
         self, request: RestoreRequest, file: Path, prepare: Prepare | None = None
     ) -> Membership:
         """Become the only manager of the cluster in that backup."""
+        self._clones.check()
         return await self._recovery.restore(request, file, prepare)
 
     async def unlock(self, text: str) -> None:
         """Start a manager that autolock keeps from starting. Raises InvalidUnlockKey, InvalidArgument."""
         async with self._member.lock:
+            if self._member.refused is not None and self._member.store.locked:
+                self._member.store.unlock(parse_unlock_key(text))  # it needs its key to report itself
+            self._clones.check()
             if self._member.membership is None:
                 raise NoManagerHere(NOT_IN_SWARM)
             if self._member.membership.role is not Role.MANAGER:
@@ -289,15 +310,32 @@ class SwarmNode:
             if self._member.manager.error:
                 raise Unavailable(f"swarm component could not be started: {self._member.manager.error}")
 
+    async def reclaim(self) -> None:
+        """Let a refused clone replace the node's other machine. Raises Conflict while that one runs."""
+        await self._to_the_end(self._reclaim())
+
+    async def _reclaim(self) -> None:
+        async with self._member.lock:
+            await self._resume(await self._clones.reclaim())
+            self._member.has_certificate()
+            await self._member.agents.connected(READY_TIMEOUT)
+
     async def leave(self, force: bool) -> None:
         """Leave the cluster: tasks end, certificates and state go."""
-        task = asyncio.create_task(self._leave(force))  # it goes on when its client goes away
+        await self._to_the_end(self._leave(force))
+
+    async def _to_the_end(self, change: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(change)  # it goes on when its client goes away
         self._under_way.add(task)
         task.add_done_callback(self._finished)
         await asyncio.shield(task)
 
     async def _leave(self, force: bool) -> None:
         async with self._member.lock:
+            if self._member.refused is not None:  # it tells nobody: the node lives on at the other machine
+                await self._clones.check_leaving(self._member.refused, force=force)
+                await self._member.undo()
+                return
             if self._member.membership is None:
                 raise Unavailable("This node is not part of a swarm.")
             if self._member.store.locked and not force:
@@ -333,7 +371,10 @@ class SwarmNode:
         failure = self._member.error or self._member.manager.error
         silence = self._renewal.expired or self._member.agents.error
         locked, exit_reason = self._member.store.locked, self._member.manager.exit_reason
-        return NodeState(self._member.membership, self._pending, locked, failure, silence, exit_reason)
+        refused = self._member.refused is not None
+        return NodeState(
+            self._member.membership, self._pending, locked, failure, silence, exit_reason, refused
+        )
 
     @property
     def membership(self) -> Membership | None:
@@ -363,5 +404,6 @@ class SwarmNode:
         self._member.store.forget()
 
     def _must_be_outside(self) -> None:
+        self._clones.check()
         if self._member.membership is not None:
             raise Unavailable(ALREADY)

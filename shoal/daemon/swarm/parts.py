@@ -143,6 +143,7 @@ class SwarmParts:
         return [
             self.node.run(),
             self.node.follow_address(),
+            self.node.guard_identity(),
             *(port.run() for port in self.ports.values()),
             self.volumes.run(),
             self.images.run(),

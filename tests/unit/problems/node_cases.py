@@ -33,6 +33,13 @@ async def _(scene):
     await scene.bring_back("n2")
 
 
+@case("node-cloned", "host2 no longer has a clone")
+async def _(scene):
+    scene.observations["clones"] = {"n2": ("10.0.0.7",)}
+    yield
+    scene.observations["clones"] = {}
+
+
 @case("promotion-stuck", "no longer waits")
 async def _(scene):
     await scene.configure("n2", role=Role.MANAGER)

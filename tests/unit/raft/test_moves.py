@@ -1,10 +1,13 @@
 """A member that comes up at another address keeps its id; the others learn it, once it answers there."""
 
+import shutil
 from pathlib import Path
+
+import pytest
 
 from cluster.errors import Unavailable
 from manager.raft.peers.wire import FrameReader, Hello, Message, encode
-from tests.fakes.raft import TlsCluster
+from tests.fakes.raft import Member, TlsCluster
 from tests.fakes.raft_world import World
 
 
@@ -171,4 +174,24 @@ async def test_a_member_is_heard_at_its_new_address_before_the_others_agree_on_i
         for member in cluster.running():
             assert member.live.members["n2"] == other.address
     finally:
+        await cluster.stop()
+
+
+@pytest.mark.parametrize("node_id", ["n1", "n2"])
+async def test_a_clone_gets_neither_the_address_nor_the_entries(tmp_path: Path, node_id: str) -> None:
+    cluster = TlsCluster(tmp_path)
+    clone = Member(cluster, node_id)
+    try:
+        await cluster.grow(2)
+        await cluster.meshed()
+        original = cluster.members[node_id]
+        clone.directory = shutil.copytree(original.directory, tmp_path / "clone")
+        await clone.start()
+        with pytest.raises(Unavailable, match="a clone"):
+            await (await cluster.leader()).live.add_member(node_id, clone.address)
+        await cluster.propose(b"after the copy")
+        assert b"after the copy" in await cluster.converge()
+        assert {member.live.members[node_id] for member in cluster.running()} == {original.address}
+    finally:
+        await clone.stop()
         await cluster.stop()

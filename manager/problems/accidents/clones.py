@@ -1,0 +1,34 @@
+"""Reports machines that were refused because another one has their node's identity. Pure."""
+
+from collections.abc import Iterator
+
+from cluster.objects import Node
+from cluster.protocol.clones import clone_advice
+from cluster.values.problem import Problem
+from manager.dispatcher.queries.observed import Observed
+from manager.problems.nodes import node_kind, of_node
+from manager.problems.snapshot import Detector
+from manager.store import View
+
+CLONED = node_kind(
+    "node-cloned",
+    meaning="A second machine has a node's identity, as after a disk was cloned. It is refused.",
+    cure="On the refused machine, `shoal swarm leave` gives the identity up, and `shoal swarm reclaim` "
+    "replaces an original that is gone.",
+    ended="Node {subject} no longer has a clone.",
+)
+
+
+def clone_problems(view: View, observed: Observed) -> Iterator[Problem]:
+    """Yield one problem for each node that has clones."""
+    for node_id, addresses in observed.clones.items():
+        if (node := view.get(Node, node_id)) is not None:
+            holder, clones = node.status.address, " and at ".join(addresses)
+            text = (
+                f"Node {node.display_name} ({holder}) has a clone at {clones}: a machine with the same "
+                "identity, which is refused and gets no tasks."
+            )
+            yield of_node(node, CLONED, "clone", text, clone_advice("on the clone", holder))
+
+
+DETECTOR = Detector((CLONED,), lambda at: clone_problems(at.view, at.observed))
