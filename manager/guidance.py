@@ -2,6 +2,9 @@
 
 from collections.abc import Collection, Mapping
 
+from cluster.values.quantities import span
+
+SET_CLOCK = "compare `date -u` on the machines, and run `sudo timedatectl set-ntp true` where it is wrong"
 NO_LEADER = (
     "The swarm does not have a leader. It's possible that too few managers are online. "
     "Make sure more than half of the managers are online."
@@ -66,3 +69,8 @@ def _hosts(missing: int, lost: int) -> str:
     if lost == 1:
         return "that host"
     return "those hosts" if missing == lost else f"{missing} of those hosts"
+
+
+def skew_text(skew: int) -> str:
+    """Say how a clock that is so many ns ahead stands to another: `3 h ahead of`, `75 days behind`."""
+    return f"{span(abs(skew))} {'ahead of' if skew > 0 else 'behind'}"

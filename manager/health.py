@@ -9,7 +9,7 @@ import msgspec
 from cluster.api.problems import ProblemRow, problem_rows
 from cluster.seams import MILLISECOND, SECOND
 from cluster.values.problem import Area, Kind, Level, Problem
-from manager.guidance import force_command
+from manager.guidance import SET_CLOCK, force_command, skew_text
 
 LAGS = 1000
 """Entries behind the leader, from which on a manager counts as lagging."""
@@ -165,6 +165,8 @@ class ManagerHealth(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """It had every acknowledged write so long ago; None when that is not known."""
     slow_minutes: int | None = None
     """Its syncs were slow in so many of the last ten minutes; None from a release that does not tell."""
+    clock_skew: int = 0
+    """It can't be asked, and its clock is so far ahead of the asking manager's; negative if behind."""
 
 
 class Quorum(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -303,8 +305,11 @@ def _no_quorum(
     working = (
         f"{quorum.answering} of {quorum.managers} managers {'is' if quorum.answering == 1 else 'are'} working"
     )
+    text = f"No quorum: only {working}, and {quorum.needed} are needed to change anything."
+    if any(each.clock_skew for each in managers):
+        return problem(text, f"The managers' clocks differ: {SET_CLOCK}.")
     return problem(
-        f"No quorum: only {working}, and {quorum.needed} are needed to change anything.",
+        text,
         f"Bring {quorum.needed - quorum.answering} of {', '.join(silent) or 'the others'} back. Only "
         f"if they are gone for good, run on the manager that is to survive: {command}",
     )
@@ -330,6 +335,11 @@ def _of_report(manager: ManagerHealth, works: bool, now: int) -> Iterator[Proble
     if manager.role == "unreachable" and manager.too_old:
         why = f"it runs Shoal {manager.too_old}, which stops at what newer managers have written to the log"
         yield problem(TOO_OLD, f"{silent}: {why}", f"Upgrade Shoal on {name}.")
+    elif manager.clock_skew:
+        why = f"its clock is {skew_text(manager.clock_skew)} that of the manager that asks"
+        yield problem(
+            UNREACHABLE, f"{silent}: {why}", f"Their certificates need the right time: {SET_CLOCK}."
+        )
     elif manager.role == "unreachable":
         gone = (  # by id, as its replacement may have joined under the same hostname
             f" If it is gone for good: docker node demote {manager.id}, docker node rm --force {manager.id}, "
@@ -360,8 +370,9 @@ def _of_measurements(manager: ManagerHealth, now: int) -> Iterator[Problem]:
         text = f"Manager {name} has {manager.free_bytes >> 20} MiB left for the cluster's state"
         yield problem(NO_ROOM, text)._replace(part_of=f"disk/{manager.id}")
     if (left := manager.certificate_expires - now) < EXPIRES_SOON:
-        hours = max(0, left) // (3600 * SECOND)
-        yield problem(CERTIFICATE, f"The certificate of {name} ends in {hours} hours and was not renewed")
+        when = f"ends in {left // (3600 * SECOND)} hours" if left > 0 else "has expired"
+        text = f"The certificate of {name} {when} and was not renewed"
+        yield problem(CERTIFICATE, text)._replace(part_of="root-ca")
     if manager.advertised != manager.address and votes:
         text = f"The others know {name} at {manager.address}, and it is at {manager.advertised}"
         yield problem(WRONG_ADDRESS, text)

@@ -75,6 +75,7 @@ PORT = Bounds(
 PORT_SHARE, API_SHARE = 0.5, 0.125
 """Of the files that the manager may open; the rest is Raft's and the disk's."""
 HANDSHAKE_TIMEOUT_SECONDS = 5.0
+HUNG_UP = "the peer ended the TLS handshake; if it refuses this manager's certificate, its log says why"
 
 
 class Manager(Core):
@@ -245,7 +246,7 @@ class Manager(Core):
     async def _renew(self, request: web.Request) -> web.Response:
         """POST /internal/renew: a certificate for this very node, from the state as it is here.
 
-        For one that has expired, with which no other manager can be asked. It gives no power that the state
+        For one that is not valid now, with which Raft has no quorum. It gives no power that the state
         on this disk does not give: who was removed or demoted meanwhile is refused by the others.
         """
         wanted = await body(request, RenewRequest)
@@ -287,7 +288,8 @@ class Manager(Core):
             )
         except (OSError, TimeoutError) as error:
             log.warning(
-                "refused a connection to the cluster port", extra={"peer": peer, "reason": str(error)}
+                "refused a connection to the cluster port",
+                extra={"peer": peer, "reason": str(error) or HUNG_UP},
             )
 
     # --- how it is ------------------------------------------------------------------------------------
@@ -329,7 +331,7 @@ class Manager(Core):
 
     async def _ask_managers(self, addresses: Mapping[str, str]) -> list[ManagerHealth]:
         names = {node.id: node.description.hostname for node in self.store.view().all(Node)}
-        return await ask_all(addresses, names, self._identity)
+        return await ask_all(addresses, names, self._identity, self.clock)
 
     async def _ask_manager(self, known: ManagerHealth) -> ManagerHealth:
         return (await self._ask_managers({known.id: known.address}))[0]

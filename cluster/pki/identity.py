@@ -27,6 +27,7 @@ from cluster.pki.root_ca import (
     signed_by,
     vouched_for,
 )
+from cluster.pki.validity import anchor_validity, utc
 from cluster.seams import SECOND, Random
 from cluster.states import Role
 
@@ -81,14 +82,15 @@ def create_root_ca(now: int) -> tuple[bytes, bytes]:
     """Create a self-signed root CA (EC P-256), and return its certificate and key."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, ROOT_CA_NAME)])
+    begin, end = anchor_validity(now, timedelta(seconds=ROOT_CA_LIFETIME // SECOND))
     certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(_datetime(now - CLOCK_SKEW))
-        .not_valid_after(_datetime(now + ROOT_CA_LIFETIME))
+        .not_valid_before(begin)
+        .not_valid_after(end)
         .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
         .add_extension(certificate_usage(authority=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -321,6 +323,14 @@ def expiry(peer: Peer) -> str:
         f"the node's certificate expired at {_datetime(peer.not_after):%Y-%m-%d %H:%M:%S} UTC: run "
         f"`docker swarm join-token {peer.role.value}` on a manager, and on the node itself the "
         "`docker swarm join` that it prints. The node keeps its id and its tasks"
+    )
+
+
+def not_yet_valid(peer: Peer, now: int) -> str:
+    """Return the message that says that a node's certificate starts after `now`."""
+    return (
+        f"the node's certificate is not valid yet: it starts at {utc(peer.not_before)}, and the clock here "
+        f"shows {utc(now)}. Once the node's and the managers' clocks are right, it is replaced by itself"
     )
 
 

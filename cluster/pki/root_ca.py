@@ -140,7 +140,8 @@ def check_distinct(new: bytes, old: bytes) -> None:
 def cross_sign(root: bytes, old: tuple[bytes, bytes]) -> bytes:
     """Cross-sign the new root with the old root (certificate, key), and return the certificate.
 
-    Sent along with certificates of the new root, it lets nodes accept them that know the old root only.
+    Sent along with certificates of the new root, it lets nodes accept them that know the old root only. They
+    check the old root's dates themselves, which need not overlap with the new one's.
     """
     new, (before, key) = load(root), (load(old[0]), load_key(old[1]))
     subject_key = new.public_key()
@@ -150,8 +151,8 @@ def cross_sign(root: bytes, old: tuple[bytes, bytes]) -> bytes:
         .issuer_name(before.subject)
         .public_key(subject_key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(max(new.not_valid_before_utc, before.not_valid_before_utc))
-        .not_valid_after(min(new.not_valid_after_utc, before.not_valid_after_utc))
+        .not_valid_before(new.not_valid_before_utc)
+        .not_valid_after(new.not_valid_after_utc)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(certificate_usage(authority=True), critical=True)
         .add_extension(_subject_key_identifier(new), critical=False)

@@ -5,7 +5,7 @@ It is no authority's, so whoever trusts it trusts this node under these names an
 
 import re
 from collections.abc import Iterable
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -14,7 +14,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from cluster.errors import InvalidArgument
 from cluster.pki.root_ca import certificate_usage
-from cluster.seams import SECOND
+from cluster.pki.validity import anchor_validity
 from cluster.values.addresses import ip_or_none
 
 _LIFETIME = timedelta(days=3650)
@@ -39,12 +39,12 @@ def self_signed(names: Iterable[str], now: int) -> tuple[str, str]:
     key, serial = ec.generate_private_key(ec.SECP256R1()), x509.random_serial_number()
     # A file may have the certificates of several managers, and OpenSSL looks them up by subject.
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, f"Shoal {serial:x}"[:18])])
-    begin = datetime.fromtimestamp(now // SECOND, UTC) - timedelta(days=1)
+    begin, end = anchor_validity(now, _LIFETIME)
     listed = [
         x509.DNSName(name) if (ip := ip_or_none(name)) is None else x509.IPAddress(ip) for name in names
     ]
     certificate = (
-        x509.CertificateBuilder(subject, subject, key.public_key(), serial, begin, begin + _LIFETIME)
+        x509.CertificateBuilder(subject, subject, key.public_key(), serial, begin, end)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(certificate_usage(authority=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)

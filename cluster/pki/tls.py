@@ -31,6 +31,13 @@ def client_context(identity: Identity) -> ssl.SSLContext:
     return context
 
 
+def undated_client_context(identity: Identity) -> ssl.SSLContext:
+    """Return `client_context` without its check of dates. It is only for comparing clocks."""
+    context = client_context(identity)
+    context.verify_flags |= _NO_CHECK_TIME
+    return context
+
+
 def _context(protocol: int, identity: Identity) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3

@@ -10,6 +10,9 @@ def reason(error: Exception) -> str:
     if isinstance(error, TimeoutError):
         return "no answer in time"
     cause = getattr(error, "os_error", error)  # aiohttp keeps the system's error there
+    cause = getattr(error, "certificate_error", cause)
+    if isinstance(cause, ssl.SSLCertVerificationError) and (why := getattr(cause, "verify_message", "")):
+        return f"TLS fails: certificate verify failed: {why}"
     if isinstance(cause, socket.gaierror):
         return cause.strerror or str(cause)
     if isinstance(cause, ssl.SSLError):  # its number is none of the system's

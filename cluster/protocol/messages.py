@@ -59,6 +59,8 @@ class Hello(Message, frozen=True, tag="hello"):
 class Heartbeat(Message, frozen=True, tag="heartbeat"):
     """The agent sends a heartbeat in every period that the Welcome names, to show that it is alive."""
 
+    time: int = 0  # by the node's clock (Unix time, ns); 0: an older version
+
 
 class TaskStatusUpdate(msgspec.Struct, frozen=True):
     """An update has one task's new status."""

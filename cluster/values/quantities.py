@@ -11,6 +11,7 @@ from fractions import Fraction
 from functools import lru_cache
 
 from cluster.errors import InvalidArgument
+from cluster.seams import SECOND
 
 _MAX_INT64 = (1 << 63) - 1
 
@@ -97,6 +98,20 @@ def lifetime_text(nanoseconds: int) -> str:
     """Format a duration as `lifetime` reads it: `7d`, `1d12h`, `1m30s`."""
     days, rest = divmod(nanoseconds, _DAY)
     return (f"{days}d" if days else "") + re.sub(r"(?<![0-9.])0[ms]", "", duration_text(rest))
+
+
+def span(nanoseconds: int) -> str:
+    """Format a duration in one unit: `0.4 s`, `12 s`, `5 min`, `3 h`, `2 days`."""
+    seconds = max(0, nanoseconds) / SECOND
+    if seconds < 10:
+        return f"{seconds:.1f} s"
+    if seconds < 120:
+        return f"{seconds:.0f} s"
+    if seconds < 2 * 3600:
+        return f"{seconds / 60:.0f} min"
+    if seconds < 48 * 3600:
+        return f"{seconds / 3600:.0f} h"
+    return f"{seconds / 86400:.0f} days"
 
 
 def _decimal(value: int, unit: int) -> str:

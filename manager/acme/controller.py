@@ -159,6 +159,7 @@ class CertificateController(PeriodicController):
         else:
             self._follow_owners(view, cluster, secrets)
             await self._work(authority, cluster, secrets)
+            await self._tidy(authority, cluster)
         left = cluster.acme_state.txt_records
         for each in self._cleanups.due(left, self._tasks):  # as the name's task: an attempt may set it again
             self._tasks[each.host] = asyncio.create_task(self._cleanups.delete(each, authority.dns))
@@ -229,6 +230,9 @@ class CertificateController(PeriodicController):
             self._tasks[_ASKING] = asyncio.create_task(self._ask(authority, unasked[:_QUESTIONS]))
         if _RESOLVING not in self._tasks and (failed := self._dns_watch.due(state.names)):
             self._tasks[_RESOLVING] = asyncio.create_task(self._dns_watch.check(failed, authority.addresses))
+
+    async def _tidy(self, authority: Authority, cluster: Cluster) -> None:
+        state = _state(cluster, authority.directory)
         if self._tidied(state) != cluster.acme_state and cluster.acme_state.names:
             try:
                 await self._write(authority, self._tidied)
@@ -247,6 +251,7 @@ class CertificateController(PeriodicController):
             at = 0
             if secret is not None and self._renewals.get(secret.id):  # else it can't serve this name
                 at = self._suggestions.times.get(secret.id) or self._renewals[secret.id]
+                at = max(at, now + 1) if self._suggestions.is_new(secret) else at
                 if host in self._handed_over or supplants(authority.directory, issuer_of(secret, cluster)):
                     at = 1
             if at > now and name.order is None and not name.failures:
@@ -325,6 +330,7 @@ class CertificateController(PeriodicController):
         else:
             self._unstored.pop(host, None)
             self.reasons.pop(host, None)
+            self._suggestions.issued(self.store.view().by_name(Secret, acme_secret(host)))
             log.info("a new certificate", extra={"host": host})
 
     async def _failed(self, authority: Authority, name: AcmeName, error: Exception) -> None:

@@ -30,6 +30,11 @@ class Limit(NamedTuple):
         """Return when the bucket is full again after one more."""
         return max(full_at, now) + self.interval
 
+    def redated(self, full_at: int, now: int) -> int:
+        """Return a time that leaves room for one more, if only a wrong clock can have given `full_at`."""
+        impossible = full_at > now + (self.burst + 1) * self.interval
+        return now + (self.burst - 1) * self.interval if impossible else full_at
+
 
 ORDERS = Limit(300, 36 * SECOND)
 """This limit counts the new orders of an account."""
@@ -39,6 +44,8 @@ CERTIFICATES = Limit(5, 34 * 3600 * SECOND)
 """This limit counts the certificates for a name."""
 MAX_FAILURES, PAUSE_AT_MAX_FAILURES = 1000, 24 * 3600 * SECOND
 """Let's Encrypt suspends a name after 1,152 failed validations in a row, and forgives one a day."""
+MAX_RETRY_AFTER = 8 * 24 * 3600 * SECOND
+"""No longer pause is taken, whatever the authority asks for."""
 EARLY_RETRY_STEP = 60 * SECOND
 
 

@@ -14,6 +14,8 @@ from manager.certificate_status import ACCOUNT
 
 DNS_PROPAGATION = 3600 * SECOND
 """For so long after the leader saw a record change, the authority may still get the old one."""
+WRONG_CLOCK = 48 * 3600 * SECOND
+"""A failure that lies further in the future was dated by a clock with which certificates fail."""
 _MAX_REASON, _MAX_REASONS = 500, 200_000
 """A reason has at most so many characters, and all of them together so many: they are in one object."""
 
@@ -101,7 +103,24 @@ def tidied(state: AcmeState, hosts: Container[str], now: int) -> AcmeState:
     names = (
         each if each.host in hosts or each.host == ACCOUNT else _only_limits(each) for each in state.names
     )
-    return replace(state, names=tuple(each for each in names if _matters(each, now)))
+    return replace(state, names=tuple(_redated(each, now) for each in names if _matters(each, now)))
+
+
+def _redated(name: AcmeName, now: int) -> AcmeName:
+    """Correct what a clock that was ahead has dated. A pause that the authority asked for keeps its length.
+
+    A clock that was days ahead is the likely cause of the attempt and of its failure, which so ends.
+    """
+    if name.failed_at > now + WRONG_CLOCK:
+        asked = name.retry_after - name.failed_at
+        name = replace(_only_limits(name), order=name.order, retry_after=now + asked if asked > 0 else 0)
+    return replace(
+        name,
+        retry_after=0 if name.retry_after > now + WRONG_CLOCK + limits.MAX_RETRY_AFTER else name.retry_after,
+        validations=limits.VALIDATIONS.redated(name.validations, now),
+        certificates=limits.CERTIFICATES.redated(name.certificates, now),
+        orders=limits.ORDERS.redated(name.orders, now),
+    )
 
 
 def _with_early_retry(name: AcmeName) -> AcmeName:

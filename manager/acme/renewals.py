@@ -25,11 +25,23 @@ class Suggestions:
         self._clock = clock
         self.times: dict[str, int] = {}
         self._ask_at: dict[str, int] = {}  # on the monotonic clock
+        self._new_until: dict[str, int] = {}  # likewise
+
+    def issued(self, secret: Secret | None) -> None:
+        """Note a new certificate. If it seems due already, this clock is ahead and the next would be, too."""
+        life = validity_of(public_part(secret))
+        if secret is not None and life is not None and self._clock.now() > (life.begin + life.end) // 2:
+            self._new_until[secret.id] = self._clock.monotonic() + (life.end - life.begin) // 3
+
+    def is_new(self, secret: Secret) -> bool:
+        """Return whether a certificate is too new for a renewal, whatever the wall clock says."""
+        return secret.id in self._new_until and self._clock.monotonic() < self._new_until[secret.id]
 
     def due(self, secrets: Iterable[Secret]) -> list[Secret]:
         """Return the certificates to ask about now, and forget all but those that are given."""
         known, now = {each.id: each for each in secrets}, self._clock.monotonic()
         self.times = {id: at for id, at in self.times.items() if id in known}
+        self._new_until = {id: at for id, at in self._new_until.items() if now < at}
         self._ask_at = {id: self._ask_at.get(id, now) for id in known}
         return [known[id] for id in sorted(known, key=self._ask_at.__getitem__) if self._ask_at[id] <= now]
 

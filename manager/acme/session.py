@@ -26,11 +26,11 @@ from cluster.seams import SECOND
 from cluster.values.quantities import whole
 from manager.acme.decide import MAX_ORDERS
 from manager.acme.errors import Refused, Unanswered
+from manager.acme.limits import MAX_RETRY_AFTER
 
 R = TypeVar("R")
 
 _TIMEOUT_SECONDS = 20
-_MAX_RETRY_AFTER_SECONDS = 8 * 24 * 3600
 _LIMITED_FOR = 3600 * SECOND
 """The pause after a rate limit that names none."""
 _THREADS = ThreadPoolExecutor(MAX_ORDERS + 2, "acme")
@@ -141,7 +141,7 @@ def pause_of(retry_after: str, now_seconds: int) -> int:
     if seconds is None:
         with contextlib.suppress(ValueError, OverflowError, IndexError):
             seconds = mktime_tz(date) - now_seconds if (date := parsedate_tz(retry_after)) else 0
-    return min(max(seconds or 0, 0), _MAX_RETRY_AFTER_SECONDS) * SECOND
+    return min(max(seconds or 0, 0) * SECOND, MAX_RETRY_AFTER)
 
 
 def problem(error: messages.Error) -> str:

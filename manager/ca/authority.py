@@ -21,6 +21,7 @@ from cluster.objects.formats import NEWEST_FORMAT, Format
 from cluster.pki.identity import (
     Identity,
     JoinToken,
+    Peer,
     ca_digest,
     check_proof,
     check_root_ca,
@@ -32,6 +33,7 @@ from cluster.pki.identity import (
     parse_join_token,
     token_role,
 )
+from cluster.pki.validity import root_fault, utc
 from cluster.protocol.join import JoinAnswer, JoinRequest, RenewAnswer
 from cluster.seams import Clock, Random
 from cluster.spec import CAConfig, ClusterSpec, NodeSpec
@@ -41,7 +43,7 @@ from cluster.states import Availability, NodeState, Role
 from cluster.values.addresses import is_ip
 from manager.addresses import manager_addresses
 from manager.ca.external import ExternalCAs, nowhere
-from manager.ca.root import externals, signing, trusted, wanted_tls
+from manager.ca.root import externals, joining_root, signing, trusted, wanted_tls
 from manager.ca.rotation import changed_root
 from manager.keys.locks import format_unlock_key, with_autolock
 from manager.store import Store, Transaction, View
@@ -125,10 +127,10 @@ def founding_objects(
     )
 
 
-def sign(cluster: Cluster, csr: bytes, *, node_id: str, role: Role, now: int) -> bytes:
+def sign(cluster: Cluster, csr: bytes, *, node_id: str, role: Role, now: int, until: int = 0) -> bytes:
     """Return a node certificate and its intermediate, signed with the managers' own CA key.
 
-    Raises InvalidArgument if the request is invalid.
+    It lasts at least `until` that time. Raises InvalidArgument if the request is invalid.
     """
     root = signing(cluster.root_ca)
     certificate = issue_certificate(
@@ -138,22 +140,27 @@ def sign(cluster: Cluster, csr: bytes, *, node_id: str, role: Role, now: int) ->
         role=role,
         cluster_id=cluster.id,
         now=now,
-        lifetime=node_cert_expiry(cluster.spec),
+        lifetime=max(node_cert_expiry(cluster.spec), until - now),
     )
     return certificate + root.intermediate
 
 
 async def issue(
-    cluster: Cluster, csr: bytes, external: ExternalCAs, *, node_id: str, role: Role, now: int
+    cluster: Cluster, csr: bytes, external: ExternalCAs, *, node_id: str, role: Role, now: int, until: int = 0
 ) -> bytes:
     """Return a node certificate and its intermediate, signed by an external CA if the root has one.
 
     Raises InvalidArgument, Unavailable.
     """
     root = signing(cluster.root_ca)
+    if fault := root_fault(root.certificate, now):
+        raise Unavailable(
+            f"{fault}, and this manager's clock shows {utc(now)}: set the clock, or if it is right, run "
+            "`docker swarm ca --rotate --detach`"
+        )
     cas = externals(cluster, root.certificate)
     if not cas and root.key:
-        return sign(cluster, csr, node_id=node_id, role=role, now=now)
+        return sign(cluster, csr, node_id=node_id, role=role, now=now, until=until)
     checked_request(csr)
     certificate = await external.sign(
         cas, root.certificate, csr, node_id=node_id, role=role, cluster_id=cluster.id, now=now
@@ -225,12 +232,14 @@ class Authority:
             return now
 
         cluster = await self._store.update_retrying(create)
+        named = joining_root(cluster.root_ca, self._clock.now())  # the node looks for it in the first place
+        roots = trusted(cluster.root_ca) if named == cluster.root_ca.certificate else named
         return JoinAnswer(
             node_id=node_id,
             cluster_id=cluster.id,
             role=role,
             certificate=certificate.decode(),
-            root_ca=trusted(cluster.root_ca).decode(),
+            root_ca=roots.decode(),
             managers=manager_addresses(self._store.view()),
             data_path_port=cluster.data_path_port,
             unlock_key=cluster.unlock_key if role is Role.MANAGER else "",
@@ -241,7 +250,7 @@ class Authority:
         """The cluster, and the role that the token gives in it. Raises Unauthorized."""
         cluster = view.cluster()
         assert cluster is not None, "a leader has founded or joined a cluster"
-        check_root_ca(token, cluster.root_ca.certificate)
+        check_root_ca(token, joining_root(cluster.root_ca, self._clock.now()))
         tokens = cluster.root_ca.join_tokens
         return cluster, token_role(request.token, tokens.worker, tokens.manager)
 
@@ -266,15 +275,22 @@ class Authority:
             )
         return node
 
-    async def renew(self, view: View, node_id: str, csr: bytes) -> RenewAnswer:
+    async def renew(self, view: View, node_id: str, csr: bytes, held: Peer | None = None) -> RenewAnswer:
         """Issue a new certificate to a node of the cluster, with its current role. Changes nothing.
+
+        If the one that it `held` has not started, the clock was ahead then or is behind now. The new one then
+        ends no sooner, so that it is valid in either case.
 
         Raises Forbidden, InvalidArgument, or Unavailable (no CA signs).
         """
         cluster, node = view.cluster(), view.get(Node, node_id)
         if cluster is None or node is None:
             raise Forbidden(f"node {node_id} is not part of this cluster (any more): it must join again")
-        certificate = await self.issue(cluster, csr, node_id=node_id, role=node.role)
+        now = self._clock.now()
+        until = held.not_after if held is not None and now < held.not_before else 0
+        certificate = await issue(
+            cluster, csr, self.external, node_id=node_id, role=node.role, now=now, until=until
+        )
         nat = node.nat
         return RenewAnswer(
             role=node.role,

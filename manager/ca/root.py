@@ -6,8 +6,12 @@ then trusts both; when all nodes have, the old root is dropped.
 
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cluster.objects import Cluster, NodeTLSInfo, RootCA
+from cluster.pki.identity import ca_digest, parse_join_token
 from cluster.pki.root_ca import issuer
+from cluster.pki.validity import root_fault
 from cluster.spec import ExternalCA
 
 
@@ -34,6 +38,22 @@ def trusted(root: RootCA) -> bytes:
 def signing_roots(root: RootCA) -> tuple[bytes, ...]:
     """Return all roots whose node certificates are in use."""
     return (root.certificate,) if root.rotation is None else (root.certificate, root.rotation.certificate)
+
+
+def joining_root(root: RootCA, now: int) -> bytes:
+    """Return the root that join tokens name: the one in force, or its successor once TLS refuses that one."""
+    if root.rotation is not None and root_fault(root.certificate, now):
+        return root.rotation.certificate
+    return root.certificate
+
+
+def with_current_tokens(root: RootCA, now: int) -> RootCA:
+    """Return the root CA with join tokens that name `joining_root`. Their secrets stay."""
+    digest, tokens = ca_digest(joining_root(root, now)), root.join_tokens
+    worker, manager = (
+        str(parse_join_token(each)._replace(digest=digest)) for each in (tokens.worker, tokens.manager)
+    )
+    return replace(root, join_tokens=replace(tokens, worker=worker, manager=manager))
 
 
 def externals(cluster: Cluster, certificate: bytes) -> list[ExternalCA]:

@@ -13,11 +13,12 @@ from cluster.errors import InvalidArgument, Unavailable
 from cluster.objects import Cluster, JoinTokens, Node, RootCA, RootRotation
 from cluster.pki.identity import ca_digest, create_csr, create_root_ca, new_join_token
 from cluster.pki.root_ca import check_distinct, checked_root, cross_sign
+from cluster.pki.validity import root_fault
 from cluster.seams import Clock, Random
 from cluster.spec import CAConfig, ClusterSpec, ExternalCA
 from cluster.states import Role
 from manager.ca.external import ExternalCAs
-from manager.ca.root import externals, signing, wanted_tls
+from manager.ca.root import externals, signing, wanted_tls, with_current_tokens
 from manager.store import Transaction
 
 PROTOCOL = "cfssl"
@@ -54,14 +55,14 @@ async def changed_root(
         certificate, key, _ = signing(root)
     changed = replace(cluster, spec=replace(spec, ca_config=config))
     if explicit or forced:
-        root = await _towards(changed, (certificate, key), external)
+        root = with_current_tokens(await _towards(changed, (certificate, key), external, now), now)
         changed = replace(changed, root_ca=replace(root, forced=config.force_rotate))
     if not key or externals(changed, certificate) != externals(cluster, certificate):
         await _try(changed, certificate, key, external, now)
     return changed
 
 
-async def _towards(cluster: Cluster, wanted: tuple[bytes, bytes], external: ExternalCAs) -> RootCA:
+async def _towards(cluster: Cluster, wanted: tuple[bytes, bytes], external: ExternalCAs, now: int) -> RootCA:
     """The root CA on its way to the wanted one (certificate, key or b"")."""
     (certificate, key), root = wanted, cluster.root_ca
     if certificate == root.certificate:  # a rotation away from it ends
@@ -76,6 +77,8 @@ async def _towards(cluster: Cluster, wanted: tuple[bytes, bytes], external: Exte
     check_distinct(certificate, root.certificate)
     if root.key:
         cross_signed = cross_sign(certificate, (root.certificate, root.key))
+    elif root_fault(root.certificate, now):  # its external CA can vouch for nothing any more
+        cross_signed = b""
     elif key:
         cross_signed = await external.vouch(externals(cluster, root.certificate), root.certificate, wanted)
     else:
@@ -126,6 +129,13 @@ def _checked(
         certificate = checked_root(ca.ca_cert, "", now)[0] if ca.ca_cert else signing(root).certificate
         checked.append(replace(ca, protocol=PROTOCOL, ca_cert=certificate.decode()))
     return checked or None
+
+
+def update_tokens(tx: Transaction, now: int) -> None:
+    """Make the join tokens name the new root if the old one ends during a rotation."""
+    cluster = tx.cluster()
+    if cluster is not None:
+        tx.update(replace(cluster, root_ca=with_current_tokens(cluster.root_ca, now)))
 
 
 def finish(tx: Transaction, rng: Random) -> bool:

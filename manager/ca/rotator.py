@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from cluster.objects import Cluster, Node, NodeTLSInfo
 from cluster.seams import SECOND, Clock, Random
-from manager.ca.root import wanted_tls
-from manager.ca.rotation import finish
+from manager.ca.root import wanted_tls, with_current_tokens
+from manager.ca.rotation import finish, update_tokens
 from manager.controller.loop import ControlLoop
 from manager.store import Event, Store, View
 
@@ -55,6 +55,9 @@ class Rotator(ControlLoop):
             if await self.store.update_retrying(lambda tx: finish(tx, self._rng)):
                 log.warning("a new root CA is in force", extra={"nodes": view.count(Node)})
             return 1  # and now the nodes may forget the old one
+        root = cluster.root_ca
+        if root.rotation is not None and with_current_tokens(root, self.clock.now()) != root:
+            await self.store.update_retrying(lambda tx: update_tokens(tx, self.clock.now()))
         if wanted != self._target:  # those who were told had something else to get
             self._target, self._asked = wanted, {}
         now = self.clock.monotonic()

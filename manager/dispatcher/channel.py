@@ -86,5 +86,8 @@ class Sessions(Protocol):
     def tell(self, node_id: str, message: ManagerMessage) -> bool:
         """Send a node a message; False when it has no session here."""
 
+    def clock_read(self, node_id: str, time: int) -> None:
+        """Remember what the clock of a node without a session shows."""
+
     def refused(self, node_id: str, reason: str) -> None:
         """Remember why a node's certificate was refused, or could not be renewed."""

@@ -278,6 +278,11 @@ class Dispatcher(ControlLoop):
             return None
         return await term.inquiries.volume_orders.give(session, order)
 
+    def clock_read(self, node_id: str, time: int) -> None:
+        """Record what the clock of a node without a session shows."""
+        if self._term is not None:
+            self._term.inquiries.skews.note(node_id, time)
+
     def refused(self, node_id: str, reason: str) -> None:
         """Record that a node's certificate was refused, or could not be renewed."""
         if self._term is not None:

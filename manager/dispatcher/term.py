@@ -198,6 +198,7 @@ class Term:
             self._hear([session.node_id], silent=False)
         match message:
             case Heartbeat():
+                self.inquiries.skews.note(session.node_id, message.time)
                 self._beat(session)
             case StatusReport():
                 self._report(session, message)

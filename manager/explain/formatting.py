@@ -1,23 +1,9 @@
 """These functions format times, sizes and names for sentences."""
 
 from cluster.objects import Node, Task
-from cluster.seams import SECOND
+from cluster.values.quantities import span as span
 from manager.store import View
 from manager.store.node_keys import hostname_key
-
-
-def span(nanoseconds: int) -> str:
-    """Format a duration in one unit: `0.4 s`, `12 s`, `5 min`, `3 h`, `2 days`."""
-    seconds = max(0, nanoseconds) / SECOND
-    if seconds < 10:
-        return f"{seconds:.1f} s"
-    if seconds < 120:
-        return f"{seconds:.0f} s"
-    if seconds < 2 * 3600:
-        return f"{seconds / 60:.0f} min"
-    if seconds < 48 * 3600:
-        return f"{seconds / 3600:.0f} h"
-    return f"{seconds / 86400:.0f} days"
 
 
 def many(count: int, what: str) -> str:

@@ -63,6 +63,10 @@ class MeasuredSessions:
         """Send a node a message through the dispatcher."""
         return self._sessions.tell(node_id, message)
 
+    def clock_read(self, node_id: str, time: int) -> None:
+        """Pass a node's time on to the dispatcher."""
+        self._sessions.clock_read(node_id, time)
+
     def refused(self, node_id: str, reason: str) -> None:
         """Pass the reason for a refused certificate on to the dispatcher."""
         self._sessions.refused(node_id, reason)

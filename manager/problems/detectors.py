@@ -18,13 +18,15 @@ from manager.problems import (
     traffic,
     volumes,
 )
-from manager.problems.accidents import clones
+from manager.problems.accidents import clones, credentials, skew
 
 DETECTORS = (
     managers.DETECTOR,
     failures.DETECTOR,
+    credentials.DETECTOR,
     nodes.DETECTOR,
     clones.DETECTOR,
+    skew.DETECTOR,
     volumes.DETECTOR,
     volumes.ILLEGAL_CHANGES,
     local_data.DETECTOR,

@@ -7,6 +7,7 @@ from functools import partial
 
 from cluster.defaults import DATA_PATH_PORT
 from cluster.objects import Node, Task
+from cluster.pki.validity import root_fault
 from cluster.protocol.reachability import Losses, keyed_sentences
 from cluster.protocol.usage import NodeUsage
 from cluster.seams import SECOND
@@ -16,6 +17,7 @@ from cluster.values.quantities import amount
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
 from manager.explain.formatting import host, node_argument, place, sentence, span
+from manager.guidance import SET_CLOCK, skew_text
 from manager.orchestrator.give_up import joined_anew
 from manager.problems.snapshot import Detector
 from manager.store import View
@@ -117,6 +119,8 @@ def why_down(view: View, node: Node, observed: Observed) -> str:
 
 
 def _cause_and_advice(view: View, node: Node, observed: Observed) -> tuple[str, str]:
+    if skew := observed.skews.get(node.id):
+        return f"its clock is {skew_text(skew)} that of {leader_name(view, observed)}", SET_CLOCK
     if node.id in observed.refused:
         return observed.refused[node.id], _REFUSED
     if node.id in observed.left or joined_anew(view, node):
@@ -143,6 +147,11 @@ def _cause_and_advice(view: View, node: Node, observed: Observed) -> tuple[str, 
         f"the machine answers {near} and not {far}: the network between them is broken",
         "see to cables, switches and firewalls",
     )
+
+
+def leader_name(view: View, observed: Observed) -> str:
+    """Return how messages call the manager that has made these observations."""
+    return f"the leader {host(view, observed.raft.node_id)}" if observed.raft is not None else "the leader"
 
 
 def acting_role(node: Node) -> Role:
@@ -199,6 +208,8 @@ def _lost(view: View, seen: View, node: Node, observed: Observed, now: int) -> P
     status, manages = node.status, acting_role(node) is Role.MANAGER
     where = f" ({status.address}{', a manager' * manages})" if status.address else ""
     why, advice = _cause_and_advice(view, node, observed)
+    if node.id not in observed.skews and _has_no_root(view, node, now):
+        why, advice = "it has no valid root CA", "do what `shoal cluster health` says about the root CA"
     text = sentence(f"node {node.display_name}{where} is {status.state}: {why}")
     names = sorted(
         {task.service_name for task in seen.tasks_on_node(node.id) if _ran(task) and task.service_id}
@@ -212,6 +223,12 @@ def _lost(view: View, seen: View, node: Node, observed: Observed, now: int) -> P
     return of_node(node, NODE_DOWN, "node", text, sentence(advice))._replace(
         expected=planned, since=status.down_at
     )
+
+
+def _has_no_root(view: View, node: Node, now: int) -> bool:
+    cluster = view.cluster()
+    root = cluster.root_ca.certificate if cluster is not None else b""
+    return bool(root and node.tls.trust_root == root.decode() and root_fault(root, now))
 
 
 def _ran(task: Task) -> bool:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 
 import aiohttp
 import msgspec
@@ -12,10 +13,11 @@ from cluster.errors import NotFound, Unavailable
 from cluster.pki.identity import Identity
 from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.protocol.codec import UNREADABLE
-from cluster.seams import SECOND, Clock
+from cluster.seams import SECOND, Clock, SystemClock
 from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.health import ManagerHealth
+from manager.rpc.clocks import skew_of
 
 TIMEOUT_SECONDS = 2.0
 """One manager's answer may take this many seconds."""
@@ -57,19 +59,25 @@ async def own(request: web.Request) -> web.Response:
 
 
 async def ask_all(
-    others: Mapping[str, str], names: Mapping[str, str], identity: Identity
+    others: Mapping[str, str], names: Mapping[str, str], identity: Identity, clock: Clock | None = None
 ) -> list[ManagerHealth]:
     """Return the health of these managers (node id → "ip:port"), or their errors. `names`: host names."""
+    skew = partial(skew_of, identity=identity, clock=clock or SystemClock())
     connector = aiohttp.TCPConnector(ssl=client_context(identity))
     timeout = aiohttp.ClientTimeout(total=TIMEOUT_SECONDS)
     async with aiohttp.ClientSession(connector=connector, timeout=timeout) as http:
-        asking = (_ask(http, node_id, address, names) for node_id, address in others.items())
+        asking = (_ask(http, node_id, address, names, skew) for node_id, address in others.items())
         return list(await asyncio.gather(*asking))
 
 
 async def _ask(
-    http: aiohttp.ClientSession, node_id: str, address: str, names: Mapping[str, str]
+    http: aiohttp.ClientSession,
+    node_id: str,
+    address: str,
+    names: Mapping[str, str],
+    skew: Callable[[str], Awaitable[int]],
 ) -> ManagerHealth:
+    clock_skew = 0
     try:
         async with http.get(f"https://{address}/raft/health", server_hostname=MANAGER_NAME) as response:
             content = await response.read()
@@ -84,8 +92,12 @@ async def _ask(
         problem = f"no answer within {TIMEOUT_SECONDS:.0f} s"
     except (aiohttp.ClientError, OSError, Unavailable, *UNREADABLE) as error:
         problem = str(error) or type(error).__name__
+        if isinstance(error, aiohttp.ClientSSLError | Unavailable):  # either side may have refused the other
+            clock_skew = await skew(address)
     else:
         return msgspec.structs.replace(
             health, address=address, hostname=health.hostname or names.get(node_id, "")
         )
-    return ManagerHealth(id=node_id, hostname=names.get(node_id, ""), address=address, problem=problem)
+    return ManagerHealth(
+        id=node_id, hostname=names.get(node_id, ""), address=address, problem=problem, clock_skew=clock_skew
+    )

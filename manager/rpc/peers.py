@@ -10,7 +10,7 @@ from aiohttp import web
 
 from cluster.errors import Forbidden, Unauthorized
 from cluster.objects import Cluster, Node
-from cluster.pki.identity import Peer, expiry, overdue_time, peer_of_der
+from cluster.pki.identity import Peer, expiry, not_yet_valid, overdue_time, peer_of_der
 from cluster.seams import SECOND
 from cluster.states import Role
 from manager.dispatcher.channel import PeerIdentity
@@ -36,10 +36,29 @@ def certificate_of(request: web.Request) -> bytes | None:
 
 def require_node(request: web.Request, cluster_id: str, cluster: Cluster | None, now: int) -> Peer:
     """Return the requesting node, any of this cluster. Raises Unauthorized or Forbidden with the reason."""
+    return check_peer(_shown(request), cluster_id, cluster, now)
+
+
+def require_renewer(request: web.Request, cluster_id: str, cluster: Cluster | None, now: int) -> Peer:
+    """As `require_node`, but the certificate may start later, as when the clock of its issuer was ahead.
+
+    Its holder could renew it by waiting. The holder of an expired one could not, and is refused.
+    """
+    peer = _shown(request)
+    return check_peer(peer, cluster_id, cluster, max(now, peer.not_before))
+
+
+def named_node(request: web.Request, cluster_id: str, cluster: Cluster | None) -> Peer:
+    """As `require_node`, whatever the certificate's dates. This names a node, and must grant it nothing."""
+    peer = _shown(request)
+    return check_peer(peer, cluster_id, cluster, peer.not_before)
+
+
+def _shown(request: web.Request) -> Peer:
     certificate = certificate_of(request)
     if certificate is None:
         raise Unauthorized("a node certificate of this cluster is required")
-    return check_peer(peer_of_der(certificate), cluster_id, cluster, now)
+    return peer_of_der(certificate)
 
 
 def check_peer(peer: Peer, cluster_id: str, cluster: Cluster | None, now: int) -> Peer:
@@ -54,10 +73,7 @@ def check_peer(peer: Peer, cluster_id: str, cluster: Cluster | None, now: int) -
     if now >= peer.not_after + SECOND:
         raise OutOfDate(peer.node_id, expiry(peer))
     if now < peer.not_before:
-        raise OutOfDate(
-            peer.node_id,
-            "the node's certificate is not valid yet: this manager's clock is hours behind, set it",
-        )
+        raise OutOfDate(peer.node_id, not_yet_valid(peer, now))
     return peer
 
 

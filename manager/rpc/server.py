@@ -9,18 +9,20 @@ from cluster.api.request import body
 from cluster.errors import Forbidden, NotFound, ShoalError, Unavailable
 from cluster.objects import Node
 from cluster.pki.identity import Peer
-from cluster.protocol.join import JoinRequest, RenewRequest, RootCertificate
+from cluster.protocol.join import ClockReading, JoinRequest, RenewRequest, RootCertificate
 from cluster.seams import MILLISECOND, SECOND
 from manager.api.access import ACCESS, Access
 from manager.api.answer import answer
 from manager.api.app import MAX_BODY, Handler, engine_app, errors, not_done, on_the_leader
 from manager.api.security import users
 from manager.ca.authority import Authority
+from manager.ca.root import joining_root
 from manager.dispatcher.channel import Sessions
 from manager.dispatcher.relay.relays import Relays
 from manager.problems.monitor import Monitor
 from manager.rpc import (
     attachments,
+    clocks,
     diagnosis,
     floating,
     health,
@@ -33,7 +35,15 @@ from manager.rpc import (
 )
 from manager.rpc.leader import Barrier
 from manager.rpc.membership import Membership, admit_manager, dismiss_manager
-from manager.rpc.peers import OutOfDate, certificate_of, identity, require_manager, require_node
+from manager.rpc.peers import (
+    OutOfDate,
+    certificate_of,
+    identity,
+    named_node,
+    require_manager,
+    require_node,
+    require_renewer,
+)
 from manager.rpc.session import MAX_FRAME, WebSocketChannel
 from manager.rpc.storage import live_migration, replicated_volumes, volumes
 from manager.serving.routing import FORWARD
@@ -68,6 +78,7 @@ def port_app(port: Port, monitor: Monitor | None = None) -> web.Application:
     app.router.add_get("/ca", handlers.root_ca)
     app.router.add_post("/join", on_the_leader(handlers.join))
     app.router.add_post("/renew", handlers.renew)
+    app.router.add_post(clocks.PATH, handlers.clock)
     app.router.add_get("/session", handlers.session)
     app.router.add_get("/raft/barrier", handlers.barrier)
     app.router.add_get("/raft/health", health.own)
@@ -129,7 +140,7 @@ class _Handlers:
         cluster = self._port.store.view().cluster()
         if cluster is None:
             raise NotFound("this manager has not learnt the cluster's state yet: try again")
-        return answer(RootCertificate(cluster.root_ca.certificate.decode()))
+        return answer(RootCertificate(joining_root(cluster.root_ca, self._port.clock.now()).decode()))
 
     async def join(self, request: web.Request) -> web.Response:
         """POST /join: the token is what admits."""
@@ -137,15 +148,23 @@ class _Handlers:
 
     async def renew(self, request: web.Request) -> web.Response:
         """POST /renew: any manager can answer, from a confirmed view."""
-        peer = self._node(request)
+        port = self._port
+        peer = require_renewer(request, port.cluster_id, port.store.view().cluster(), port.clock.now())
         wanted = await body(request, RenewRequest)
         await self._port.confirmed()
         view = await self._role_settled(peer.node_id)
         try:
-            return answer(await self._port.authority.renew(view, peer.node_id, wanted.csr.encode()))
+            return answer(await port.authority.renew(view, peer.node_id, wanted.csr.encode(), peer))
         except ShoalError as error:
             self._port.sessions().refused(peer.node_id, str(error))
             raise
+
+    async def clock(self, request: web.Request) -> web.Response:
+        """POST /clock: a node that can't connect tells its time, and learns this manager's."""
+        port = self._port
+        peer = named_node(request, port.cluster_id, port.store.view().cluster())
+        port.sessions().clock_read(peer.node_id, (await body(request, ClockReading)).time)
+        return answer(ClockReading(port.clock.now()))
 
     async def _role_settled(self, node_id: str) -> View:
         """The state, once a promotion or demotion under way is done: the certificate has the new role."""

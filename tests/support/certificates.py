@@ -1,11 +1,14 @@
 """Certificates of servers, as a secret holds them for HTTPS."""
 
 from datetime import UTC, datetime, timedelta
+from unittest.mock import patch
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+from cluster.pki import identity
 
 
 def certificate(
@@ -35,3 +38,10 @@ def certificate(
     )
     private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     return (made.public_bytes(Encoding.PEM) + private).decode()
+
+
+def short_root(begin: int, end: int) -> tuple[bytes, bytes]:
+    """A root CA and its key, valid between these Unix times in ns."""
+    dates = [datetime.fromtimestamp(each // 10**9, UTC) for each in (begin, end)]
+    with patch.object(identity, "anchor_validity", return_value=dates):
+        return identity.create_root_ca(begin)

@@ -261,7 +261,7 @@ class Session:
             self._period = self._next_period
             self._longest_pause = max(RETRY_MAX, self._period)
             await self._clock.sleep(self._period)
-            await channel.send(Heartbeat())
+            await channel.send(Heartbeat(time=self._clock.now()))
 
     async def _look_elsewhere(self, address: str) -> None:
         """Return when the manager at `address` is silent and another one leads: its session is `_opened`.

@@ -27,7 +27,7 @@ from manager.api.access import ACCESS, Access, cluster_of
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.api.reads import state
-from manager.ca.root import signing, wanted_tls
+from manager.ca.root import joining_root, signing, wanted_tls
 from manager.dispatcher.liveness import heartbeat_period
 from manager.keys.locks import with_autolock
 from manager.store import Transaction, View
@@ -64,9 +64,13 @@ async def update_swarm(request: web.Request) -> web.Response:
         root = changed.root_ca
         tokens = root.join_tokens
         if strict_flag(request, "rotateWorkerToken"):
-            tokens = replace(tokens, worker=new_join_token(root.certificate, access.rng))
+            tokens = replace(
+                tokens, worker=new_join_token(joining_root(root, access.clock.now()), access.rng)
+            )
         if strict_flag(request, "rotateManagerToken"):
-            tokens = replace(tokens, manager=new_join_token(root.certificate, access.rng))
+            tokens = replace(
+                tokens, manager=new_join_token(joining_root(root, access.clock.now()), access.rng)
+            )
         wanted = replace(_with_pools(request, cluster), spec=changed.spec)
         timed = with_asked_period(wanted, cluster, spec.dispatcher, tx.count(Node))
         locked = with_autolock(timed, access.rng, rotate=strict_flag(request, "rotateManagerUnlockKey"))

@@ -23,6 +23,7 @@ from manager.dispatcher.queries.diagnoses import Diagnoses
 from manager.dispatcher.queries.down_nodes import DownNodes
 from manager.dispatcher.queries.logs import LogBroker
 from manager.dispatcher.queries.observed import Certificate, Observed, Refusals
+from manager.dispatcher.queries.skews import Skews
 from manager.dispatcher.queries.usages import Usages, Used
 from manager.dispatcher.queries.users import Users
 from manager.dispatcher.session import Session
@@ -41,6 +42,7 @@ class Inquiries:
         self.logs = LogBroker()
         self.diagnoses = Diagnoses(clock, rng)
         self.refusals = Refusals(clock)
+        self.skews = Skews(clock)
         self.volume_orders = VolumeOrders()
         self.users = Users(store.view(), clock)
         self._usages = Usages(clock)
@@ -95,6 +97,7 @@ class Inquiries:
                 if session.peer.expires
             },
             refused=self.refusals.look(),
+            skews=self.skews.look(),
         )
 
     def usage(self, tasks: Mapping[str, tuple[str, ...]]) -> Mapping[str, Used]:

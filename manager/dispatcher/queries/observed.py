@@ -53,6 +53,8 @@ class Observed(NamedTuple):
     """The routes have answered so in the last minutes, by service id."""
     clones: Mapping[str, tuple[str, ...]] = {}
     """Refused machines at these addresses have a node's identity."""
+    skews: Mapping[str, int] = {}
+    """These nodes' clocks are so many ns ahead of the leader's, or behind it if negative."""
 
 
 class Refusals:

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from cluster.errors import InvalidArgument
+from cluster.pki.validity import ROOT_NOTICE, end_of, root_fault, utc
 from cluster.values import text_file
 from shoal.cli.forms import flag, one
 from shoal.cli.output import eprint, print_data
@@ -52,6 +53,13 @@ def ca(
     if ca_cert is None and ca_key is None:
         config["ForceRotate"] = config.get("ForceRotate", 0) + 1
     session.engine.post("/swarm/update", spec, version=current["Version"]["Index"])
+    if (
+        config.get("SigningCACert")
+        and (end := end_of(config["SigningCACert"].encode())) < time.time_ns() + ROOT_NOTICE
+    ):
+        eprint(f"Warning: this root CA expires at {utc(end)}. Rotate again by then, or no node can connect.")
+    if fault := root_fault(current["TLSInfo"]["TrustRoot"].encode(), time.time_ns()):
+        eprint(f"Warning: {fault}. On each worker, run what `docker swarm join-token worker` prints now.")
     if not detach:
         print_data(_wait(session.engine, quiet)["TLSInfo"]["TrustRoot"])
 

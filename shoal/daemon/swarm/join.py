@@ -36,12 +36,14 @@ from cluster.protocol.join import JoinAnswer, JoinRequest, RenewAnswer, RenewReq
 from cluster.seams import Clock
 from cluster.states import Availability, Role
 from cluster.values.ports import host_and_port
+from manager.guidance import SET_CLOCK
 
 log = logging.getLogger("shoal.daemon.swarm.join")
 
 MANAGER_NAME = Role.MANAGER.organizational_unit
 """Every manager's certificate has this DNS name."""
 COME_BACK = "`docker swarm join` with a token, on this node, gives it another one"
+_OUT_OF_DATE = (9, 10)  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
 _MAX_ROOT_CA = 1 << 20
 TIMEOUT = aiohttp.ClientTimeout(total=20, sock_connect=5)
 _A = TypeVar("_A")
@@ -145,8 +147,10 @@ async def renew(identity: Identity, managers: Sequence[str], *, clock: Clock) ->
             reasons.append(f"{manager}: {error}")
             continue
         renewed = Identity(certificate=answer.certificate.encode(), key=key, root_ca=answer.root_ca.encode())
-        check_identity(renewed, clock.now())
-        return renewed, answer
+        peer = check_identity(renewed, clock.now(), expired_too=True)
+        if peer.not_before <= clock.now() < peer.not_after:
+            return renewed, answer
+        reasons.append(f"{manager}: what it signs is not valid by this node's clock: {SET_CLOCK}")
     raise Unavailable("no manager renewed the certificate: " + "; ".join(reasons or ["none is known"]))
 
 
@@ -243,5 +247,7 @@ def _reason(error: Exception) -> str:
     if isinstance(error, TimeoutError):
         return "no answer in time: is the port open, and is it a manager?"
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
+        if getattr(error.certificate_error, "verify_code", 0) in _OUT_OF_DATE:
+            return f"{connection_errors.reason(error)}. A clock may be wrong: {SET_CLOCK}"
         return f"what answers there is no manager of this cluster: {error.certificate_error}"
     return connection_errors.reason(error)

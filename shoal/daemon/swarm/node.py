@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from cluster.api.restore import RestoreRequest
-from cluster.cancellation import cancel_and_wait
+from cluster.cancellation import cancel_and_wait, race
 from cluster.defaults import DATA_PATH_PORT
 from cluster.errors import Conflict, Unavailable
 from cluster.ids import new_id
@@ -21,6 +21,7 @@ from manager.keys.sealing import new_key
 from shoal.daemon.manager.proxy import NOT_A_MANAGER, NOT_IN_SWARM, NoManagerHere
 from shoal.daemon.membership import LOCKED, Membership
 from shoal.daemon.swarm.address_change import Moving
+from shoal.daemon.swarm.clock_check import ClockCheck
 from shoal.daemon.swarm.clones import CloneGuard
 from shoal.daemon.swarm.join import join
 from shoal.daemon.swarm.member import Member
@@ -58,6 +59,8 @@ class NodeState(NamedTuple):
     """This says why the previous manager process failed, if that was recently."""
     refused: bool = False
     """The machine is refused as a clone; `failure` says so."""
+    time_fault: str = ""
+    """This says that the clock is wrong, or that the certificate is not valid by it."""
 
     @property
     def ping(self) -> str:
@@ -74,7 +77,11 @@ class NodeState(NamedTuple):
         if self.locked:
             return _outside("locked", membership.address, LOCKED)
         if seen is not None:
-            return {**seen, "NodeAddr": membership.address, "Error": seen["Error"] or self.exit_reason}
+            return {
+                **seen,
+                "NodeAddr": membership.address,
+                "Error": self.time_fault or seen["Error"] or self.exit_reason,
+            }
         return {
             "NodeID": membership.node_id,
             "NodeAddr": membership.address,
@@ -109,6 +116,7 @@ class SwarmNode:
         self._clock = clock
         self._rng = rng
         self._renewal = Renewal(member, clock, rng)
+        self._clock_check = ClockCheck(member, clock)
         self._moving = Moving(member, clock, advertise_address)
         self._recovery = Recovery(member, clock, rng)
         self._clones = CloneGuard(member, clock)
@@ -148,7 +156,7 @@ class SwarmNode:
 
     async def run(self) -> None:
         """Renew the certificate in time, and when the node's role changes. Runs until cancelled."""
-        await self._renewal.run()
+        await race(self._renewal.run(), self._clock_check.run())
 
     async def follow_address(self) -> None:
         """Move the node whenever this machine's address changes, until cancelled."""
@@ -369,11 +377,12 @@ class SwarmNode:
     def state(self) -> NodeState:
         """Return a snapshot of the node's state in its cluster."""
         failure = self._member.error or self._member.manager.error
-        silence = self._renewal.expired or self._member.agents.error
+        time_fault = self._clock_check.finding or self._renewal.expired
+        silence = time_fault or self._member.agents.error
         locked, exit_reason = self._member.store.locked, self._member.manager.exit_reason
         refused = self._member.refused is not None
         return NodeState(
-            self._member.membership, self._pending, locked, failure, silence, exit_reason, refused
+            self._member.membership, self._pending, locked, failure, silence, exit_reason, refused, time_fault
         )
 
     @property

@@ -8,10 +8,20 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.errors import ShoalError
-from cluster.pki.identity import Identity, Peer, check_identity, create_csr, expiry, renewal_time
+from cluster.pki.identity import (
+    Identity,
+    Peer,
+    check_identity,
+    create_csr,
+    expiry,
+    not_yet_valid,
+    renewal_time,
+)
+from cluster.pki.validity import root_fault, utc
 from cluster.protocol.join import JoinAnswer, RenewAnswer, RenewRequest
 from cluster.seams import SECOND, Clock, Random
 from cluster.states import Role
+from cluster.wall_clock import CHECK_INTERVAL, StepDetector
 from manager.keys.locks import UNLOCKED, Lock, lock_in
 from shoal.daemon.manager.proxy import NOT_A_MANAGER
 from shoal.daemon.membership import Membership
@@ -25,6 +35,10 @@ RENEW_RETRY = 30 * SECOND
 EXPIRED_RETRY = 5 * SECOND
 ROLE_RETRY_MAX = 8 * SECOND
 """A requested role is tried again after a second, and then after twice as long each time, up to this."""
+MAX_AGE = 90 * 24 * 3600 * SECOND
+"""A certificate is renewed at this age at the latest: one that spans a jump of the clock may last years."""
+MIN_AGE = 600 * SECOND
+"""A valid certificate is kept for so long, though a clock that is ahead of its issuer's finds it old."""
 
 
 class Renewal:
@@ -35,8 +49,10 @@ class Renewal:
         self._clock = clock
         self._rng = rng
         self._planned: tuple[Peer | None, int] = (None, 0)  # the certificate, and when to renew it
+        self._kept_until = 0  # monotonic
+        self._steps = StepDetector(clock)
         self.expired = ""
-        """This says why the certificate expired without a renewal, and what to do."""
+        """This says why the certificate is not valid and was not renewed, and what to do."""
 
     async def run(self) -> None:
         """Renew the certificate in time, and when the node's role changes. Runs until cancelled."""
@@ -58,19 +74,36 @@ class Renewal:
     async def _renewal_due(self) -> RequestedRole | None:
         """Wait until the certificate should be renewed, for a requested role or (None) for its age."""
         while True:
-            membership = self._member.membership
-            peer = self._member.store.peer() if membership and membership.cluster_id else None
-            if peer is not None and peer != self._planned[0]:  # once for each certificate
-                self._planned = peer, renewal_time(peer, self._rng)
-            wait = self._planned[1] - self._clock.now() if peer is not None else 3600 * SECOND
+            wait = self._time_left()
             try:
-                async with asyncio.timeout(max(1, wait) / SECOND):
+                async with asyncio.timeout(min(max(1, wait), CHECK_INTERVAL) / SECOND):
                     requested = await self._member.requested_roles.get()
             except TimeoutError:
-                return None
+                if wait <= 0:
+                    return None
+                continue
             requested = self._gathered(requested)
             if requested.role:
                 return requested
+
+    def _time_left(self) -> int:
+        """Return how long it is until the renewal, by the clock as it is set now."""
+        if self._steps.step():
+            self._kept_until = 0
+        membership = self._member.membership
+        if membership is None or not membership.cluster_id:
+            return CHECK_INTERVAL
+        try:
+            if self.why_expired():
+                return 0
+            peer, now = self._member.store.peer(), self._clock.now()
+        except (ShoalError, OSError, ValueError) as error:  # too many open files, say
+            log.warning("can't read this node's certificate", extra={"reason": str(error)})
+            return CHECK_INTERVAL
+        self.expired = ""
+        if peer != self._planned[0]:  # once for each certificate
+            self._planned = peer, min(renewal_time(peer, self._rng), peer.not_before + MAX_AGE)
+        return max(self._planned[1] - now, self._kept_until - self._clock.monotonic())
 
     def _gathered(self, requested: RequestedRole) -> RequestedRole:
         """Of all that wait, the one that counts: to be removed, or the latest. While nobody can sign, say,
@@ -106,6 +139,8 @@ class Renewal:
         self._member.membership = replace(membership, role=answer.role, managers=managers)
         self._member.store.save(self._member.membership)
         self.expired = ""
+        left = identity.peer.not_after - self._clock.now()
+        self._kept_until = self._clock.monotonic() + min(MIN_AGE, left // 2)
         # Not by what the role was: an earlier try may have broken off after it was noted.
         if answer.role is Role.MANAGER and not self._member.proxy.attached:
             log.info("promoted to manager")
@@ -130,7 +165,7 @@ class Renewal:
         await self._member.restart_agent()
 
     async def _renew_by_own_manager(self) -> tuple[Identity, RenewAnswer]:
-        """Managers that were off until their certificates expired: none would listen to another, but the
+        """Managers that were off for long, or whose clock was wrong: none would listen to another, but the
         state that each has on its disk holds the CA."""
         key, csr = create_csr()
         said = await self._member.proxy.call(
@@ -139,15 +174,23 @@ class Renewal:
         answer = msgspec.convert(said, RenewAnswer)
         renewed = Identity(certificate=answer.certificate.encode(), key=key, root_ca=answer.root_ca.encode())
         check_identity(renewed, self._clock.now())
-        log.warning("this manager renewed its certificate by itself: it had expired")
+        log.warning("this manager renewed its certificate by itself: it was not valid by its clock")
         return renewed, answer
 
     def why_expired(self) -> str:
-        """Return a message that the certificate has expired and what to do, or "" while it is valid."""
+        """Return a message that the certificate is not valid now and what to do, or "" while it is."""
         if self._member.membership is None or not self._member.membership.cluster_id:
             return ""
-        peer = self._member.store.peer()
-        return expiry(peer) if self._clock.now() >= peer.not_after else ""
+        peer, now = self._member.store.peer(), self._clock.now()
+        if (roots := self._member.store.trust_root()) and (fault := root_fault(roots.encode(), now)):
+            return (
+                f"{fault}, and this node's clock shows {utc(now)}. If that is right, run `docker swarm ca "
+                "--rotate --detach` on a manager, unless that was done. Then run on each other node what "
+                "`docker swarm join-token worker` prints"
+            )
+        if now < peer.not_before:
+            return not_yet_valid(peer, now)
+        return expiry(peer) if now >= peer.not_after else ""
 
     def _locks_after(self, answer: RenewAnswer | JoinAnswer) -> Sequence[Lock]:
         if answer.role is Role.WORKER:

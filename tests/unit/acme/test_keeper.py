@@ -24,6 +24,7 @@ from manager.acme.decide import (
 )
 from manager.acme.errors import Refused, Unanswered
 from manager.certificate_status import public_part, statuses
+from tests.fakes.clock import ManualClock
 from tests.support.certificates import certificate
 from tests.unit.acme.fake_authority import Zone
 from tests.unit.acme.world import HOUR, SHORTLY, World
@@ -114,6 +115,30 @@ async def test_a_pause_is_as_long_when_the_clock_is_set(world: World, jump: int)
     assert world.authority.asked["a.example"] == 1
     await world.clock.advance(FIRST_PAUSE)
     assert world.authority.asked["a.example"] == 2
+
+
+async def test_a_clock_that_is_ahead_orders_once(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(world.authority, "_clock", ManualClock())
+    world.clock.jump(1000 * HOUR)
+    await world.serve("one", "a.example")
+    await world.clock.advance(4 * SHORTLY)
+    assert world.authority.orders == {"a.example": 1}
+
+
+async def test_what_a_wrong_clock_has_dated_holds_nothing_up(world: World) -> None:
+    world.authority.directory = "https://acme-v02.api.letsencrypt.org/directory"
+    await world.serve("one", "a.example")
+    await world.clock.advance(SHORTLY)
+    good = world.secrets()["acme.a.example"]
+    world.authority.trouble = Refused("no")
+    world.clock.jump(9000 * HOUR)
+    await world.serve("two", "b.example")
+    await world.clock.advance(SHORTLY)
+    world.authority.trouble = None
+    world.clock.jump(-9000 * HOUR)
+    await world.clock.advance(SHORTLY)
+    assert "acme.b.example" in world.secrets()
+    assert world.secrets()["acme.a.example"] == good
 
 
 def test_pauses_have_a_bound() -> None:

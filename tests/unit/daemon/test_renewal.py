@@ -35,9 +35,10 @@ class Time:
 
     def __init__(self) -> None:
         self.seconds = 0.0
+        self.wrong = 0
 
     def now(self) -> int:
-        return 1_800_000_000 * SECOND + int(self.seconds * SECOND)
+        return 1_800_000_000 * SECOND + self.wrong + int(self.seconds * SECOND)
 
     def monotonic(self) -> int:
         return int(self.seconds * SECOND)
@@ -216,3 +217,41 @@ async def test_a_promoted_node_advertises_the_address_to_which_it_was_followed(
     assert node.member.membership is not None
     await node.renewal.take(node.member.membership, identity, replace(answer, followed_address="192.0.2.44"))
     assert started == [("192.0.2.44:2377", "192.0.2.44")] * 2
+
+
+@pytest.mark.parametrize("role", [Role.MANAGER, Role.WORKER])
+@pytest.mark.parametrize("days", [365, -365])
+async def test_the_certificate_follows_a_clock_that_is_set(
+    time: Time, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, role: Role, days: int
+) -> None:
+    node = Node(tmp_path, time, role)
+    with patched(monkeypatch, node):
+        for wrong in (0, days * 24 * HOUR, 0):
+            time.wrong = wrong
+            await time.pass_by(1 / 60)
+            assert node.renewal.why_expired() == ""
+    assert len(node.renewed) == 2
+
+
+async def test_an_expiry_by_a_wrong_clock_is_forgotten(
+    time: Time, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = Node(tmp_path, time, Role.WORKER)
+    node.away, time.wrong = True, 100 * HOUR
+    with patched(monkeypatch, node):
+        await time.pass_by(1 / 60)
+        assert "expired" in node.renewal.expired
+        time.wrong = 0
+        await time.pass_by(1 / 60)
+        assert node.renewal.expired == ""
+
+
+async def test_a_clock_ahead_of_the_managers_causes_no_storm(
+    time: Time, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = Node(tmp_path, time, Role.WORKER)
+    monkeypatch.setattr(node, "_clock", Time())
+    time.wrong = HOUR * 5 // 6
+    with patched(monkeypatch, node):
+        await time.pass_by(4 / 60)
+    assert len(node.renewed) == 1

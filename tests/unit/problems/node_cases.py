@@ -1,10 +1,13 @@
 """These cases cause and cure the problems of nodes."""
 
-from cluster.objects import ManagerStatus, Node
+from msgspec.structs import replace
+
+from cluster.objects import ManagerStatus, Node, User
 from cluster.protocol.usage import NodeUsage
 from cluster.states import Availability, Role
 from manager.dispatcher.queries.observed import Certificate
 from manager.dispatcher.queries.usages import Used
+from tests.support.certificates import short_root
 from tests.unit.problems.scene import DAY, Cases
 
 CASES = case = Cases()
@@ -62,6 +65,29 @@ async def _(scene):
     scene.observations["certificates"] = {"n2": Certificate(scene.now + DAY, scene.now - DAY)}
     yield
     scene.observations["certificates"] = {"n2": Certificate(scene.now + 90 * DAY, scene.now + 60 * DAY)}
+
+
+@case("clock-skew", "clock of node host2")
+async def _(scene):
+    scene.observations["skews"] = {"n2": -DAY}
+    yield
+    scene.observations["skews"] = {}
+
+
+@case("root-ca-expires", "no longer near its end")
+async def _(scene):
+    before = scene.cluster.root_ca
+    await scene.set(root_ca=replace(before, certificate=short_root(scene.now, scene.now + 40 * DAY)[0]))
+    yield
+    await scene.set(root_ca=before)
+
+
+@case("token-expires", "user ci")
+async def _(scene):
+    user = User(name="ci", stacks=("shop",), token="digest", lifetime=90 * DAY)
+    await scene.set(users=(replace(user, expires_at=scene.now + 20 * DAY),))
+    yield
+    await scene.set(users=(replace(user, expires_at=scene.now + DAY, lifetime=7 * DAY),))
 
 
 @case("node-loses-packets", "exchanges packets")
