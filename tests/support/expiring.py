@@ -25,6 +25,11 @@ def identity(cluster: Cluster, host: str) -> Identity:
 
 def expire(cluster: Cluster, host: str, root: CertificateAuthority) -> None:
     """Give it one that expired two days ago. `root`: the cluster's; the node's daemon is stopped."""
+    reissue(cluster, host, root, -50 * HOUR)
+
+
+def reissue(cluster: Cluster, host: str, root: CertificateAuthority, ahead: int) -> None:
+    """Give it one for an hour, signed by a clock that is so many ns ahead."""
     held, (key, csr) = identity(cluster, host).peer, create_csr()
     made = issue_certificate(
         (pem(root.certificate).encode(), pem(root.key).encode()),
@@ -32,7 +37,7 @@ def expire(cluster: Cluster, host: str, root: CertificateAuthority) -> None:
         node_id=held.node_id,
         role=held.role,
         cluster_id=held.cluster_id,
-        now=time.time_ns() - 50 * HOUR,
+        now=time.time_ns() + ahead,
         lifetime=HOUR,
     )
     (certificates(cluster, host) / "node.crt").write_bytes(made)
