@@ -1,7 +1,5 @@
 """A node and a manager exchange these messages to join or to renew a certificate (JSON, port 2377)."""
 
-from typing import Annotated
-
 import msgspec
 
 from cluster.protocol.messages import ManagerAddress
@@ -64,9 +62,3 @@ class RenewAnswer(msgspec.Struct, frozen=True, kw_only=True):
     lock_version: int = 0
     followed_address: str = ""
     """The node is reached at this address of its NAT, and no longer at the one that it advertises."""
-
-
-class ClockReading(msgspec.Struct, frozen=True):
-    """POST /clock gives the node's Unix time in ns, and is answered with the manager's."""
-
-    time: Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]

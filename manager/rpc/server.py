@@ -9,8 +9,9 @@ from cluster.api.request import body
 from cluster.errors import Forbidden, NotFound, ShoalError, Unavailable
 from cluster.objects import Node
 from cluster.pki.identity import Peer
-from cluster.protocol.join import ClockReading, JoinRequest, RenewRequest, RootCertificate
+from cluster.protocol.join import JoinRequest, RenewRequest, RootCertificate
 from cluster.seams import MILLISECOND, SECOND
+from cluster.values.quantities import whole
 from manager.api.access import ACCESS, Access
 from manager.api.answer import answer
 from manager.api.app import MAX_BODY, Handler, engine_app, errors, not_done, on_the_leader
@@ -160,11 +161,15 @@ class _Handlers:
             raise
 
     async def clock(self, request: web.Request) -> web.Response:
-        """POST /clock: a node that can't connect tells its time, and learns this manager's."""
+        """POST /clock: a node that can't connect tells its `time`.
+
+        As with a session, a certificate that is out of date is refused, and only the likely cause is noted.
+        """
         port = self._port
         peer = named_node(request, port.cluster_id, port.store.view().cluster())
-        port.sessions().clock_read(peer.node_id, (await body(request, ClockReading)).time)
-        return answer(ClockReading(port.clock.now()))
+        port.sessions().clock_read(peer.node_id, whole(request.query.get("time", "")) or 0)
+        self._node(request)
+        return answer({})
 
     async def _role_settled(self, node_id: str) -> View:
         """The state, once a promotion or demotion under way is done: the certificate has the new role."""
