@@ -40,18 +40,21 @@ class KeptLog(msgspec.Struct, frozen=True):
 
 
 def surplus(logs: Sequence[KeptLog], room: int, now: int) -> Iterator[KeptLog]:
-    """Yield the logs that must go: expired ones, then the oldest of the service that takes the most. The
-    first crash of each service's latest crash loop goes last."""
+    """Yield the logs that must go: expired ones, then the oldest of the service that takes the most of
+    what is short, bytes or logs. The first crash of each service's latest crash loop goes last."""
     yield from (each for each in logs if now - each.ended > MAX_AGE)
     left = sorted((each for each in logs if now - each.ended <= MAX_AGE), key=lambda each: each.ended)
     firsts = {each.service: each for each in left if each.first}
     sizes: Counter[str] = Counter()
     for each in left:
         sizes[each.service] += each.size
+    counts = Counter(each.service for each in left)
     while sizes.total() > room or len(left) > MAX_TASKS:
-        gone = min(left, key=lambda each: (firsts.get(each.service) is each, -sizes[each.service]))
+        shares = sizes if sizes.total() > room else counts
+        gone = min(left, key=lambda each: (firsts.get(each.service) is each, -shares[each.service]))
         left.remove(gone)
         sizes[gone.service] -= gone.size
+        counts[gone.service] -= 1
         yield gone
 
 

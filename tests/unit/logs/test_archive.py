@@ -25,3 +25,9 @@ async def test_a_team_finds_only_its_own_logs_after_a_restart(tmp_path):
     request = LogRequest(request=1, task_ids=(), search=LogSearch("web", "boom", ("b",)))
     found = [(each.task_id, each.data) async for each in TaskLogs(NoContainers(), archive).search(request)]
     assert found == [("b", b"Boom\n")]
+
+
+def test_a_job_with_many_small_logs_does_not_evict_a_service_with_few_large_ones():
+    logs = [KeptLog(f"w{n}", "", "web", "", n, False, size=9_000_000) for n in range(10)]
+    logs += [KeptLog(f"j{n}", "", "job", "", 10 + n, False, size=8192) for n in range(2000)]
+    assert list(surplus(logs, 1 << 30, 3000)) == logs[10:20]
