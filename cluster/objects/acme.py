@@ -48,4 +48,4 @@ class AcmeState(Record, frozen=True):
     names: tuple[AcmeName, ...] = ()
     first_directory: str = ""  # the issuer of the certificates whose secrets name none
     txt_records: tuple[TxtRecord, ...] = ()  # of any authority
-    leftover_ages: dict[str, int] = {}  # by a secret's id: for how many ns it has been expired and unused
+    leftover_ages: dict[str, int] = {}  # by a secret's id: for how many ns it has been a leftover

@@ -70,6 +70,11 @@ def is_reserved(host: str, domain: str) -> bool:
     return label == "*" or "-" in label
 
 
+def web_host(ingress: Ingress) -> str:
+    """Return the web ports' host name; "" without a base domain."""
+    return f"shoal.{ingress.domain}" if ingress.domain else ""
+
+
 def shared_certificate(domain: str) -> str:
     """Return the name of the secret with the wildcard certificate of a base domain; "" without a domain."""
     return domain and acme_secret(f"*.{domain}")

@@ -163,16 +163,16 @@ class CertificateController(PeriodicController):
         left = cluster.acme_state.txt_records
         for each in self._cleanups.due(left, self._tasks):  # as the name's task: an attempt may set it again
             self._tasks[each.host] = asyncio.create_task(self._cleanups.delete(each, authority.dns))
-        await self._collect_leftovers()
+        await self._collect_leftovers(authority.directory)
         has_work = self._hosts or authority.directory or left or self._leftovers.has_work(cluster)
         return self.clock.monotonic() + PERIOD if has_work else None
 
-    async def _collect_leftovers(self) -> None:
+    async def _collect_leftovers(self, directory: str) -> None:
         if not self._leftovers.is_due():
             return
         try:
             async with self._writing:
-                await self._leftovers.collect(self._hosts)
+                await self._leftovers.collect(self._hosts, directory)
         except ShoalError as error:
             log.debug("unused certificates stay for now", extra={"reason": str(error)})
 

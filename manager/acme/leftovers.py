@@ -1,7 +1,8 @@
-"""The leader deletes the certificates that have expired, and that nothing has used for a week since.
+"""The leader deletes the certificates that nothing has used for a week, such as those of removed previews.
 
-A name that returns thus finds its certificate for as long as that is valid, so a deletion never causes an
-order. The week is counted on the leaders' monotonic clocks and added up in the cluster object: a clock that
+A name that returns sooner finds its certificate. One that may be irreplaceable has to expire first.
+
+The week is counted on the leaders' monotonic clocks and added up in the cluster object: a clock that
 jumps deletes nothing, and a new leader goes on from the stored count.
 """
 
@@ -47,8 +48,10 @@ class LeftoverCollector:
         """Return whether it is time for the next round."""
         return self._clock.monotonic() >= self._due_at
 
-    async def collect(self, hosts: Collection[str]) -> None:
-        """Do one round. `hosts` are the names that want a certificate. Raises the store's errors."""
+    async def collect(self, hosts: Collection[str], directory: str = "") -> None:
+        """Do one round. `hosts` want a certificate from the authority at `directory`.
+
+        Raises the store's errors."""
         view, now = self._store.view(), self._clock.monotonic()
         self._due_at = now + INTERVAL
         cluster = view.cluster()
@@ -62,20 +65,22 @@ class LeftoverCollector:
         ages = {
             each.id: state.leftover_ages.get(each.id, 0) + now - self._counted_until.get(each.id, now)
             for each in issued
-            if each.spec.name not in wanted and is_leftover(view, each, self._clock.now())
+            if each.spec.name not in wanted and is_leftover(view, each, self._clock.now(), directory)
         }
         # Noted before the write, so that one with an unknown outcome never counts its hour twice.
         self._counted_until = dict.fromkeys(ages, now)
         if ages != state.leftover_ages or records.tidied(state, hosts, self._clock.now()) != state:
-            await self._store.update_retrying(lambda tx: self._write(tx, ages, hosts))
+            await self._store.update_retrying(lambda tx: self._write(tx, ages, hosts, directory))
 
-    def _write(self, tx: Transaction, ages: Mapping[str, int], hosts: Collection[str]) -> None:
+    def _write(
+        self, tx: Transaction, ages: Mapping[str, int], hosts: Collection[str], directory: str
+    ) -> None:
         cluster, now = tx.cluster(), self._clock.now()
         assert cluster is not None, "a leader has one"
         overdue = sorted(id for id, age in ages.items() if age >= GRACE)[:_MAX_DELETIONS]
         for id in overdue:
             secret = tx.get(Secret, id)
-            if secret is not None and is_leftover(tx, secret, now):
+            if secret is not None and is_leftover(tx, secret, now, directory):
                 tx.delete(Secret, id)
                 record_own(tx, secret, None, self._caller)
         remaining = {id: age for id, age in ages.items() if id not in overdue}
@@ -95,10 +100,17 @@ def is_issued(secret: Secret) -> bool:
     return [acme_secret(host) for host in _host_names(secret)] == [secret.spec.name]
 
 
-def is_leftover(view: View, secret: Secret, now: int) -> bool:
-    """Return whether a certificate has expired, and nothing refers to any version of its secret."""
+def _is_replaceable(secret: Secret, directory: str) -> bool:
+    """Whether the present authority has surely issued it. A later version inherits the label, and may be a
+    certificate that a user has put there."""
+    labels = secret.spec.labels or {}
+    return bool(directory) and labels.get(DIRECTORY) == directory and labels.get(NUMBER, "1") == "1"
+
+
+def is_leftover(view: View, secret: Secret, now: int, directory: str = "") -> bool:
+    """Return whether a certificate is expired or replaceable, and nothing refers to any version of it."""
     validity, name = validity_of(public_part(secret)), secret.spec.name
-    if validity is None or validity.end > now:
+    if validity is None or (validity.end > now and not _is_replaceable(secret, directory)):
         return False
     is_routed = any(view.services_with(secret_key(name)))
     # An old version exists only while it is in use: the version collector deletes the others.

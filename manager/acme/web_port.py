@@ -4,15 +4,11 @@ from cluster.objects import Secret
 from cluster.objects.ingress import Ingress
 from cluster.rbac import CERTIFICATE_OF, STACK
 from cluster.seams import SECOND
+from cluster.validation.base_domain import web_host
 from manager.controller.board import Board
 
 ASKED_FOR = 600 * SECOND
 """The certificate is ordered and renewed for so long after a manager has asked. They do so each minute."""
-
-
-def web_host(ingress: Ingress) -> str:
-    """Return the web ports' host name; "" without a base domain."""
-    return f"shoal.{ingress.domain}" if ingress.domain else ""
 
 
 def wanted_hosts(ingress: Ingress, board: Board, now: int) -> set[str]:

@@ -9,7 +9,7 @@ from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.payload import payload_bytes
 from cluster.states import Role
-from cluster.validation.base_domain import shared_certificate
+from cluster.validation.base_domain import shared_certificate, web_host
 from cluster.values.booleans import yes_or_no
 from cluster.values.htpasswd import users_of
 from manager.constraint.ingress import ingress_of
@@ -27,8 +27,14 @@ def check_routes(view: View, spec: ServiceSpec, service_id: str = "") -> None:
     stored = view.get(Service, service_id)
     kept = http_routes(stored.spec) if stored else ()
     changed = [route for route in routes if route not in kept]
-    shared = shared_certificate(ingress_of(view.cluster()).domain)
+    ingress = ingress_of(view.cluster())
+    shared, reserved = shared_certificate(ingress.domain), web_host(ingress)
     for route in changed:
+        if reserved in route.hosts and not any(reserved in each.hosts for each in kept):
+            raise InvalidArgument(
+                f"the host name {reserved} is reserved for the cluster's web page: "
+                f"choose another {route.label(HOST)}"
+            )
         if route.tls not in ("", ACME) and not (route.tls == shared and route.acme_hosts):
             _check_certificate(view, route)
         if route.password and (why := password_fault(view, route.password)):

@@ -18,7 +18,7 @@ from manager.problems import (
     traffic,
     volumes,
 )
-from manager.problems.accidents import clones, credentials, skew
+from manager.problems.accidents import clones, credentials, reserved_host, skew
 
 DETECTORS = (
     managers.DETECTOR,
@@ -39,6 +39,7 @@ DETECTORS = (
     releases.DETECTOR,
     services.DETECTOR,
     traffic.DETECTOR,
+    reserved_host.DETECTOR,
     certificates.DETECTOR,
     quotas.DETECTOR,
 )

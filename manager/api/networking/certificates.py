@@ -11,10 +11,11 @@ from cluster.errors import InvalidArgument, NotFound
 from cluster.extensions.http import acme_secret
 from cluster.objects import Secret, Service
 from cluster.spec.payload import payload_bytes
+from cluster.validation.base_domain import web_host
 from cluster.values.timestamps import rfc3339
 from manager.acme.limits import next_attempt
 from manager.acme.records import record_of, retried
-from manager.acme.web_port import is_a_stacks, web_host
+from manager.acme.web_port import is_a_stacks
 from manager.api.access import ACCESS, cluster_of
 from manager.api.answer import answer
 from manager.api.pacing import computed

@@ -62,10 +62,21 @@ async def test_neither_clocks_nor_leaders_change_when_it_goes(removed: World) ->
 async def test_a_name_that_returns_finds_its_valid_certificate(removed: World) -> None:
     before = removed.secrets()
     removed.clock.jump(-2 * GRACE)
-    await removed.clock.advance(GRACE + DAY)
+    await removed.clock.advance(GRACE - DAY)
     await removed.serve("one", HOST)
     await removed.clock.advance(3 * HOUR)
     assert (removed.secrets(), removed.authority.orders) == (before, {HOST: 1})
+
+
+async def test_a_valid_certificate_goes_only_if_it_can_be_ordered_again(removed: World) -> None:
+    await put(removed, "acme.own.example", "own.example", {})
+    await put(removed, "acme.other.example", "other.example", {DIRECTORY: "https://former.example"})
+    updated = {DIRECTORY: removed.authority.directory, "shoal.version": "2"}
+    await put(removed, "acme.updated.example", "updated.example", updated)
+    staying = removed.secrets().keys() - {f"acme.{HOST}"}
+    removed.clock.jump(-2 * GRACE)
+    await removed.clock.advance(GRACE + DAY)
+    assert removed.secrets().keys() == staying
 
 
 async def test_only_the_clusters_unused_certificates_go_even_with_acme_off(removed: World) -> None:

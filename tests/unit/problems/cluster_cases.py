@@ -1,10 +1,13 @@
 """These cases cause and cure the problems of the cluster as a whole."""
 
+import pytest
 from msgspec.structs import replace
 
-from cluster.objects import Deployment, FloatingAddress, Network, Node, NodeSubnet, Stack, Subnet
+from cluster.errors import InvalidArgument
+from cluster.objects import Deployment, FloatingAddress, Network, Node, NodeSubnet, Service, Stack, Subnet
 from cluster.protocol.floating import Claim, Report
 from cluster.spec import NetworkSpec
+from manager.allocator import check_routes
 from manager.controller.board import Failure
 from tests.unit.api.users import STACK
 from tests.unit.problems.scene import Cases
@@ -41,6 +44,20 @@ async def _(scene):
     await scene.set(channels=(ops, replace(ops, name="restored", url=f"{scene.url}restored", paused=True)))
     yield
     await scene.api.ok("POST", f"{CHANNELS}/restored/resume")
+
+
+@case("route-reserved", "web no longer routes")
+async def _(scene):
+    """The stored route may change in other ways. Once it has given the name up, it can't take it again."""
+    await scene.describe("n1", http_port=80)
+    await scene.respecify(ROUTE | {"shoal.http.host": "shoal.apps.example"})
+    await scene.set(ingress=replace(scene.cluster.ingress, domain="apps.example"))
+    spec = scene.get(Service, "web").spec
+    check_routes(scene.view, replace(spec, labels=spec.labels | {"shoal.http.port": "81"}), "web")
+    yield
+    await scene.respecify(ROUTE)
+    with pytest.raises(InvalidArgument, match="is reserved"):
+        check_routes(scene.view, spec, "web")
 
 
 async def overlap(scene):
