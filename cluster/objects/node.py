@@ -176,6 +176,10 @@ class NodeStatus(Record, frozen=True):
     """False: the node has not connected since the managers were recovered, so its description may be old."""
     presumed_lost: bool = False
     """The node was a manager, and that recovery has left it behind."""
+    stranded: bool = False
+    """The node has not connected since the only manager's address changed."""
+    presumed_running: bool = False
+    """It was up until that change, so its tasks are waited for."""
 
 
 class ManagerStatus(Record, frozen=True):

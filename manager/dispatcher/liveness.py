@@ -86,6 +86,8 @@ class Liveness:
         self._periods: dict[str, int] = {}
         self._silent_at = _Times()  # when a node will have been silent; without those that are
         self._expected: set[str] = set()
+        self.ever_heard: set[str] = set()
+        """These nodes have opened a session in this term."""
         self._line_moved = 0
         self._lately: deque[int] = deque(maxlen=MAX_SILENT + 1)  # until when each silence counts
 
@@ -120,6 +122,7 @@ class Liveness:
     def opened(self, node_id: str, period: int, now: int) -> None:
         """Start tracking a node's new session, with this heartbeat period."""
         self._periods[node_id] = period
+        self.ever_heard.add(node_id)
         self.heard(node_id, now)
         if node_id in self._expected:
             self._expected.remove(node_id)

@@ -105,13 +105,15 @@ def describe(tx: Transaction, node_id: str, description: NodeDescription) -> Non
         tell_copies(tx, description.database_runs)
 
 
-def mark_down(tx: Transaction, node_id: str, reason: str, now: int) -> None:
+def mark_down(tx: Transaction, node_id: str, reason: str, now: int, was_heard: bool = False) -> None:
     """Write that a node is down. `now` is the wall clock in ns; each outage gets a later time than the one
-    before it, also from a clock that was set back."""
+    before it, also from a clock that was set back. `was_heard`: it has had a session with this leader."""
     node = tx.get(Node, node_id)
     if node is not None and node.status.state != NodeState.DOWN:
         down_at = max(now, node.status.down_at + 1)
         status = replace(node.status, state=NodeState.DOWN, message=reason, down_at=down_at)
+        if was_heard:  # it may have connected just before it was marked
+            status = replace(status, stranded=False, presumed_running=False)
         tx.update(replace(node, status=status))
 
 

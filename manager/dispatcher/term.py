@@ -440,7 +440,8 @@ class Term:
                 session.close()
         down = partial(mark_down, reason="heartbeat failure", now=self._clock.now())
         try:
-            await self._store.batch([partial(down, node_id=id) for id in node_ids])
+            heard = self._liveness.ever_heard
+            await self._store.batch([partial(down, node_id=id, was_heard=id in heard) for id in node_ids])
             back = [id for id in node_ids if id in self.sessions]
             await self._store.batch([partial(mark_ready, node_id=id) for id in back])
         except ShoalError as error:

@@ -31,7 +31,7 @@ def one_off_task(
     spec = replace(
         model.spec,
         container_spec=container,
-        log_driver=DriverConfig(name="none"),  # its output goes to its client alone
+        log_driver=DriverConfig(name="none"),  # at most, its node keeps a private log
         restart_policy=RestartPolicy(condition=RestartCondition.NONE),
         placement=replace(model.spec.placement or Placement(), max_replicas=0),
         networks=[replace(each, aliases=None) for each in model.spec.networks or ()] or None,

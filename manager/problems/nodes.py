@@ -14,6 +14,7 @@ from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, Role, TaskState
 from cluster.values.problem import Area, Kind, Level, Problem
 from cluster.values.quantities import amount
+from manager.addresses import manager_addresses
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
 from manager.explain.formatting import host, node_argument, place, sentence, span
@@ -125,6 +126,11 @@ def _cause_and_advice(view: View, node: Node, observed: Observed) -> tuple[str, 
         return observed.refused[node.id], _REFUSED
     if node.id in observed.left or joined_anew(view, node):
         return "it left the cluster", f"`shoal node rm {node.id}` takes it off the list"
+    if node.status.stranded and (managers := manager_addresses(view)):
+        return (
+            "it has not connected since the only manager's address changed",
+            f"run `shoal swarm join {managers[0].address}` on that node",
+        )
     look = "see to its power and its line, then to `systemctl status shoald` there"
     if node.nat is not None and not node.nat.followed:
         return f"nothing is heard of it, and behind its NAT ({node.nat.public}) others can't look", look

@@ -11,6 +11,7 @@ from cluster.seams import Clock
 from cluster.states import Role
 from manager.api.access import Managers
 from manager.api.membership.quorum import check_quorum_without
+from manager.failover.stranded import strand_workers
 from manager.raft.errors import NotLeader
 from manager.store import Store, Transaction, View
 from manager.store.format import check_may_manage
@@ -63,6 +64,9 @@ async def admit_manager(leader: Membership, node_id: str, address: str) -> None:
         if node is None or node.spec.role is not Role.MANAGER:  # since: the role manager takes it out again
             raise Forbidden(f"node {node_id} was demoted while it became a manager")
         tx.update(replace(node, manager_status=ManagerStatus(address=address)))
+        has_moved = node.manager_status is not None and node.manager_status.address not in ("", address)
+        if has_moved and len(leader.members()) == 1:
+            strand_workers(tx)
 
     await leader.store.update_retrying(note)
 

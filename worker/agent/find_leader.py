@@ -112,7 +112,8 @@ class LeaderFinder:
         `period` is the heartbeat period in ns, if known."""
         waiting, asked = deque(dict.fromkeys((*addresses, *guesses))), {but}
         knocking: dict[asyncio.Task[LeaderConnection | SessionRedirect], str] = {}
-        reason, unsure = "no manager's address is known", set(guesses) - set(addresses)
+        reason = f"no answer from {', '.join(addresses)}" if addresses else "no manager's address is known"
+        unsure = set(guesses) - set(addresses)
         deadline = self._clock.monotonic() + max(SEARCH_TIMEOUT, 2 * period)
         pause = max(NEXT_MANAGER_DELAY, period // PERIOD_DIVISOR)
         again: deque[tuple[int, str]] = deque()

@@ -91,8 +91,11 @@ class Session:
         clock: Clock,
         rng: Random,
         bound_logs: Callable[[bool], None] = lambda _: None,
+        advice: str = "",
     ) -> None:
-        """`bound_logs` learns from each new session whether the cluster limits logs by default."""
+        """`bound_logs` learns from each new session whether the cluster limits logs by default. `advice` is
+        added to the error when the only manager is not found."""
+        self._advice = advice
         self._bound_logs = bound_logs
         self._handler = handler
         self._seeker = LeaderFinder(connector, handler.hello, self._hear_of, clock)
@@ -117,8 +120,16 @@ class Session:
         """Return whether a session is open at present."""
         return self._channel is not None
 
-    def reconnect(self) -> None:
-        """End the present session, so that a new one opens (the certificate was renewed)."""
+    @property
+    def answered(self) -> bool:
+        """Return whether a session is open, and its manager has spoken within two heartbeat periods."""
+        is_recent = self._clock.monotonic() - self._heard <= 2 * self._period
+        return self.connected and (self._handling or is_recent)
+
+    def reconnect(self, managers: Sequence[ManagerAddress] = ()) -> None:
+        """End the present session, so that a new one opens (the certificate was renewed). From now on these
+        managers are asked, too."""
+        self._hear_of(managers)
         if self._channel is not None:
             self._seeker.close_soon(self._channel)
             self._channel = None  # from now on there is none
@@ -168,7 +179,12 @@ class Session:
                 return await self._seeker.again(kept, self._period)
             except SessionClosed as error:
                 log.info("looking for the leader", extra={"reason": str(error)})
-        return await self._seeker.seek(*self._addresses(), period=self._period)
+        try:
+            return await self._seeker.seek(*self._addresses(), period=self._period)
+        except SessionClosed as error:
+            if self._advice and len({each.node_id for each in self._managers}) == 1:
+                raise SessionClosed(f"{error}; {self._advice}") from error
+            raise
 
     def _addresses(self) -> tuple[list[str], list[str]]:
         """Where to ask: at the leader if it is known, then at all managers, beginning anywhere; and at last.

@@ -27,6 +27,7 @@ from worker.containers.attachable import Attachable, NoCluster
 from worker.containers.devices import device_requests
 from worker.containers.execs import Execs
 from worker.containers.lookup import ConfigAndState, find
+from worker.containers.lost_output import LostOutput
 from worker.containers.networks import Networks
 from worker.containers.record import Record, record_of, with_record
 from worker.containers.restart import Restarts, restarts, restarts_with_daemon
@@ -71,6 +72,7 @@ class Lifecycle:
         self._detaching: set[asyncio.Task[None]] = set()
         self._halting = False
         self.attachments = Attachments(engine.runtime)
+        self.lost_output = LostOutput(engine.runtime, engine.data_root)
         self.execs = Execs(engine.runtime, clock, rng)
 
     # --- looking up ------------------------------------------------------------------------------------
@@ -411,6 +413,7 @@ class Lifecycle:
             return
         await self._networks.close(config.id)
         if record.host.auto_remove:  # also one that never ran: who made it has gone with the daemon
+            await self.lost_output.save(config.id)
             await self._remove(config, volumes=True)
 
     async def _after_end(self, id: str) -> None:
@@ -427,6 +430,7 @@ class Lifecycle:
             record = standalone(config)
             await self._networks.close(id)
             if record.host.auto_remove:
+                await self.lost_output.save(id)
                 await self._remove(config, volumes=True)
                 return
             if state.status is not ContainerStatus.EXITED or state.finished_at == self._seen.get(id):

@@ -9,6 +9,7 @@ from cluster.cancellation import cancel_and_wait, race
 from cluster.protocol.one_offs import RUN_TIMEOUT
 from cluster.seams import Clock
 from worker.containers.attach import Attached, Attachments
+from worker.containers.lost_output import LostOutput
 from worker.runtime.oci import OCIRuntime
 
 Sink = Callable[[int, bytes], Awaitable[None]]
@@ -36,7 +37,8 @@ class Streams:
 class OneOffs:
     """This class knows which one-offs have a client, by their containers' ids."""
 
-    def __init__(self, runtime: OCIRuntime, clock: Clock) -> None:
+    def __init__(self, runtime: OCIRuntime, clock: Clock, lost: LostOutput | None = None) -> None:
+        self._runtime, self._lost = runtime, lost
         self._attachments, self._clock = Attachments(runtime), clock
         self._streams: dict[str, Streams] = {}
         self._changed = asyncio.Event()
@@ -74,6 +76,17 @@ class OneOffs:
     def on_creation(self, id: str) -> Callable[[], None]:
         """Return what the runtime calls between the container's creation and its start."""
         return partial(self._attachments.created, id, asyncio.get_running_loop())
+
+    def interruption(self, id: str) -> str:
+        """Return what a client should know of a one-off that an earlier daemon started; else ""."""
+        if self._lost is None or id not in self._lost.interrupted or not self._runtime.known(id):
+            return ""
+        return f"shoald restarted during the command; {self._lost.whereabouts(self._runtime.get(id)[0])}"
+
+    async def save_lost_output(self, id: str) -> None:
+        """Save the output of such a one-off, before its container is removed."""
+        if self._lost is not None:
+            await self._lost.save(id)
 
     async def forget(self, id: str) -> None:
         """Close the streams of a one-off that is removed."""

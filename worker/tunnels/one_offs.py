@@ -26,6 +26,8 @@ async def attach(
     """Carry the streams of a one-off until it ends, and return its exit code. `task` returns its task."""
     runtime, id, told = entered.runtime, entered.id, listen(channel)
     await _arrival(task)
+    if notice := one_offs.interruption(id):
+        await channel.write(f"shoal: {notice}\r\n".encode(), Kind.STDERR)
     if (state := entered.state()).finished_at:
         return state.exit_code
     early: asyncio.Future[int] = asyncio.get_running_loop().create_future()

@@ -169,9 +169,11 @@ def join(
 ) -> None:
     """Join the cluster that the manager at ADDRESS belongs to.
 
-    A node that was off until its certificate expired comes back in the same way, as the node it was.
+    A node that was off until its certificate expired comes back in the same way, as the node it was. So does
+    a worker whose only manager has a new ADDRESS, and it needs no token.
     """
-    if (token is None) == (file is None):
+    lacks_token = token is None and file is None and not session.engine.get("/info")["Swarm"].get("NodeID")
+    if lacks_token or (token is not None and file is not None):
         raise InvalidArgument("give the join token with --token or with --token-file")
     if file is not None:
         token = (text_file.read_input() if file == "-" else text_file.read(file)).strip()
@@ -181,7 +183,7 @@ def join(
         "AdvertiseAddr": advertise_addr,
         "DataPathAddr": data_path_addr,
         "RemoteAddrs": [remote],
-        "JoinToken": token,
+        "JoinToken": token or "",
         "Availability": availability,
     }
     session.engine.request("POST", "/swarm/join", body=body, timeout=_START_SECONDS)

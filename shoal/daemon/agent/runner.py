@@ -13,12 +13,12 @@ from cluster.ids import new_id
 from cluster.objects import NodeDescription, NodeSubnet, Task, TaskStatus
 from cluster.objects.replicated_volume import SYNC_VOLUMES
 from cluster.protocol.dataplane import NetworkRecord
-from cluster.protocol.messages import TunnelWanted, UsageRequest
+from cluster.protocol.messages import ManagerAddress, TunnelWanted, UsageRequest
 from cluster.protocol.usage import NodeUsage
 from cluster.rbac import STACK
 from cluster.seams import Clock, Random
 from cluster.spec import ContainerSpec
-from cluster.states import TaskState
+from cluster.states import Role, TaskState
 from netplane.plane import NetPlane
 from shoal.daemon.agent.diagnosis import NodeExaminer
 from shoal.daemon.agent.log_limit import LogLimit
@@ -35,6 +35,7 @@ from worker.agent.state import AgentState
 from worker.agent.transport import TLSConnector
 from worker.agent.users import Users
 from worker.containers.devices import cdi
+from worker.containers.lost_output import LostOutput
 from worker.containers.one_offs import OneOffs
 from worker.engine import Engine
 from worker.logs.archive import KeptLog, LogArchive
@@ -58,6 +59,7 @@ from worker.volumes.mark_reports import MarkReports
 
 log = logging.getLogger("shoal.daemon.agent")
 
+IF_MOVED = "if the manager's address has changed, run `shoal swarm join NEW-ADDRESS` on this node"
 LOOK_SECONDS = 10.0
 TELL_SECONDS = 1.0
 """A shutdown waits no longer than this for a session that takes no message."""
@@ -85,7 +87,7 @@ class AgentRunner:
         volumes.removed_stacks.forget_logs = self._archive.forget
         self._prober = Prober(clock, lambda probe: send_probe(self._network, probe))
         self._log_limit = LogLimit(engine.runtime, store.worker)
-        self.one_offs = OneOffs(engine.runtime, clock)
+        self.one_offs = OneOffs(engine.runtime, clock, LostOutput(engine.runtime, engine.data_root))
         self._fileless = FilelessVolumes(engine.volumes, engine.runtime.list, clock)
         self._local_volumes: dict[str, int] = {}
         self._empty_volumes: dict[str, int] = {}
@@ -130,6 +132,11 @@ class AgentRunner:
     def has_session(self) -> bool:
         """Return whether the node is connected to the managers."""
         return self._session is not None and self._session.connected
+
+    @property
+    def hears_manager(self) -> bool:
+        """Return whether the node has a session in which its heartbeats are answered."""
+        return self._session is not None and self._session.answered
 
     @property
     def networks(self) -> Mapping[str, NetworkRecord]:
@@ -203,7 +210,10 @@ class AgentRunner:
         connector = TLSConnector(
             self._store.client_context, lambda: membership.cluster_id, membership.nearest
         )
-        self._session = Session(connector, agent, membership.managers, clock, self._rng, self._log_limit.set)
+        advice = IF_MOVED if membership.role is Role.WORKER else ""
+        self._session = Session(
+            connector, agent, membership.managers, clock, self._rng, self._log_limit.set, advice
+        )
         self._tasks = [
             asyncio.create_task(agent.run(), name="agent"),
             asyncio.create_task(self._session.run(), name="session"),
@@ -281,10 +291,10 @@ class AgentRunner:
         if self._session is not None:
             await self._session.connected_within(timeout)
 
-    def reconnect(self) -> None:
-        """Reopen the session with the renewed certificate."""
+    def reconnect(self, managers: Sequence[ManagerAddress] = ()) -> None:
+        """Reopen the session with the renewed certificate, and look for these managers, too."""
         if self._session is not None:
-            self._session.reconnect()
+            self._session.reconnect(managers)
 
     async def halt(self) -> None:
         """Stop all tasks, because the machine stops.
@@ -407,7 +417,9 @@ class AgentRunner:
     async def _keep_log(self, task: Task) -> None:
         """Archive a task's log. A one-off's output is only for its user."""
         runtime, id = self._engine.runtime, container_id(task.id)
-        if task.service_name and task.one_off is None:
+        if task.one_off is not None:
+            await self.one_offs.save_lost_output(id)
+        elif task.service_name:
             with suppress(NotFound):
                 ended = runtime.get(id)[1].finished_at or self._clock.now()
                 stack, failed = task.service_labels.get(STACK, ""), task.status.state is TaskState.FAILED

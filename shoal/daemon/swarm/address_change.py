@@ -89,11 +89,17 @@ class Moving:
         if now.advertise_address == before.advertise_address:
             return
         self._member.membership = now
+        manages = now.role is Role.MANAGER and self._member.proxy.attached
+        if manages and not self._member.other_managers:  # before it takes its workers for lost
+            await self._member.stop_manager(MOVING)
+            await self._member.restart_agent()
+            await self._member.resume_manager()
+            return
         await self._reconnect()
         if self._reconnected:
             await self._member.agents.connected(SESSION_TIMEOUT)
         await self._member.restart_agent()  # first: the others take a node for down that is silent for long
-        if now.role is Role.MANAGER and self._member.proxy.attached:
+        if manages:
             await self._member.stop_manager(MOVING)
             await self._member.resume_manager()
 

@@ -96,7 +96,7 @@ async def join(
     reasons = []
     for remote in remote_addresses:
         try:
-            return await _join_by(_with_port(remote), parsed, request, clock, former)
+            return await _join_by(with_port(remote), parsed, request, clock, former)
         except Unavailable as error:
             log.warning("can't join by this manager", extra={"manager": remote, "reason": str(error)})
             reasons.append(f"{remote}: {error}")
@@ -154,7 +154,8 @@ async def renew(identity: Identity, managers: Sequence[str], *, clock: Clock) ->
     raise Unavailable("no manager renewed the certificate: " + "; ".join(reasons or ["none is known"]))
 
 
-def _with_port(address: str) -> str:
+def with_port(address: str) -> str:
+    """Return a manager's address with its port, by default the usual one."""
     host, port = host_and_port(address)
     return address if port else f"[{host}]:{CLUSTER_PORT}" if ":" in host else f"{host}:{CLUSTER_PORT}"
 

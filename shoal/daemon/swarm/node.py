@@ -23,6 +23,7 @@ from shoal.daemon.membership import LOCKED, Membership
 from shoal.daemon.swarm.address_change import Moving
 from shoal.daemon.swarm.clock_check import ClockCheck
 from shoal.daemon.swarm.clones import CloneGuard
+from shoal.daemon.swarm.following import follow_managers
 from shoal.daemon.swarm.join import join
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.recovery import Recovery
@@ -218,10 +219,12 @@ class SwarmNode:
             return node_id
 
     async def join(self, request: JoinRequest) -> None:
-        """Join a cluster through one of its managers, or come back to it after the certificate expired."""
+        """Join a cluster, or come back to it after the certificate expired or the managers moved."""
         async with self._member.lock:
             if self._member.membership is not None and self._renewal.why_expired():
                 await self._come_back(self._member.membership, request)
+                return
+            if await follow_managers(self._member, request, self._clock):
                 return
             self._must_be_outside()
             self._begin()
@@ -252,6 +255,7 @@ class SwarmNode:
                 f"{joined.answer.node_id}: remove that one (docker node rm --force), and upgrade the managers"
             )
         await self._renewal.take(membership, joined.identity, joined.answer)
+        self._member.agents.reconnect(joined.answer.managers)  # they may have moved meanwhile
         log.info("came back to the cluster with another certificate", extra={"node": membership.node_id})
 
     async def _join(self, request: JoinRequest) -> None:

@@ -214,6 +214,8 @@ def resources(task: Task) -> ResourceLimits:
 
 def log_config(task: Task) -> LogConfig:
     """Return the task's log driver, or else the cluster's default, or else the node's."""
+    if task.one_off is not None and not task.one_off.for_restore:  # see worker/containers/lost_output.py
+        return LogConfig("local", {"max-size": "5m", "max-file": "2", "compress": "false"})
     driver = task.spec.log_driver or task.log_driver
     if driver is None or not driver.name:
         return LogConfig(driver="")

@@ -1,7 +1,7 @@
 """POST /containers/{id}/attach and /resize serve a container's standard streams and terminal."""
 
 import asyncio
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 
 from aiohttp import web
 
@@ -11,13 +11,18 @@ from cluster.errors import Conflict, InvalidArgument
 from cluster.protocol.log_lines import framed
 from worker.api import old_clients
 from worker.api.container.interactive import Pair, carry, detach_keys
-from worker.api.http import add_route
+from worker.api.http import add_route, frame
 from worker.api.shielded import while_client_waits
 from worker.containers.containers import Containers
+from worker.containers.lost_output import is_foreground_run
 from worker.engine import Engine
 from worker.http.hijack import Done, Hijacked
+from worker.logs.format import STDERR
 from worker.logs.reader import LogQuery
 from worker.model.container import ContainerConfig, ContainerStatus
+
+_NOTICE_SECONDS = 0.2
+"""A client that does not read delays the daemon's end by no more than this."""
 
 
 def routes(app: web.Application, engine: Engine, containers: Containers) -> None:
@@ -25,11 +30,32 @@ def routes(app: web.Application, engine: Engine, containers: Containers) -> None
     handlers = _Handlers(engine, containers)
     add_route(app, "POST", "/containers/{name:.+}/attach", handlers.attach, ADMIN)
     add_route(app, "POST", "/containers/{name:.+}/resize", handlers.resize, OPERATOR)
+    app.on_shutdown.append(handlers.announce_stop)
 
 
 class _Handlers:
     def __init__(self, engine: Engine, containers: Containers) -> None:
         self._engine, self._containers = engine, containers
+        self._runs: dict[Hijacked, ContainerConfig] = {}
+
+    async def announce_stop(self, _: web.Application) -> None:
+        """Tell the clients of `docker run --rm` where the rest of their output will be."""
+        await asyncio.gather(*(self._announce(client, config) for client, config in self._runs.items()))
+
+    async def _announce(self, client: Hijacked, config: ContainerConfig) -> None:
+        where = self._containers.lost_output.whereabouts(config)
+        text = f"shoald stops, and container {config.name} runs on; {where}".encode()
+        with suppress(ConnectionError, TimeoutError):
+            async with asyncio.timeout(_NOTICE_SECONDS):
+                await client.write(b"\r\n%b\r\n" % text if config.tty else frame(STDERR, text + b"\n"))
+
+    async def _carry(self, client: Hijacked, config: ContainerConfig, pair: Pair, keys: bytes) -> bool:
+        if is_foreground_run(config):
+            self._runs[client] = config
+        try:
+            return await carry(client, pair, keys=keys if config.tty else None)
+        finally:
+            self._runs.pop(client, None)
 
     @while_client_waits
     async def attach(self, request: web.Request) -> web.StreamResponse:
@@ -49,7 +75,7 @@ class _Handlers:
                     await self._replay(client, config, streams)
                 if attached is not None:
                     pair = Pair(attached, raw=config.tty, stdin=stdin, streams=streams)
-                    if await carry(client, pair, keys=keys if config.tty else None):
+                    if await self._carry(client, config, pair, keys):
                         self._engine.events.container("detach", config)
         except (ConnectionError, asyncio.CancelledError):
             pass  # the client has gone
