@@ -56,6 +56,7 @@ from manager.raft import Raft
 from manager.reader import Leader, Reader
 from manager.removals.controller import Remover
 from manager.removals.expiry import Expirer
+from manager.removals.full_disk import ReserveProposer
 from manager.removals.stack_controller import StackController
 from manager.replicated_volumes.checker import record_illegal_change
 from manager.replicated_volumes.controller import MirrorController, ReplicationController
@@ -138,7 +139,7 @@ class Core(Reader):
         self.raft = raft
         self.cluster_id = raft.cluster_id
         self._leader = leader
-        self.store.bind(MeasuredProposer(raft, self.counts, self.clock))
+        self.store.bind(MeasuredProposer(ReserveProposer(raft, self.store), self.counts, self.clock))
         self.store.bursts.enabled = True
         await raft.start()
         stack.push_async_callback(raft.stop)

@@ -47,6 +47,11 @@ NO_WRITES = _of_quorum(
     cure="Fix that on the leader, which `shoal node ls` names.",
     ended="The cluster takes changes again.",
 )
+_FREE_SPACE = (
+    "`docker system df --verbose` on the manager shows what fills it. Stop the service that writes with "
+    "`shoal service scale NAME=0`. Then delete files, or a stack and its data with "
+    "`shoal stack rm --volumes NAME`, or enlarge the disk."
+)
 AT_RISK = _of_quorum(
     "quorum-at-risk",
     meaning="Managers are missing, and one more failure would stop all changes.",
@@ -216,7 +221,8 @@ def judge(own: str, members: Mapping[str, str], reports: Iterable[ManagerHealth]
     problems = list(manager_problems(managers, quorum, now))
     if not works:
         problems.insert(0, _no_quorum(own, managers, members, quorum))
-    danger = not works or _last_chance(quorum)
+    writing = [m.id for m in taking_part if not m.problem]
+    danger = not works or _last_chance(quorum) or leader not in writing or len(writing) < needed
     health = ClusterHealth(
         status="danger" if danger else "healthy",
         leader=leader,
@@ -249,7 +255,7 @@ def named(manager: ManagerHealth) -> str:
 def manager_problems(managers: Sequence[ManagerHealth], quorum: Quorum, now: int) -> Iterator[Problem]:
     """Yield the problems that the managers' reports show, but for a lost quorum. `now`: Unix time in ns."""
     for manager in managers:
-        yield from _of_report(manager, quorum.may_fail >= 0, now)
+        yield from _of_report(manager, quorum, now)
     yield from frequent_elections(managers)
     if _last_chance(quorum):
         missing = (each.id for each in managers if each.role in ("unreachable", "left-behind"))
@@ -263,8 +269,13 @@ def at_risk(left: int, managers: int, missing: str) -> Problem:
     return problem._replace(nodes=(missing,), part_of=f"manager/{missing}")
 
 
-def no_writes(reason: str) -> Problem:
-    """Return the problem that the leader can't store anything."""
+def no_writes(reason: str, alone: bool = False) -> Problem:
+    """Return the problem that the leader can't store anything. `alone`: it is the only manager."""
+    if alone:
+        text = (
+            f"Nothing can be changed at present, except to stop, scale down or remove: {reason.rstrip('.')}."
+        )
+        return Problem("no-writes", text, _FREE_SPACE, kind=NO_WRITES, subject="managers")
     text = f"Nothing can be changed at present: {reason.rstrip('.')}."
     return Problem("no-writes", text, NO_WRITES.cure, kind=NO_WRITES, subject="managers")
 
@@ -329,8 +340,8 @@ def _of(manager: ManagerHealth, kind: Kind, text: str, advice: str = "") -> Prob
     )
 
 
-def _of_report(manager: ManagerHealth, works: bool, now: int) -> Iterator[Problem]:
-    name, problem = named(manager), partial(_of, manager)
+def _of_report(manager: ManagerHealth, quorum: Quorum, now: int) -> Iterator[Problem]:
+    name, problem, works = named(manager), partial(_of, manager), quorum.may_fail >= 0
     silent = f"Manager {name} ({manager.address}) does not answer"
     if manager.role == "unreachable" and manager.too_old:
         why = f"it runs Shoal {manager.too_old}, which stops at what newer managers have written to the log"
@@ -350,7 +361,7 @@ def _of_report(manager: ManagerHealth, works: bool, now: int) -> Iterator[Proble
     elif manager.role == "left-behind":
         yield problem(LEFT_BEHIND, f"Manager {name} takes no part: {manager.problem}")
     elif manager.problem and manager.role == "leader":
-        yield no_writes(f"manager {name} takes no writes: {manager.problem}")
+        yield no_writes(f"manager {name} takes no writes: {manager.problem}", quorum.managers == 1)
     elif manager.problem and manager.role == "follower":
         yield problem(FOLLOWER_NO_WRITES, f"Manager {name} takes no writes: {manager.problem}")
     elif manager.certificate_expires:  # or else it is only known to take part

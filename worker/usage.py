@@ -30,6 +30,7 @@ def count(engine: Engine, clock: Clock, connections: Collection[str] = ()) -> No
         disk=(room.f_blocks - room.f_bfree) * room.f_frsize,
         disk_total=room.f_blocks * room.f_frsize,
         tasks=_tasks(engine, connections),
+        oom_kills=engine.runtime.oom_kills(),
     )
 
 

@@ -33,6 +33,8 @@ class ContainerStatus(Record, frozen=True):
     """These sources of mounts hold no data of the node: sockets, devices, and file servers' shares."""
     image_digest: str = ""
     """The image has this digest in its registry. It is told only if the task's spec names none."""
+    node_out_of_memory: bool = False
+    """The kernel killed a process of it for the node's shortage, not at its own limit."""
 
 
 class TaskStatus(Record, frozen=True, metaclass=Adaptable):

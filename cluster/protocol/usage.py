@@ -2,6 +2,10 @@
 
 import msgspec
 
+from cluster.seams import SECOND
+
+OOM_KILLS_KEPT = 600 * SECOND
+"""A node reports an OOM kill for so long."""
 NO_ANSWER = 0
 """A probe that gets no HTTP answer in time has this status."""
 NOT_SENT = -1
@@ -71,6 +75,20 @@ class ProbeResult(msgspec.Struct, frozen=True):
     sent_at: int
 
 
+class OomKill(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The kernel has killed `count` processes of a service, or of a plain container, for lack of memory."""
+
+    at: int
+    """The last kill was noticed at this time, by the node's monotonic clock in ns."""
+    container: str = ""
+    service_id: str = ""
+    limit: int = 0
+    """The container had this memory limit in bytes; 0: none."""
+    by_node: bool = False
+    """The node ran out of memory; otherwise the container reached its limit."""
+    count: int = 1
+
+
 class NodeUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """Node usage has the busy time of all CPUs since the node's start (ns), and memory and disk in bytes."""
 
@@ -89,6 +107,7 @@ class NodeUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """This has the trials that the leader named, by service id; None from an older Shoal, which has none."""
     probed: dict[str, ProbeResult] | None = None
     """These probes have ended since the last sample, by service id; None from an older Shoal."""
+    oom_kills: tuple[OomKill, ...] = ()
 
 
 class Rate(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -87,6 +87,8 @@ def how_it_ended(view: View, task: Task) -> list[str]:
 def failure_advice(task: Task) -> str:
     """Return what to do about a task that failed or was rejected; "" for others."""
     if task.status.state == TaskState.FAILED:
+        if _node_was_short(task):
+            return "Set `--limit-memory` on the service that grows, or give the node more memory."
         if task.status.known_reason == TaskReason.OUT_OF_MEMORY:
             return (
                 f"Give it more memory (`shoal service update --limit-memory … {task.service_name}`), or "
@@ -105,7 +107,15 @@ def logs_command(task: Task) -> str:
     return f"`shoal service logs {task.id}`"
 
 
+def _node_was_short(task: Task) -> bool:
+    status = task.status
+    killed = status.known_reason == TaskReason.OUT_OF_MEMORY
+    return killed and status.container is not None and status.container.node_out_of_memory
+
+
 def _limit(task: Task) -> str:
+    if _node_was_short(task):
+        return ", as its node had none left"
     limits = task_limits(task)
     if task.status.known_reason != TaskReason.OUT_OF_MEMORY or not limits.memory_bytes:
         return ""

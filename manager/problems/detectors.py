@@ -18,7 +18,7 @@ from manager.problems import (
     traffic,
     volumes,
 )
-from manager.problems.accidents import clones, credentials, reserved_host, skew
+from manager.problems.accidents import clones, credentials, memory, reserved_host, skew
 
 DETECTORS = (
     managers.DETECTOR,
@@ -38,6 +38,7 @@ DETECTORS = (
     images.DETECTOR,
     releases.DETECTOR,
     services.DETECTOR,
+    memory.DETECTOR,
     traffic.DETECTOR,
     reserved_host.DETECTOR,
     certificates.DETECTOR,

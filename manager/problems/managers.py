@@ -39,7 +39,7 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
     view, observed = snapshot.view, snapshot.observed
     managers = {node.id: node for node in view.all(Node) if acting_role(node) is Role.MANAGER}
     if observed.trouble:
-        yield health.no_writes(observed.trouble)
+        yield health.no_writes(observed.trouble, alone=len(managers) == 1)
     if observed.managers is not None:
         yield from _of_reports(observed.managers, managers, observed, snapshot.now)
         return

@@ -20,7 +20,7 @@ from manager.raft.peers.network import Network, TlsMaterial, TlsNetwork
 from manager.raft.peers.peer import Peer
 from manager.raft.peers.transport import PeerTransport
 from manager.raft.status import RaftStatus
-from manager.raft.storage.disk_reserve import DiskReserve
+from manager.raft.storage.disk_reserve import DiskReserve, Urgency
 from manager.raft.storage.fence import Fence, LeftBehind
 from manager.raft.storage.journal import Journal, Origin
 from manager.raft.storage.keyring import open_keyring
@@ -114,7 +114,9 @@ class Raft:
             self._disk, self._directory, self.cluster_id, self.node_id, self._environment.random, self._locks
         )
         room = DiskReserve(self._disk, self._directory, self._limits.reserve, self._clock)
-        journal = Journal(room.for_log(), self._directory, origin, keyring, self._fail_stop)
+        journal = Journal(
+            room.for_log(), self._directory, origin, keyring, self._fail_stop, disk_full=lambda: room.full
+        )
         self._delivery = delivery = Delivery(
             owner, self._state_machine, self._clock, self._fail_stop, self._thread.to_owner
         )
@@ -177,10 +179,11 @@ class Raft:
 
     # -- the log
 
-    async def propose(self, entry: bytes) -> object:
+    async def propose(self, entry: bytes, urgency: Urgency = Urgency.NONE) -> object:
         """Replicate an entry; returns what `apply` returned for it here, after a majority has it on disk.
 
-        Raises NotLeader, Overloaded or TooLarge (definitely not applied) or OutcomeUnknown.
+        With an `urgency`, the only manager takes it on a full disk too.
+        Raises NotLeader, NoRoom, Overloaded or TooLarge (definitely not applied) or OutcomeUnknown.
         """
         if len(entry) > self._limits.max_entry:
             raise TooLarge(len(entry), self._limits.max_entry)
@@ -189,7 +192,7 @@ class Raft:
         self._pending += 1
         self._pending_bytes += len(entry)
         try:
-            return await self._thread.ask(lambda node, waiter: node.proposals.propose(entry, waiter))
+            return await self._thread.ask(lambda node, waiter: node.proposals.propose(entry, waiter, urgency))
         finally:
             self._pending -= 1
             self._pending_bytes -= len(entry)

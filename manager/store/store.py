@@ -159,6 +159,10 @@ class Store:
                     log.debug("retrying a batch", extra={"reason": str(error)})
             start = following
 
+    def in_flight(self, entry: bytes) -> Transaction:
+        """Return the transaction of an entry that this store is proposing."""
+        return self._proposed[decode(entry).request]
+
     def _filled(
         self, changes: Sequence[Callable[[Transaction], None]], start: int
     ) -> tuple[Transaction, int]:

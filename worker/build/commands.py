@@ -17,6 +17,7 @@ from cluster.values.quantities import amount
 from worker.build.files import Tree
 from worker.build.mounting import SCRIPTS, MountProvider
 from worker.build.options import BuildOptions, CommandFailed, Report
+from worker.build.process.running import NODE_OUT_OF_MEMORY
 from worker.build.syntax.dockerfile import Heredoc, Instruction, inline
 from worker.build.syntax.run_mounts import RunMount
 from worker.build.workspace import in_thread
@@ -24,6 +25,7 @@ from worker.containers.request import CreateRequest, LogSettings
 from worker.images.changes import SHELL, exec_form
 from worker.images.model import Image
 from worker.logs.reader import LogQuery
+from worker.model.container import ContainerState
 
 if TYPE_CHECKING:
     from worker.containers.containers import Containers
@@ -69,11 +71,14 @@ def read(instruction: Instruction, shell: Sequence[str]) -> Command:
     return Command((*(shell or SHELL), text), scripts)
 
 
-def _lack(order: BuildOptions) -> str:
-    """Name the limit of a stack's step that ran out of memory. Other builds have Docker's own message."""
-    if order.owner is None or not order.host.memory:
+def _lack(order: BuildOptions, state: ContainerState) -> str:
+    """Say whose memory a failed step ran out of, if it did."""
+    if state.node_out_of_memory:
+        return f": {NODE_OUT_OF_MEMORY}"
+    if not state.oom_killed or not order.host.memory:
         return ""
-    return f": it ran out of memory ({amount(order.host.memory)}, by the stack's quota)"
+    whose = "by --memory" if order.owner is None else "by the stack's quota"
+    return f": it ran out of memory ({amount(order.host.memory)}, {whose})"
 
 
 class Commands:
@@ -163,7 +168,7 @@ class Commands:
                 await self._follow(identifier, report)
                 state = await self._engine.runtime.wait(identifier)
                 if state.exit_code:
-                    raise CommandFailed(command.words, state.exit_code, _lack(order) * state.oom_killed)
+                    raise CommandFailed(command.words, state.exit_code, _lack(order, state))
                 upper = self._engine.runtime.upper(identifier)
                 targets = [mount.target for mount in mounted.mounts]
                 yield upper, await in_thread(self._mounting.places, upper, files.layers, targets)

@@ -281,6 +281,7 @@ class ContainerState(Struct, frozen=True):
     restarts: int = 0
     process: ProcessIdentity | None = None
     lost: bool = False  # its last exit came with that of its monitor and the daemon, as in a power loss
+    node_out_of_memory: bool = False  # its OOM kill was for the node's shortage, not at its own limit
 
     @property
     def running(self) -> bool:

@@ -5,6 +5,7 @@ import hashlib
 from worker.model.container import ContainerConfig
 
 TASK_LABEL = "com.docker.swarm.task.id"
+SERVICE_LABEL = "com.docker.swarm.service.id"
 RUN_BY_LABEL = "shoal.run.user"
 """A one-off's container names its user by this label."""
 

@@ -23,6 +23,7 @@ from worker.model.container import (
     ProcessIdentity,
 )
 from worker.runtime.launch import Launcher
+from worker.runtime.resources.oom_kills import OomKills
 from worker.runtime.table import ContainerTable, Entry
 
 log = logging.getLogger("shoal.runtime")
@@ -56,6 +57,7 @@ class ExitWatcher:
         self._clock = clock
         self._record = record
         self._clear_container = clear
+        self.oom_kills = OomKills(lambda id: launcher.cgroups.oom_counts(launcher.cgroup(id)), clock)
         self._pidfds: dict[str, int] = {}
         self._clearing: dict[str, asyncio.Task[None]] = {}
         self._waiting: set[asyncio.Task[None]] = set()
@@ -109,6 +111,7 @@ class ExitWatcher:
             process=None,
             exit_code=UNKNOWN_EXIT_CODE if code is None else code,
             oom_killed=self._launcher.out_of_memory(id),
+            node_out_of_memory=self.oom_kills.ended(entry.config),
             finished_at=self._clock.now(),
             error=error,
             lost=lost,

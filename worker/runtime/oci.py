@@ -17,6 +17,7 @@ import msgspec
 
 from cluster.cancellation import whole
 from cluster.errors import Conflict, InvalidArgument, NotImplementedHere, Unavailable
+from cluster.protocol.usage import OomKill
 from cluster.seams import Clock
 from worker.inotify import Inotify
 from worker.logs.format import LogEntry
@@ -168,6 +169,7 @@ class OCIRuntime(Execs):
             log.info("adopted a running container", extra={"container": config.id})
             self._ends.hold(config.id, pidfd)
             self._launcher.rank(config, state.pid)
+            self._ends.oom_kills.watch(config.id, adopted=True)
             await self._end_own_freeze(entry)
             await self._recording.finish_update(config)
         elif state.running:
@@ -270,6 +272,7 @@ class OCIRuntime(Execs):
             lambda: self._launcher.launch(config, program(), created, checkpointed)
         )
         self._ends.hold(entry.config.id, launched.pidfd)
+        self._ends.oom_kills.watch(config.id)
         self._recording.set_state(
             entry,
             ContainerState(
@@ -499,6 +502,12 @@ class OCIRuntime(Execs):
                 )
         if (namespace := self._layout.user_namespace(ids)) is not None:
             idmapped.check(self._layout.root.parent, namespace)
+
+    def oom_kills(self) -> tuple[OomKill, ...]:
+        """Return the recent OOM kills. It reads files for each running container, so call it in a thread."""
+        for config, _ in self.list():
+            self._ends.oom_kills.look(config)
+        return self._ends.oom_kills.recent()
 
     def set_health(self, id: str, health: Health) -> None:
         """Record what the health checks found."""

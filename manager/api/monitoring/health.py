@@ -29,6 +29,7 @@ from manager.api.routes import FORWARDED
 from manager.health import ClusterHealth, ManagerHealth, Role, listing
 from manager.problems import managers, volumes
 from manager.raft import NotLeader, Raft
+from manager.raft.storage.disk_reserve import full_reason
 from manager.store.format import reminders
 
 LEADER_TIMEOUT_SECONDS = 4.0
@@ -107,6 +108,7 @@ def own_health(access: Access, raft: Raft, advertised: str, state_dir: Path, exp
     status, syncs = raft.status(), raft.sync_latency()
     node = access.store.view().get(Node, access.node_id)
     role: Role = "leader" if access.leading() else "follower"
+    room, written = os.statvfs(state_dir), snapshot_time(state_dir)
     problem = ""
     if raft.left_behind is not None:
         role, problem = "left-behind", raft.left_behind.reason
@@ -116,7 +118,8 @@ def own_health(access: Access, raft: Raft, advertised: str, state_dir: Path, exp
         role, problem = "learner", "it has no vote yet"
     elif status.no_room:
         problem = status.no_room
-    room, written = os.statvfs(state_dir), snapshot_time(state_dir)
+    elif room.f_blocks and not room.f_bavail:  # Raft notices only with its next write
+        problem = full_reason(state_dir)
     return replace(
         managers.election_health(access.store.view(), status),
         hostname=node.description.hostname if node else "",

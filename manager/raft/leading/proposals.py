@@ -17,6 +17,7 @@ from manager.raft.leading.hand_over import HandOver
 from manager.raft.leading.stepping_aside import SteppingAside
 from manager.raft.members import Members
 from manager.raft.membership import REGULAR, parse_change
+from manager.raft.storage.disk_reserve import Urgency
 
 log = logging.getLogger("shoal.raft")
 
@@ -45,7 +46,7 @@ class Proposals:
         self._stepping_aside = stepping_aside
         self._on_leadership = on_leadership
         self._kick = kick
-        self._waiting: deque[tuple[bytes, Waiter]] = deque()
+        self._waiting: deque[tuple[bytes, Waiter, Urgency]] = deque()
         self._under_way: dict[Waiter, tuple[int, int]] = {}
         """These are the index and the term of each entry whose outcome is open."""
         self._deadlines: dict[Waiter, float] = {}
@@ -54,9 +55,9 @@ class Proposals:
 
     # -- into the log
 
-    def propose(self, entry: bytes, waiter: Waiter) -> None:
+    def propose(self, entry: bytes, waiter: Waiter, urgency: Urgency = Urgency.NONE) -> None:
         """Append a state machine's entry to the log, if this node leads."""
-        self._waiting.append((REGULAR + entry, waiter))
+        self._waiting.append((REGULAR + entry, waiter, urgency))
         self._kick()
 
     def take(self) -> None:
@@ -68,10 +69,10 @@ class Proposals:
         if no_room is not None and not self._stepping_aside.room.full:
             self.fail_under_way(str(no_room))  # they may wait for very long
         while self._waiting:
-            command, waiter = self._waiting.popleft()
+            command, waiter, urgency = self._waiting.popleft()
             if not leads:
                 self._delivery.resolve(waiter, None, NotLeader(self._core.leader_id()))
-            elif no_room is not None:
+            elif no_room is not None and not self._stepping_aside.admit(len(command), urgency):
                 self._delivery.resolve(waiter, None, no_room)
             else:
                 self.append(command, waiter)

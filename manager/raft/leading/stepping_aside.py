@@ -8,7 +8,7 @@ from manager.raft.hooks import Engine
 from manager.raft.leading.hand_over import HAND_OVER, HandOver
 from manager.raft.leading.replication import Replication
 from manager.raft.peers.peer import Peer
-from manager.raft.storage.disk_reserve import DiskReserve
+from manager.raft.storage.disk_reserve import DiskReserve, Urgency
 
 log = logging.getLogger("shoal.raft")
 
@@ -49,6 +49,10 @@ class SteppingAside:
             f"the disks of managers {names} are full, so no majority can keep a write: free space there, and "
             "they go on by themselves"
         )
+
+    def admit(self, size: int, urgency: Urgency) -> bool:
+        """Return whether an entry is taken in spite of `no_room`. Full followers would take none."""
+        return not self._core.voters() and self.room.admit(size, urgency)
 
     def advance(self) -> None:
         """Transfer leadership to a member with free space, if this leader's disk is full."""

@@ -1,10 +1,14 @@
 """Defines Raft's disk interface: few operations, each of which a simulator can fail or lose."""
 
+import ctypes
 import os
 from pathlib import Path
-from typing import BinaryIO, Protocol
+from typing import BinaryIO, Protocol, runtime_checkable
 
 from cluster.files import sync_directory
+
+_KEEP_SIZE = 1  # FALLOC_FL_KEEP_SIZE, for which Python has no call
+_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class AppendFile(Protocol):
@@ -21,6 +25,17 @@ class AppendFile(Protocol):
 
     def close(self) -> None:
         """Close without syncing."""
+
+
+@runtime_checkable
+class Preallocating(Protocol):
+    """An `AppendFile` may be able to own disk space beyond its end. Truncating it frees that."""
+
+    def preallocate(self, offset: int, size: int) -> None:
+        """Allocate this range, without changing the file's size. Raises OSError."""
+
+    def allocated(self) -> int:
+        """Return how many bytes of the disk the file owns."""
 
 
 class ReadFile(Protocol):
@@ -81,6 +96,14 @@ class _SystemAppendFile:
 
     def truncate(self, size: int) -> None:
         os.ftruncate(self._descriptor, size)
+
+    def preallocate(self, offset: int, size: int) -> None:
+        if _libc.fallocate(self._descriptor, _KEEP_SIZE, ctypes.c_long(offset), ctypes.c_long(size)):
+            number = ctypes.get_errno()
+            raise OSError(number, os.strerror(number))
+
+    def allocated(self) -> int:
+        return os.fstat(self._descriptor).st_blocks * 512
 
     def close(self) -> None:
         os.close(self._descriptor)

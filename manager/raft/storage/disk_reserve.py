@@ -7,30 +7,56 @@ repeated. From then on the node is `full`: it takes no new entries, a leader tra
 votes, terms and writes in flight still go to the log. As soon as the whole reserve can be allocated again,
 the node takes part as before. A failed sync is another matter: what it left on the disk is unknown
 (journal.py).
+
+The only manager has nobody to hand over to, and must still store the order to stop what fills its disk. Freed
+space does not suffice for that: a task takes it at once, and ext4 gives its last 5% to root alone, which the
+manager is not. So the log's file also owns headroom beyond its end, which urgent entries may use.
 """
 
 import errno
 import logging
+from enum import Enum
 from pathlib import Path
 
 from cluster.seams import SECOND, Clock
-from manager.raft.storage.disk import AppendFile, Disk, ReadFile
+from manager.raft.storage.disk import AppendFile, Disk, Preallocating, ReadFile
 
 log = logging.getLogger("shoal.raft.room")
 
 RESERVE = 32 << 20
 """The reserve exceeds what a follower is sent, or a leader is asked, between two steps under heavy load."""
+HEADROOM = 8 << 20
+"""The log's file owns so much beyond its end; less in proportion to a smaller reserve."""
 STEPS = 32
 """The reserve is freed in this many steps, if little is needed."""
 RETRY = 1 * SECOND
 """A full node checks for free space at this interval."""
 _NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT})
 _COPY = 1 << 20
+_BLOCK = 4096
+
+
+class Urgency(Enum):
+    """An entry's urgency is the share of the headroom that it may use. The rest is for elections."""
+
+    NONE = 0.0
+    UPKEEP = 0.5
+    """The entry keeps services running. A crash loop must not use up what its removal needs."""
+    RELIEF = 0.95
+    """The entry stops or removes something."""
 
 
 def means_full(error: OSError) -> bool:
     """Return whether the error says that the disk, or this user's quota, is full."""
     return error.errno in _NO_ROOM
+
+
+def full_reason(directory: Path, reserve: int = RESERVE) -> str:
+    """Return the message for the user about a full disk."""
+    return (
+        f"the disk of {directory} is full: free space until `df` shows {2 * reserve >> 20} MiB available "
+        "there, and this manager goes on by itself"
+    )
 
 
 class DiskReserve:
@@ -45,17 +71,27 @@ class DiskReserve:
         self._look_at = 0
         self._left = _size_of(disk, self._path) if size and disk.exists(self._path) else 0
         self.full = False
+        self.wanted_headroom = HEADROOM * size // RESERVE
+        self.headroom = 0
+        """The log's file owns so many bytes beyond its end, less those of the admitted entries."""
         self._take()
 
     @property
     def reason(self) -> str:
         """Return the message for the user about a full disk, or "" if there is space."""
-        if not self.full:
-            return ""
-        return (
-            f"the disk of {self._directory} is full: free at least {2 * self._size >> 20} MiB there, "
-            "and this manager goes on by itself"
-        )
+        return full_reason(self._directory, self._size) if self.full else ""
+
+    def admit(self, size: int, urgency: Urgency) -> bool:
+        """Return whether an entry of this size may go to the log of a full disk, and count it if so."""
+        kept = 1 - urgency.value
+        if urgency is Urgency.NONE:
+            return False
+        if self.headroom <= 0:  # the file system gives none, or has taken it back
+            return self._left - 2 * size > self._size * (1 + kept) / 2
+        if self.headroom - size <= self.wanted_headroom * kept:
+            return False
+        self.headroom -= size
+        return True
 
     def for_log(self) -> Disk:
         """Return a disk whose writes may use the reserve."""
@@ -116,6 +152,27 @@ def _size_of(disk: Disk, path: Path) -> int:
 class _LogFile:
     def __init__(self, file: AppendFile, size: int, room: DiskReserve) -> None:
         self._file, self._size, self._reserve = file, size, room
+        self._preallocating = file if room.wanted_headroom and isinstance(file, Preallocating) else None
+        self._allocated = size
+        self._keep_headroom()
+
+    def _keep_headroom(self) -> None:
+        """Extend the headroom block by block, so that a full disk is noticed as soon as without it."""
+        file, room = self._preallocating, self._reserve
+        end = (self._size + room.wanted_headroom + _BLOCK - 1) // _BLOCK * _BLOCK
+        while file is not None and self._allocated < end:
+            start = max(self._size, self._allocated)
+            try:
+                file.preallocate(start, end - start)
+                self._allocated = end
+            except OSError as error:
+                if not means_full(error):  # the file system can't do that
+                    self._preallocating = None
+                    break
+                self._allocated = file.allocated()
+                if room.full or not room.give_up(error, end - max(self._size, self._allocated)):
+                    break
+        room.headroom = max(0, self._allocated - self._size)
 
     def write(self, data: bytes) -> None:
         while True:
@@ -123,17 +180,18 @@ class _LogFile:
                 self._file.write(data)
                 break
             except OSError as error:
-                self._file.truncate(self._size)
+                self.truncate(self._size)
                 if not self._reserve.give_up(error, len(data)):
                     raise
         self._size += len(data)
+        self._keep_headroom()
 
     def sync(self) -> None:
         self._file.sync()
 
     def truncate(self, size: int) -> None:
         self._file.truncate(size)
-        self._size = size
+        self._size = self._allocated = size
 
     def close(self) -> None:
         self._file.close()

@@ -84,12 +84,14 @@ class Journal:
         keyring: Keyring,
         fail_stop: Callable[[str], NoReturn],
         segment_bytes: int = SEGMENT_BYTES,
+        disk_full: Callable[[], bool] = lambda: False,
     ) -> None:
         self._disk = disk
         self._directory = directory
         self._keyring = keyring
         self._fail_stop = fail_stop
         self._segment_bytes = segment_bytes
+        self._disk_full = disk_full
         self._entries: list[Entry] = []
         self._term = 0
         self._vote: str | None = None
@@ -238,7 +240,7 @@ class Journal:
             self._fail_stop(f"the Raft log {segment.path} can't be written: {error}")
         segment.size += len(frame)
         self.syncs += 1
-        if segment.size > self._segment_bytes:
+        if segment.size > self._segment_bytes and not self._disk_full():  # only this file has headroom
             self._begin_segment([])
 
     def _begin_segment(self, records: list[bytes]) -> None:
@@ -254,6 +256,8 @@ class Journal:
             file.write(content)
             file.sync()
             self._disk.rename(self._temporary, path)
+            if self._file is not None:
+                self._file.truncate(self._segments[-1].size)  # frees its headroom (disk_reserve.py)
         except OSError as error:
             self._fail_stop(f"the Raft log {path} can't be written: {error}")
         if self._file is not None:

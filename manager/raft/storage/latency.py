@@ -1,12 +1,13 @@
 """Measures how long the log's latest syncs took."""
 
+import errno
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.seams import MILLISECOND, SECOND, Clock
-from manager.raft.storage.disk import AppendFile, Disk, ReadFile
+from manager.raft.storage.disk import AppendFile, Disk, Preallocating, ReadFile
 
 KEPT = 512
 """The latency is computed over this many syncs."""
@@ -116,6 +117,14 @@ class _TimedFile:
         begun = self._clock.monotonic()
         self._file.sync()
         self._record(begun, self._clock.monotonic())
+
+    def preallocate(self, offset: int, size: int) -> None:
+        if not isinstance(self._file, Preallocating):
+            raise OSError(errno.EOPNOTSUPP, "this disk allocates nothing ahead")
+        self._file.preallocate(offset, size)
+
+    def allocated(self) -> int:
+        return self._file.allocated() if isinstance(self._file, Preallocating) else 0
 
     def truncate(self, size: int) -> None:
         self._file.truncate(size)

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.objects import ManagerStatus, Node, User
-from cluster.protocol.usage import NodeUsage
+from cluster.protocol.usage import NodeUsage, OomKill
 from cluster.states import Availability, Role
 from manager.dispatcher.queries.observed import Certificate
 from manager.dispatcher.queries.usages import Used
@@ -48,6 +48,21 @@ async def _(scene):
     await scene.configure("n2", role=Role.MANAGER)
     yield
     await scene.change(Node, "n2", role=Role.MANAGER, manager_status=ManagerStatus(address="n2:2377"))
+
+
+def killed(kind, ended, **kill):
+    """Add the case in which host2 reports this OOM kill for a while."""
+
+    @case(kind, ended)
+    async def _(scene):
+        scene.observations["used"] = {"n2": Used(NodeUsage(at=0, oom_kills=(OomKill(0, **kill),)), 0, {}, 0)}
+        yield
+        scene.observations["used"] = {"n2": Used(NodeUsage(at=0), 0, {}, 0)}
+
+
+killed("service-killed-at-limit", "web no longer loses processes", service_id="web")
+killed("service-killed-by-shortage", "web no longer loses processes", service_id="web", by_node=True)
+killed("node-killed-containers", "host2 no longer kills", container="tool", by_node=True)
 
 
 @case("node-memory-full", "host2 has free memory")

@@ -560,6 +560,7 @@ class TaskExecutor:
             addresses=self._own_addresses(identifier),
             anonymous_volumes=anonymous_targets(config.mounts, self.volumes),
             image_digest=self._task_images.digest(config.image_id, config.image_name),
+            node_out_of_memory=state.node_out_of_memory,
         )
 
     def _own_addresses(self, identifier: str) -> dict[str, tuple[str, ...]]:

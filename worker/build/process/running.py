@@ -28,6 +28,9 @@ MAX_MEMORY = 1 << 30
 """No build's process has more bytes, whoever builds."""
 MIN_MEMORY = 64 << 20
 """A smaller quota counts as this much, which an ordinary build needs."""
+NODE_OUT_OF_MEMORY = (
+    "the node ran out of memory, and builds are killed first: add memory or swap, or build on another machine"
+)
 IDLE_SECONDS = 60.0
 """The fork server ends so long after it has started the last process."""
 _PERIOD, _MIN_QUOTA = 100_000, 1000
@@ -134,6 +137,8 @@ class Processes:
         def cause(refused_memory: bool) -> str:
             if not refused_memory and not cgroups.out_of_memory(path):
                 return "the build's process was killed, or has crashed: build again"
+            if not refused_memory and not cgroups.oom_counts(path).at_limit:
+                return f"the build's process was killed: {NODE_OUT_OF_MEMORY}"
             whose = "the limit of every build" if limit == MAX_MEMORY else "by the stack's quota"
             return (
                 f"the build's process ran out of memory ({limit >> 20} MiB, {whose}): "

@@ -17,6 +17,7 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import NamedTuple
 
 from cluster.files import text_or_empty
 from worker.runtime.resources.controllers import LIMITS, ROOT, Controllers, Hierarchy, delegate
@@ -26,6 +27,14 @@ log = logging.getLogger("shoal.runtime")
 _V1_NAMES = {"io": "blkio"}
 _PAUSES = [0.001 * 2**number for number in range(11)]
 """Seconds between attempts to remove a group."""
+
+
+class OomCounts(NamedTuple):
+    """So many of a cgroup's processes were killed for lack of memory, and so often it met its own limit.
+    Version 1 also counts the times at which dropping cached files made room."""
+
+    kills: int = 0
+    at_limit: int = 0
 
 
 @dataclass(frozen=True)
@@ -67,10 +76,18 @@ class Cgroups:
 
     def out_of_memory(self, path: str) -> bool:
         """Return whether the OOM killer killed a process in the cgroup."""
-        name = "memory.events" if self.unified else "memory.oom_control"
-        base = ROOT if self.unified else ROOT / "memory"
-        text = text_or_empty(base.joinpath(path.lstrip("/"), name))
-        return any(line.startswith("oom_kill ") and line.split()[1] != "0" for line in text.splitlines())
+        return self.oom_counts(path).kills > 0
+
+    def oom_counts(self, path: str) -> OomCounts:
+        """Return a cgroup's counters; zeros if it is gone."""
+        mount = next((each for each in self.mounts if self.unified or each.name == "memory"), ROOT / "memory")
+        group = mount / path.lstrip("/")
+        words = text_or_empty(group / ("memory.events" if self.unified else "memory.oom_control")).split()
+        events = dict(zip(words[::2], map(int, words[1::2]), strict=True))
+        if self.unified:
+            return OomCounts(events.get("oom_kill", 0), events.get("oom", 0))
+        failures = (text_or_empty(group / name) for name in ("memory.failcnt", "memory.memsw.failcnt"))
+        return OomCounts(events.get("oom_kill", 0), sum(int(each or 0) for each in failures))
 
     def remove(self, path: str) -> None:
         """Remove a cgroup with everything below it, and kill what still runs in it. A cgroup that is still

@@ -1,0 +1,100 @@
+"""The kernel's OOM kills are problems, also where the task went on or was replaced at once. Pure."""
+
+from collections.abc import Iterator, Mapping
+
+from cluster.objects import Node, Service, Task
+from cluster.protocol.usage import OOM_KILLS_KEPT, OomKill
+from cluster.seams import SECOND
+from cluster.values.problem import Area, Kind, Level, Problem
+from cluster.values.quantities import amount
+from manager.explain.formatting import host, place
+from manager.problems.nodes import node_kind, of_node
+from manager.problems.services import of_service, tasks_key
+from manager.problems.snapshot import Detector, Snapshot
+
+_LATELY = f"in the last {OOM_KILLS_KEPT // (60 * SECOND)} minutes"
+_MAX_NAMED = 5
+_LARGE = 0.1
+"""A task with less than this share of its node's memory is no suspect."""
+AT_LIMIT = Kind(
+    "service-killed-at-limit",
+    noun="service",
+    area=Area.SERVICES,
+    level=Level.WARNING,
+    meaning=f"The kernel has killed a process of a service at its memory limit {_LATELY}.",
+    cure="Raise `--limit-memory`, or find out why the program takes so much.",
+    ended="Service {subject} no longer loses processes at its memory limit.",
+)
+BY_NODE = AT_LIMIT._replace(
+    name="service-killed-by-shortage",
+    meaning=f"The kernel has killed a process of a service {_LATELY}, as its node ran out of memory.",
+    cure="Set `--limit-memory` on the service that grows, or give the node more memory.",
+    ended="Service {subject} no longer loses processes to its node's lack of memory.",
+)
+CONTAINERS = node_kind(
+    "node-killed-containers",
+    meaning=f"A node ran out of memory {_LATELY}, and the kernel killed a process of a plain container.",
+    cure="`docker stats --no-stream` there shows what takes the memory. Limit that, or add memory.",
+    ended="Node {subject} no longer kills containers for lack of memory.",
+    admins_only=True,
+)
+
+
+def _detect(at: Snapshot) -> Iterator[Problem]:
+    found: dict[tuple[str, bool], tuple[Service, dict[str, OomKill]]] = {}
+    for node_id, used in at.observed.used.items():
+        for kill in used.usage.oom_kills:
+            service = at.seen.get(Service, kill.service_id)
+            if service is not None and not _cured(service, kill):
+                found.setdefault((service.id, kill.by_node), (service, {}))[1][node_id] = kill
+        plain = [each.container for each in used.usage.oom_kills if each.by_node and not each.service_id]
+        if plain and (node := at.view.get(Node, node_id)) is not None:
+            text = f"Node {node.display_name} ran out of memory, and the kernel killed processes of"
+            yield of_node(node, CONTAINERS, "oom", f"{text} container {_some(plain)}.", CONTAINERS.cure)
+    for (_, by_node), (service, kills) in found.items():
+        yield _problem(at, service, kills, by_node)._replace(part_of=tasks_key(service.id))
+
+
+def _limit(service: Service) -> int:
+    resources = service.spec.task_template.resources
+    return resources.limits.memory_bytes if resources and resources.limits else 0
+
+
+def _cured(service: Service, kill: OomKill) -> bool:
+    replicated = service.spec.mode.replicated
+    return (
+        service.stopped
+        or (replicated is not None and replicated.replicas == 0)
+        or _limit(service) != kill.limit
+    )
+
+
+def _problem(at: Snapshot, service: Service, kills: Mapping[str, OomKill], by_node: bool) -> Problem:
+    name, limit, count = service.spec.name, _limit(service), sum(each.count for each in kills.values())
+    processes = "a process" if count == 1 else f"{count} processes"
+    text = f"The kernel killed {processes} of service {name} on {_some([host(at.view, id) for id in kills])}"
+    if not by_node:
+        raised = f"`shoal service update --limit-memory {2 * limit >> 20}M {name}`"
+        advice = f"Give it more memory ({raised}), or find out why it takes so much."
+        return of_service(
+            service, AT_LIMIT, "oom-limit", f"{text}: it reached its limit of {amount(limit)}.", advice
+        )
+    own = f"was below its own limit of {amount(limit)}" if limit else "has no limit"
+    text += f": the node ran out of memory. The service {own}{_largest(at, next(iter(kills)))}."
+    advice = f"`shoal service stats` shows what takes the memory. {BY_NODE.cure}"
+    return of_service(service, BY_NODE, "oom-node", text, advice)
+
+
+def _largest(at: Snapshot, node_id: str) -> str:
+    """The kernel kills the largest process, which need not be in the largest task."""
+    usage = at.observed.used[node_id].usage
+    tasks = {id: each for id, each in usage.tasks.items() if each.memory > _LARGE * usage.memory_total}
+    task = at.seen.get(Task, max(tasks, key=lambda id: tasks[id].memory, default=""))
+    return f"; {place(task)} has most now, {amount(tasks[task.id].memory)}" if task is not None else ""
+
+
+def _some(names: list[str]) -> str:
+    return ", ".join(sorted(names)[:_MAX_NAMED]) + " and others" * (len(names) > _MAX_NAMED)
+
+
+DETECTOR = Detector((AT_LIMIT, BY_NODE, CONTAINERS), _detect)
