@@ -22,6 +22,7 @@ from manager.ca.authority import Authority, founding_objects
 from manager.ca.roles import RoleManager
 from manager.ca.rotator import Rotator
 from manager.controller.board import Board, Failure
+from manager.controller.future_times import TimeCorrector
 from manager.controller.loop import ControlLoop
 from manager.csi import Provisioner, VolumeController
 from manager.data.claims import ClaimController
@@ -218,6 +219,7 @@ class Core(Reader):
             VolumeController(store, clock),
             Provisioner(store, clock, self.agents.order),
             Reaper(store, clock),
+            TimeCorrector(store, clock),
             OneOffController(store, clock),
             VersionCollector(store, clock),
             ReplicationController(store, clock, self.agents.tell),

@@ -9,6 +9,7 @@ from functools import partial
 
 from cluster.seams import MILLISECOND, Clock
 from cluster.system.turns import AT_ONCE
+from cluster.wall_clock import StepDetector
 from manager.controller.loop import AGAIN, Commits, ControlLoop
 from manager.controller.plan import Plan
 from manager.controller.retries import Write
@@ -30,6 +31,7 @@ class Controller(ControlLoop):
         self._effort = 0  # ns that the last decisions took
         self._wakes: dict[str, int] = {}  # on the monotonic clock
         self._behind: dict[str, int] = {}
+        self._step_detector = StepDetector(clock)
 
     def subjects(self, view: View) -> set[str]:
         """Return all subjects, for a fresh start."""
@@ -56,6 +58,10 @@ class Controller(ControlLoop):
         """
         return self.clock.now() + self._behind.get(subject, 0)
 
+    def clock_was_set(self) -> None:
+        """Drop what was derived from the wall clock. This is called before the next decision."""
+        self._behind.clear()
+
     def wanted(self, event: Event) -> set[str]:
         """Return the subjects that the event concerns."""
         return self.touched(self.store.view(), event)
@@ -80,6 +86,8 @@ class Controller(ControlLoop):
 
     async def reconcile(self) -> int | None:
         """Decide about the subjects that have waited longest, and write the outcome."""
+        if self._step_detector.step():
+            self.clock_was_set()
         now = self.clock.monotonic()
         self._pending.update((subject, None) for subject, at in self._wakes.items() if at <= now)
         if self._pending:

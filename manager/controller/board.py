@@ -5,6 +5,7 @@ from collections.abc import Callable, Container
 from typing import Any, NamedTuple
 
 from cluster.protocol.floating import Reports
+from cluster.wall_clock import AgeGuard
 from manager.controller.stack_leases import Leases
 from manager.failover.downtime import Downtime
 
@@ -54,6 +55,8 @@ class Board:
         """The nodes have reported this on floating addresses."""
         self.web_port_asked: int | None = None
         """A manager last asked for its web port's certificate at this monotonic time."""
+        self.age_guards: dict[str, AgeGuard] = {}
+        """The controllers that delete by age keep their guards here, by their names."""
         self.leases = Leases()
         self.downtime = downtime or Downtime()
         """This is the manager's, and outlasts the term."""
@@ -64,6 +67,10 @@ class Board:
     def reasons_for(self, subject: str) -> dict[str, str]:
         """Return what the controllers say about a subject, by controller."""
         return {name: text for name, reasons in list(self.reasons.items()) if (text := reasons.get(subject))}
+
+    def held_deletions(self) -> list[str]:
+        """Say which deletions by age are put off."""
+        return [note for guard in list(self.age_guards.values()) if (note := guard.note())]
 
     def failures_of(self, subjects: Container[str]) -> list[Failure]:
         """Return the failures of these subjects."""

@@ -9,6 +9,7 @@ from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
 from cluster.objects import StoreObject, Task
 from cluster.seams import Clock
+from cluster.wall_clock import AgeGuard
 from manager.controller.board import WHOLE, Board, ControllerError
 from manager.controller.retries import Isolation, Retries
 from manager.store import Event, Store, View, Watch, restarting
@@ -35,6 +36,8 @@ class ControlLoop:
     watches: ClassVar[tuple[type[StoreObject], ...]] = ()
     works_on: ClassVar[tuple[type[StoreObject], ...]] = ()
     """If kinds are named here, the controller hears of no others while the state has none of these."""
+    deletes_by_age: ClassVar[str] = ""
+    """A controller that deletes things by their age names them here, and asks `age_guard` first."""
     watch: Watch
 
     def __init__(self, store: Store, clock: Clock) -> None:
@@ -116,6 +119,8 @@ class ControlLoop:
         """What `explain` shows of this controller, by subject."""
         self.retries = Retries(self.name, self.clock, board)
         self._unread: set[str] = set()
+        if self.deletes_by_age:
+            self.age_guard = board.age_guards[self.name] = AgeGuard(self.clock, self.deletes_by_age)
 
     def _has_no_work(self, kinds: Set[type[StoreObject]]) -> bool:
         return kinds.isdisjoint(self.works_on) and not any(map(self.store.view().count, self.works_on))

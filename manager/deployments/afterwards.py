@@ -11,6 +11,7 @@ from cluster.quotas.measures import RELEASE_SIZE, RELEASES, STACKS
 from cluster.quotas.stored import stored_bound
 from cluster.seams import SECOND
 from cluster.states import RestartCondition, TaskReason, TaskState
+from cluster.wall_clock import AgeGuard, is_recent
 from manager.controller.plan import Plan
 from manager.data.upgrades import is_back
 from manager.deployments.judging.survey import forward
@@ -46,7 +47,7 @@ RESTART_ADVICE = "With `restart: unless-stopped`, a task that crashes is replace
 def watch(view: View, release: Deployment, now: int, *, may_resume: bool = True) -> Plan:
     """Decide whether a stack's newest release has begun to crash, or its canary has been judged."""
     plan = Plan()
-    if release.status is DeploymentStatus.DEPLOYED and now < release.ended_at + WATCHED:
+    if release.status is DeploymentStatus.DEPLOYED and is_recent(release.ended_at, now, WATCHED):
         crashes = (each for step in view.steps_of(release.id) for each in _crash(view, release, step))
         if text := next(crashes, ""):
             plan.do(SetStatus(release, DeploymentStatus.CRASHING, text, now))
@@ -106,7 +107,7 @@ def has_crashed(task: Task) -> bool:
     return task.status.state is TaskState.FAILED and not lost
 
 
-def trim(view: View, releases: Sequence[Deployment], now: int) -> Plan:
+def trim(view: View, releases: Sequence[Deployment], now: int, guard: AgeGuard | None = None) -> Plan:
     """Drop what a stack's releases, the newest first, need no more."""
     plan, last, kept = Plan(), releases[0], held(releases)
     gone = False
@@ -116,6 +117,9 @@ def trim(view: View, releases: Sequence[Deployment], now: int) -> Plan:
         kept, whole, gone = set(), set(), last.ended_at + FORGOTTEN <= now
         if not gone:
             plan.wake(last.ended_at + FORGOTTEN, FORGOTTEN)
+        elif guard and (delay := guard.delay(last.ended_at + FORGOTTEN)):
+            gone = False
+            plan.wake(now + delay, delay)
     restorable = [each.id for each in releases if not each.repeats][:RESTORABLE]
     quota, size = storage_quota(view, last.stack), 0
     listed, room = stored_bound(quota, RELEASES), stored_bound(quota, RELEASE_SIZE)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from cluster.objects import Cluster, Deployment, DeploymentStep, Node, Service, Task
 from cluster.protocol.usage import Probe
 from cluster.seams import SECOND, Clock, Random
+from cluster.wall_clock import is_recent
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
 from manager.controller.retries import Write
@@ -32,6 +33,7 @@ class Deployer(Controller):
     """This controller decides about one stack at a time."""
 
     name = "deployments"
+    deletes_by_age = "the releases of removed stacks"
     watches = (Deployment, DeploymentStep, Service, Task, Node, Cluster)
     works_on = (Deployment, DeploymentStep)
 
@@ -110,8 +112,8 @@ class Deployer(Controller):
             plan = decide(view, Context(releases[0], now, self._rng), Term(stopwatch, self._began, traffic))
         else:
             plan = watch(view, releases[0], now, may_resume=not predates_recovery)
-            plan.merge(trim(view, releases, now))
-            if releases[0].routes and now < releases[0].ended_at + WATCHED:
+            plan.merge(trim(view, releases, now, self.age_guard))
+            if releases[0].routes and is_recent(releases[0].ended_at, now, WATCHED):
                 traffic.next_look = _COUNT_INTERVAL
         if traffic.next_look:
             plan.wake(now + traffic.next_look, traffic.next_look)

@@ -10,13 +10,13 @@ from msgspec.structs import replace
 
 from cluster.extensions.cron import LABEL as SCHEDULE
 from cluster.extensions.depends_on import COMPLETED, Dependency, whole_name
-from cluster.objects import DeploymentStep, JobStatus, Service
+from cluster.objects import DeploymentStep, JobStatus, Service, Task
 from cluster.spec import ServiceSpec
 from cluster.spec.stored_form import with_defaults
 from cluster.states import RestartCondition
 from cluster.values.quantities import whole
 from cluster.values.stack_label import REVISION, SEEN
-from manager.orchestrator.jobs.job import is_job
+from manager.orchestrator.jobs.job import is_job, of_iteration
 from manager.orchestrator.readiness import readiness
 from manager.orchestrator.replicated import is_replicated, replicas
 from manager.orchestrator.snapshot import update_paused
@@ -72,13 +72,20 @@ def unseen(view: View, spec: ServiceSpec, dependencies: Iterable[Dependency]) ->
     return {label: str(number) for label, number in revisions.items() if number > _number(spec, label)}
 
 
+def _began_after(view: View, job: Service, task: Task) -> bool:
+    """Compare the times, unless the order of the writes proves that a clock was wrong."""
+    run = (each for each in view.tasks_of_service(job.id) if of_iteration(job, each))
+    first = min(run, key=lambda each: each.created_version, default=task)
+    if (first.created_version - task.created_version) * (first.created_at - task.created_at) < 0:
+        return first.created_version > task.created_version
+    return task.created_at < (job.job_status or JobStatus()).last_execution
+
+
 def follows_run(view: View, service: Service, dependencies: Iterable[Dependency]) -> bool:
     """Return whether a migration has completed a run that began after all of the service's tasks."""
-    newest = max((task.created_at for task in view.tasks_of_service(service.id)), default=None)
+    newest = max(view.tasks_of_service(service.id), key=lambda task: task.created_version, default=None)
     return newest is not None and any(
-        condition == COMPLETED
-        and newest < (other.job_status or JobStatus()).last_execution
-        and readiness(view, other, COMPLETED).met
+        condition == COMPLETED and _began_after(view, other, newest) and readiness(view, other, COMPLETED).met
         for _, condition, other in _asking(view, service.spec, dependencies)
     )
 

@@ -24,6 +24,7 @@ class ClusterImages(ControlLoop):
     name = "images"
     watches = (ClusterImage, Service, Node)
     works_on = (ClusterImage,)
+    deletes_by_age = "unused images"
 
     def __init__(self, store: Store, clock: Clock, tell: Callable[[str, ManagerMessage], bool]) -> None:
         super().__init__(store, clock)
@@ -77,7 +78,7 @@ class ClusterImages(ControlLoop):
         """Delete records. A node deletes its copy when its next report is answered."""
 
         def delete(tx: Transaction) -> bool:
-            unused = unneeded(tx, self.clock.now())
+            unused = unneeded(tx, self.clock.now(), self.age_guard)
             self._left = tx.count(ClusterImage) - len(unused[:_MAX_DELETED])
             for image in unused[:_MAX_DELETED]:
                 tx.delete(ClusterImage, image.id)

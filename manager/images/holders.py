@@ -9,6 +9,7 @@ from cluster.objects.cluster_image import COPIES
 from cluster.protocol.images import Inventory
 from cluster.seams import SECOND
 from cluster.states import NodeState, Role
+from cluster.wall_clock import is_recent
 from manager.failover.awaited import NodesById
 from manager.store.persistent import PersistentMap
 
@@ -51,7 +52,7 @@ def settled(image: ClusterImage, nodes: PersistentMap[str, Node], now: int) -> C
         kept = {node.id for node in sorted(live, key=lambda node: _rank(image, node))[:COPIES]}
         return replace(image, holders=tuple(each for each in image.holders if each in kept), wanted=())
     image = replace(image, holders=tuple(node.id for node in holders))
-    counted = [node for node in holders if is_up(node) or now - node.status.down_at < REPLACE_AFTER]
+    counted = [node for node in holders if is_up(node) or is_recent(node.status.down_at, now, REPLACE_AFTER)]
     # A holder that was down already when a deployment handed the image in is not waited for.
     counted = [node for node in counted if is_up(node) or node.status.down_at > image.published_at]
     missing = COPIES - len(counted) if up(image.copies, nodes) else 0

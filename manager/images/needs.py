@@ -17,6 +17,7 @@ from cluster.spec import ServiceSpec, TaskSpec
 from cluster.states import Role
 from cluster.values.cluster_images import DOMAIN, is_cluster_image
 from cluster.values.reference import Reference
+from cluster.wall_clock import AgeGuard
 from manager.audit.previous_specs import specified
 from manager.images.holders import up
 from manager.store import View
@@ -48,16 +49,20 @@ def in_use(view: View) -> Iterator[str]:
     yield from (image.id for image in view.all(ClusterImage) if view.is_held(image.id))
 
 
-def unneeded(view: View, now: int) -> list[ClusterImage]:
+def unneeded(view: View, now: int, guard: AgeGuard | None = None) -> list[ClusterImage]:
     """Return the images that may be deleted. One that was deployed and replaced since it was handed in does
     not wait until it is old."""
     kept, expired = retention(view)
     kept.update(in_use(view))
+
+    def is_old(image: ClusterImage) -> bool:
+        due = image.published_at + FRESH
+        return now > due and not (guard and guard.delay(due))
+
     return [
         image
         for image in view.all(ClusterImage)
-        if image.id not in kept
-        and (now - image.published_at > FRESH or expired.get(image.id, 0) > image.published_at)
+        if image.id not in kept and (expired.get(image.id, 0) > image.published_at or is_old(image))
     ]
 
 

@@ -8,6 +8,7 @@ given to others only after a while, in which the node, if it lives, has heard th
 from cluster.objects import Node, Task
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
+from cluster.wall_clock import AgeGuard
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
 from manager.failover.awaited import awaited
@@ -15,13 +16,14 @@ from manager.orchestrator.plan import Observe, Release
 from manager.store import Event, View
 
 ORPHANED_AFTER = 24 * 3600 * SECOND
+DOWN_FOR_A_DAY = "node was down for 24 hours"
 HELD = 30 * SECOND
 """So long an orphaned task keeps its addresses."""
 AWAITED_INTERVAL = 3600 * SECOND
 """A task that is awaited is not orphaned; whether it still is, is asked so often."""
 
 
-def orphans(view: View, node_id: str, now: int) -> Plan:
+def orphans(view: View, node_id: str, now: int, guard: AgeGuard | None = None) -> Plan:
     """Decide which of a node's tasks are orphaned, which release their addresses, and when to look again."""
     plan = Plan()
     tasks = view.tasks_on_node(node_id)
@@ -40,7 +42,10 @@ def orphans(view: View, node_id: str, now: int) -> Plan:
         if now < node.updated_at + ORPHANED_AFTER:
             plan.wake(node.updated_at + ORPHANED_AFTER, ORPHANED_AFTER)
             return plan
-        message = "node was down for 24 hours"
+        if alive and guard and (delay := guard.delay(node.updated_at + ORPHANED_AFTER)):
+            plan.wake(now + delay, delay)
+            return plan
+        message = DOWN_FOR_A_DAY
         waited_for = {task.id for task in alive if awaited(view, task)}
         if waited_for:
             plan.wake(now + AWAITED_INTERVAL, AWAITED_INTERVAL)
@@ -65,6 +70,7 @@ class OrphanController(Controller):
 
     name = "orphans"
     watches = (Node, Task)
+    deletes_by_age = "the tasks of nodes that are down"
 
     def subjects(self, view: View) -> set[str]:
         """Return all nodes, also those that only tasks remember."""
@@ -85,4 +91,4 @@ class OrphanController(Controller):
 
     def decide(self, view: View, subject: str) -> Plan:
         """Orphan one node's tasks if it is time."""
-        return orphans(view, subject, self.now(subject))
+        return orphans(view, subject, self.now(subject), self.age_guard)

@@ -37,7 +37,7 @@ class Orchestrator(Controller):
     def __init__(self, store: Store, clock: Clock, rng: Random) -> None:
         super().__init__(store, clock)
         self._factory = TaskFactory(rng)
-        self._leads_since = 0
+        self._leads_since = self._clock_set_at = 0
         self._awaiting: set[str] = set()
         """The services with awaited tasks: any node may become one that such a task could go to."""
 
@@ -45,6 +45,11 @@ class Orchestrator(Controller):
         """Queue all services, and note since when this manager leads."""
         self._leads_since = self.clock.now()
         await super().start(view)
+
+    def clock_was_set(self) -> None:
+        """Trust the time that seems to have passed no more than a new leader does."""
+        super().clock_was_set()
+        self._leads_since = self._clock_set_at = self.clock.now()
 
     def subjects(self, view: View) -> set[str]:
         """Return all services."""
@@ -100,6 +105,7 @@ class Orchestrator(Controller):
             factory=self._factory,
             limited=is_limited(view.cluster(), service),
             leads_since=self._leads_since,
+            clock_set_at=self._clock_set_at,
             images=view.by_id(ClusterImage),
         )
         constrained = service.spec.task_template.placement is not None

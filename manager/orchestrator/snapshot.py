@@ -177,6 +177,8 @@ class ServiceSnapshot:
     """The service's stored spec, if `service` stands for its last good version."""
     images: PersistentMap[str, ClusterImage] | None = None
     """An update waits for these cluster images, by id. A simulation has none, as if all were there."""
+    clock_set_at: int = 0
+    """The leader last noticed a jump of its clock at this time."""
 
     @cached_property
     def waiting(self) -> Waiting:

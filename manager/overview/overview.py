@@ -84,7 +84,8 @@ class Overviews:
         if self._of != (view.index, who):
             self._of, self._stacks = (view.index, who), stack_rows(view, who)
         self.problems = within_shares(look.problems)
-        notes = (*reminders(view), *log_hints(view), *(() if who else backup_notes(view, now)))
+        for_admins = () if who else (*backup_notes(view, now), *(board.held_deletions() if board else ()))
+        notes = (*reminders(view), *log_hints(view), *for_admins)
         return Overview(
             index=view.index,
             problems=tuple(map(str, self.problems)),
@@ -122,7 +123,7 @@ class Overviews:
     async def _explain(self, snapshot: Snapshot) -> dict[str, ServiceExplanation]:
         """Explain the first services that are in trouble, by id."""
         view, now, nodes = snapshot.view, snapshot.now, None
-        if now - self._explained_at > explainer.EXPLAIN_AGAIN:
+        if abs(now - self._explained_at) > explainer.EXPLAIN_AGAIN:
             self._explained_at, self._explained = now, {}
         known, pace = self._explained, self.monitor.pace()
         degraded = [each.service async for each in pace.each(snapshot.standings) if each.degraded(view, now)]

@@ -8,6 +8,7 @@ from typing import NamedTuple, TypeVar
 from cluster.objects import Service
 from cluster.system.turns import Pace
 from cluster.values.problem import Problem
+from cluster.wall_clock import is_future
 from manager.controller.board import Board, Failure
 from manager.explain.ports import TakenPorts, taken_ports
 from manager.problems import detectors
@@ -157,6 +158,9 @@ def _dated(problems: Iterable[Problem], began: dict[str, _Seen], snapshot: Snaps
             since=began_at,
             expected=each.expected and not 0 < each.planned_for < snapshot.now - began_at,
         )
+    for key, seen in began.items():
+        if is_future(seen.at, snapshot.now):  # the clock was set back
+            began[key] = _Seen(seen.since, snapshot.now, seen.by)
     for key, seen in list(began.items()):
         if key not in dated and seen.at <= snapshot.now and (not snapshot.who or snapshot.who in seen.by):
             del began[key]

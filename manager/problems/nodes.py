@@ -14,6 +14,7 @@ from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, Role, TaskState
 from cluster.values.problem import Area, Kind, Level, Problem
 from cluster.values.quantities import amount
+from cluster.wall_clock import is_recent
 from manager.addresses import manager_addresses
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
@@ -225,7 +226,7 @@ def _lost(view: View, seen: View, node: Node, observed: Observed, now: int) -> P
         text += f" It ran tasks of {', '.join(names[:_MAX_NAMED])}{more}."
     retired = not manages and (node.spec.availability is Availability.DRAIN or node.id in observed.left)
     retired = retired and (node.id in observed.left or not any(map(_ran, view.tasks_on_node(node.id))))
-    planned = status.state is NodeState.UNKNOWN or (retired and now - status.down_at < PLANNED_AWAY)
+    planned = status.state is NodeState.UNKNOWN or (retired and is_recent(status.down_at, now, PLANNED_AWAY))
     return of_node(node, NODE_DOWN, "node", text, sentence(advice))._replace(
         expected=planned, since=status.down_at
     )

@@ -9,6 +9,7 @@ from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.objects.notifications import Told
 from cluster.seams import SECOND
 from cluster.values.problem import Area, Kind, Level, Problem
+from cluster.wall_clock import is_recent
 from manager.admission.safe_defaults import takes_traffic
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
 from manager.deployments.judging.routes import MIN_ERRORS, suspects
@@ -183,7 +184,7 @@ def _of_release(snapshot: Snapshot, release: Deployment) -> Problem | None:
         advice += f" {RESTART_ADVICE}." if any(map(is_never_restarted, services)) else ""
     elif services := [each for step, each in steps if _is_left_down(view, step, each, now)]:
         kind, text = LEFT_DOWN, f"{subject} has failed, and left {_named(services)} down."
-    elif now - release.ended_at < SETBACK_SHOWN:
+    elif is_recent(release.ended_at, now, SETBACK_SHOWN):
         undone = ", and was rolled back" if release.status is DeploymentStatus.ROLLED_BACK else ""
         undone += f" except for {', '.join(release.kept)}" if undone and release.kept else ""
         kind, text, services = UNDONE, f"{subject} has failed{undone}.", [each for _, each in steps]
@@ -226,7 +227,7 @@ def _crashes(view: View, release: Deployment, service: Service, now: int) -> boo
     for slot in group(view.tasks_of_service(service.id)).values():
         crashed = [t for t in slot.tasks if has_crashed(t) and t.version > release.created_version]
         stays_down = not slot.newest.running and any(task in crashed for task in slot.tasks[-2:])
-        if stays_down or any(now < task.updated_at + WATCHED for task in crashed):
+        if stays_down or any(is_recent(task.updated_at, now, WATCHED) for task in crashed):
             return True
     return False
 

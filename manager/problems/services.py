@@ -8,6 +8,7 @@ from cluster.objects.notifications import Told
 from cluster.seams import SECOND
 from cluster.states import UpdateState
 from cluster.values.problem import Area, Kind, Level, Problem
+from cluster.wall_clock import is_recent
 from manager.data.moving import moves_of
 from manager.deployments.judging.ports import unopened_port
 from manager.deployments.judging.way_out import way_out
@@ -216,7 +217,7 @@ def _of_missing_tasks(snapshot: Snapshot, standing: Standing) -> Problem | None:
     paused = _which_update(service) if update_paused(service) else ()
     return of_service(service, kind, "", f"{lead} {reason.text}", reason.advice)._replace(
         plain=f"{lead} {reason.plain}",
-        expected=not unplanned if faults else now - service.updated_at <= START_GRACE,
+        expected=not unplanned if faults else abs(now - service.updated_at) <= START_GRACE,
         severity=0
         if is_job(service)
         else severity(standing.steady(view, now), standing.desired, closed=False),
@@ -296,7 +297,7 @@ def _of_update(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
         status.state is UpdateState.ROLLBACK_COMPLETED
         and status.cause
         and not status.with_release  # the release has its own problem
-        and snapshot.now - status.completed_at < SETBACK_SHOWN
+        and is_recent(status.completed_at, snapshot.now, SETBACK_SHOWN)
     ):
         text = sentence(f"service {name}: its update has failed and was rolled back: {status.cause}")
         problem = of_service(

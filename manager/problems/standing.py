@@ -129,7 +129,7 @@ def _fault(view: View, task: Task, now: int) -> Fault:
         return Fault(Cause.CRASHES, task)
     if status.state is TaskState.RUNNING and not status.healthy:
         return Fault(Cause.UNHEALTHY, task)
-    if now - task.created_at <= START_GRACE and (not status.error or status.blocked or task.held):
+    if abs(now - task.created_at) <= START_GRACE and (not status.error or status.blocked or task.held):
         return Fault(Cause.STARTS, task)
     waits = status.state < TaskState.STARTING
     return Fault(Cause.NOT_READY, task, next(_lost_predecessors(view, task), "") if waits else "")

@@ -14,6 +14,7 @@ from cluster.objects import Deployment, Service
 from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.rbac import caller_in
 from cluster.seams import SECOND, Clock, Random
+from cluster.wall_clock import is_future
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.deployments.releases import newest
@@ -26,6 +27,9 @@ TOLERANCE = 300 * SECOND
 """The wall clock may differ so much from the count, or an election delay a removal."""
 GRACE = 24 * 3600 * SECOND
 """An expiry that has passed unseen is postponed so long, or by its own duration if that is shorter."""
+STEADY_AFTER = 3600 * SECOND
+"""A clock that shows a time before the last release must run so long before it brings a stored expiry
+forward. If that clock is behind, the next leader would take the expiry for past."""
 _LOOK = 60 * SECOND
 _BUSY = 5 * SECOND
 
@@ -95,12 +99,15 @@ def decide(
     generation: int,
     leased: bool,
     rng: Random,
+    is_steady: bool = True,
 ) -> Plan:
     """Decide about an expiry of which so many ns are `left`. `leased`: a `shoal deploy` has the stack."""
     plan, last = Plan(), newest(view, stack)
     services = view.of_stack(Service, stack)
     deploying = last is not None and last.status.active
     known = max(expiry.index, last.version if last else 0)
+    origin = last or view.cluster()
+    may_be_behind = not is_steady and origin is not None and is_future(origin.created_at, now)
     if services and not deploying and all(each.created_version > known for each in services):
         plan.do(End(stack, expiry))  # docker's client has removed the stack, and made another of its name
     elif expiry.generation < generation:
@@ -109,7 +116,9 @@ def decide(
         plan.do(Postpone(stack, expiry, now + min(expiry.after, GRACE), expiry.generation))
     elif left <= 0 and leased:
         plan.wake(now + _BUSY, _BUSY)
-    elif left > 0 and (abs(now + left - expiry.at) > TOLERANCE):
+    elif (
+        left > 0 and abs(now + left - expiry.at) > TOLERANCE and (now + left > expiry.at or not may_be_behind)
+    ):
         plan.do(Postpone(stack, expiry, now + left, expiry.generation))
     elif left > 0:
         plan.wake(now + min(left, _LOOK), _LOOK)
@@ -133,6 +142,25 @@ class Expirer(Controller):
         self._rng, self._generation = rng, generation
         self._due: dict[str, tuple[ScheduledExpiry, int]] = {}
         """Each stack's expiry comes at this monotonic time. Only another expiry restarts the count."""
+        self._inherited: dict[str, ScheduledExpiry] = {}
+        """These were found at the start, so their counts rest on what the wall clock said then."""
+        self._steady_since = clock.monotonic()
+
+    async def start(self, view: View) -> None:
+        """Queue the stacks that expire."""
+        await super().start(view)
+        for stack in all_expiries(view):
+            if stack not in self._due and (expiry := read_expiry(view, stack)):
+                self._inherited[stack] = expiry
+
+    def clock_was_set(self) -> None:
+        """Give stacks back the time that they lost if this leader has started with its clock ahead."""
+        super().clock_was_set()
+        now, monotonic = self.clock.now(), self.clock.monotonic()
+        self._steady_since = monotonic
+        for stack, (counted, due) in self._due.items():
+            if (found := self._inherited.get(stack)) and found.at - now <= counted.after:
+                self._due[stack] = counted, max(due, monotonic + found.at - now)
 
     def subjects(self, view: View) -> set[str]:
         """Return the stacks that expire."""
@@ -147,10 +175,16 @@ class Expirer(Controller):
         """Decide about one stack's expiry."""
         counted, due = self._due.pop(subject, (None, 0))
         if (expiry := read_expiry(view, subject)) is None:
+            self._inherited.pop(subject, None)
             return Plan()
         now, monotonic = self.clock.now(), self.clock.monotonic()
         if counted != expiry:
             due = monotonic + time_left(expiry, now)
+            if now - expiry.at > TOLERANCE:
+                self.log.warning("an expiry has passed unseen, and is put off", extra={"stack": subject})
         self._due[subject] = expiry, due
         leased = self.board.leases.is_held(subject, monotonic)
-        return decide(view, subject, expiry, now, due - monotonic, self._generation(), leased, self._rng)
+        is_steady = monotonic - self._steady_since >= STEADY_AFTER
+        return decide(
+            view, subject, expiry, now, due - monotonic, self._generation(), leased, self._rng, is_steady
+        )

@@ -8,7 +8,7 @@ import msgspec
 
 from cluster.system.state_files import json_of, read_or_report, write_durably
 from cluster.values.cluster_images import short
-from shoal.backup.manifest import Manifest, Missing, is_manifest, read_manifest
+from shoal.backup.manifest import Manifest, Missing, is_manifest, order_of, read_manifest
 from shoal.backup.restic import Repository, Snapshot, Stored
 
 
@@ -56,13 +56,13 @@ class Entry(msgspec.Struct, frozen=True):
 
 async def list_backups(repository: Repository, snapshots: Sequence[Snapshot], cache: Path) -> list[Entry]:
     """Return the backups among these snapshots, oldest first. `cache` is a folder for this repository."""
-    manifests = [each.id for each in snapshots if is_manifest(each)]
+    manifests = [each.id for each in sorted(snapshots, key=order_of) if is_manifest(each)]
     entries = [entry for id in manifests if (entry := await _entry(repository, id, cache / id))]
     with contextlib.suppress(OSError):
         for file in cache.iterdir():
             if file.name not in manifests:
                 file.unlink()
-    return sorted(entries, key=lambda each: each.time)
+    return entries
 
 
 async def _entry(repository: Repository, snapshot: str, file: Path) -> Entry | None:

@@ -11,6 +11,7 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from cluster.errors import NotFound
+from cluster.seams import SECOND
 from shoal.backup.restic import Repository, Snapshot, Stored
 from shoal.backup.restic_process import ResticError
 
@@ -150,13 +151,22 @@ def tags(cluster_id: str, backup_id: str) -> list[str]:
 
 
 def tag_of(snapshot: Snapshot, name: str) -> str:
-    """Return the value of a snapshot's tag `cluster` or `backup`, or ""."""
+    """Return the value of a snapshot's tag `cluster`, `backup` or `order`, or ""."""
     return next((tag.partition("=")[2] for tag in snapshot.tags or () if tag.startswith(f"{name}=")), "")
 
 
 def is_manifest(snapshot: Snapshot) -> bool:
     """Return whether a snapshot is the manifest of a whole backup or of a restore point."""
     return not {MANIFEST_TAG, RESTORE_POINT_TAG}.isdisjoint(snapshot.tags or ())
+
+
+def order_of(snapshot: Snapshot) -> int:
+    """Return a number that is greater for a manifest that was stored later, whatever the clocks said.
+
+    It is the time in ns, unless an earlier manifest has a greater number. Releases up to 0.3.0 store none.
+    """
+    tag = tag_of(snapshot, "order")
+    return int(tag) if tag.isdecimal() else int(snapshot.time.timestamp() * SECOND)
 
 
 async def write_manifest(repository: Repository, manifest: Manifest) -> Stored:
@@ -166,23 +176,26 @@ async def write_manifest(repository: Repository, manifest: Manifest) -> Stored:
         yield msgspec.json.format(msgspec.json.encode(manifest))
 
     marks = [*tags(manifest.cluster_id, manifest.id), RESTORE_POINT_TAG if manifest.stack else MANIFEST_TAG]
-    return await repository.store(MANIFEST_FILE, content(), marks)
+    earlier = filter(is_manifest, await repository.snapshots([TAG]))
+    order = max([manifest.time, *(order_of(each) + 1 for each in earlier)])
+    return await repository.store(MANIFEST_FILE, content(), [*marks, f"order={order}"])
 
 
 async def manifest_snapshots(repository: Repository, chosen: str = "") -> list[Snapshot]:
     """Return the manifests of all clusters' whole backups, oldest first. A restore point is among them only
     if it is `chosen` by its id."""
-    whole = await repository.snapshots([TAG, MANIFEST_TAG])
+    whole = sorted(await repository.snapshots([TAG, MANIFEST_TAG]), key=order_of)
     if not chosen or any(tag_of(each, "backup") == chosen for each in whole):
         return whole
     points = await repository.snapshots([TAG, RESTORE_POINT_TAG])
     named = [each for each in points if tag_of(each, "backup") == chosen]
-    return sorted([*whole, *named], key=lambda each: each.time)
+    return sorted([*whole, *named], key=order_of)
 
 
 async def latest_restore_points(repository: Repository, cluster_id: str) -> list[Snapshot]:
     """Return the manifests of a cluster's restore points since its last whole backup, newest first."""
-    own = filter(is_manifest, reversed(await repository.snapshots([TAG, f"cluster={cluster_id}"])))
+    snapshots = sorted(await repository.snapshots([TAG, f"cluster={cluster_id}"]), key=order_of)
+    own = filter(is_manifest, reversed(snapshots))
     return list(takewhile(lambda each: RESTORE_POINT_TAG in (each.tags or ()), own))
 
 

@@ -6,9 +6,8 @@ Nothing that exists is changed before the new manifest is stored, so a run may b
 import asyncio
 import contextlib
 from collections import Counter, deque
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
-from datetime import datetime, tzinfo
 from typing import NamedTuple, Protocol, TypeVar
 
 from msgspec.structs import replace
@@ -17,19 +16,16 @@ from cluster.api.backup import RunResult
 from cluster.cancellation import race
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.objects.backup import (
-    BACKUP,
     CANCELLED,
     MAY_BE_DAMAGED,
     BackupProgress,
     BackupSettings,
-    Retention,
     VolumeBackup,
 )
 from cluster.seams import SECOND
-from cluster.validation.backup import schedule_of
 from cluster.values.quantities import duration_text
 from cluster.values.task_output import quote_of
-from shoal.backup.catalog import Entry, list_backups
+from shoal.backup.catalog import list_backups
 from shoal.backup.manifest import (
     STATE_FILE,
     TAG,
@@ -39,21 +35,16 @@ from shoal.backup.manifest import (
     Missing,
     VolumePart,
     find_manifest,
-    is_manifest,
-    stand_in,
-    tag_of,
     tags,
     write_manifest,
 )
 from shoal.backup.restic import Snapshot, Stored
 from shoal.backup.restic_process import Damaged, Locked, ResticError
+from shoal.backup.retention import expired, retained
 from shoal.backup.settings import Opened
 
 SILENCE_SECONDS = 3600.0
 """A part fails if its node or its dump command sends nothing for this long."""
-RESTORE_POINT_LIFETIME = 14 * 24 * 3600 * SECOND
-"""A restore point stays until a whole backup is so much newer. No count limits them, as repeated attempts at
-a release would displace the one from before the first."""
 _UNSAVED = "unsaved:"
 T = TypeVar("T")
 
@@ -298,7 +289,7 @@ class Run:
         snapshots = await self._snapshots()
         backups = await list_backups(repository, snapshots, self.opened.catalog)
         own = [each.without(each.lost(snapshots)) for each in backups if each.cluster_id == self.cluster_id]
-        keep = kept(own, self.settings.keep, schedule_of(self.settings, BACKUP).zone)
+        keep = retained(own, self.settings)
         await self.confirm()  # after the listing, which so has no snapshot of a later run
         await repository.forget([each.id for each in expired(snapshots, self.cluster_id, keep)])
         await repository.prune()
@@ -350,43 +341,6 @@ async def _flowing(chunks: AsyncIterator[bytes], count: Callable[[int], None]) -
             await chunks.aclose()
     if not size:
         raise Unavailable("it gave no data")
-
-
-def kept(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:
-    """Return the ids of the backups to keep, of one cluster's.
-
-    Only periods that have a backup count, so nothing expires while backups fail. A part that failed in the
-    newest backup also keeps the newest backup that has it. Restore points take no other backup's place.
-    """
-    newest_first = sorted(
-        (each for each in backups if not each.stack), key=lambda each: each.time, reverse=True
-    )
-    ids = {each.id for each in newest_first[: max(1, keep.last)]}
-    oldest_point = newest_first[0].time - RESTORE_POINT_LIFETIME if newest_first else 0
-    ids.update(each.id for each in backups if each.stack and each.time >= oldest_point)
-    periods: list[tuple[int, Callable[[datetime], object]]] = [
-        (keep.daily, datetime.date),
-        (keep.weekly, lambda time: time.isocalendar()[:2]),
-        (keep.monthly, lambda time: (time.year, time.month)),
-    ]
-    for count, period in periods:
-        newest: dict[object, str] = {}
-        for each in newest_first:
-            newest.setdefault(period(datetime.fromtimestamp(each.time // SECOND, zone)), each.id)
-        ids.update(list(newest.values())[:count])
-    for failed in newest_first[0].failed if newest_first else ():
-        ids.update([each.id for each in newest_first if stand_in(failed, each.parts)][:1])
-    return ids
-
-
-def expired(snapshots: Sequence[Snapshot], cluster_id: str, keep: set[str]) -> list[Snapshot]:
-    """Return the cluster's snapshots that belong to no kept backup, those of broken-off backups included.
-
-    Manifests come first, so that no backup is listed without its parts.
-    """
-    own = (each for each in snapshots if tag_of(each, "cluster") == cluster_id)
-    gone = (each for each in own if tag_of(each, "backup") not in keep)
-    return sorted(gone, key=lambda each: not is_manifest(each))
 
 
 def result_of(manifest: Manifest, *, damaged: bool) -> RunResult:

@@ -7,6 +7,7 @@ from cluster.extensions.http import ACME
 from cluster.objects import Node, ReplicatedVolume, Service, StoreObject, Task
 from cluster.states import TaskState
 from manager.allocator.claims import ADDRESS, Claim, claims
+from manager.orchestrator.node_down import DOWN_FOR_A_DAY
 from manager.replicated_volumes.checker import illegal
 from manager.store import Store, View, WatchLagged
 from manager.store.entry import decode
@@ -163,6 +164,8 @@ class Checks:
                 self._schedules.written(old if isinstance(old, Service) else None, new)
             if isinstance(new, Task):
                 self._note_needs(new)
+                if new.status.message == DOWN_FOR_A_DAY:  # no run takes that long
+                    self.violated(f"task {new.name} is orphaned by a jump of the clock")
                 if early := self._start_order.committed(new, after):
                     self.violated(early)
                 if old is None and new.job_iteration is not None:

@@ -2,9 +2,10 @@
 
 from typing import TYPE_CHECKING
 
-from cluster.objects import Node, Service, Task
+from cluster.objects import Cluster, Node, ReplicatedVolume, Service, Task
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, TaskState, UpdateState
+from manager.controller.future_times import future_times
 from manager.keys.locks import lock_of
 from manager.orchestrator.jobs.job import is_job, of_iteration
 from manager.orchestrator.jobs.replicated_job import is_replicated_job, total_completions
@@ -53,7 +54,13 @@ def lacking(world: "World") -> str:
     found = (
         found or unended(view) or _services(world, view) or _machines(world, view) or held_still(world, view)
     )
+    found = found or _misdated(view, leader.clock.now())
     return found or uncopied(world, view) or world.storage.unsettled(view) or unrouted(world, view)
+
+
+def _misdated(view: View, now: int) -> str:
+    objects = (*view.all(Cluster), *view.all(ReplicatedVolume), *view.all(Task))
+    return next((f"{each.kind} {each.id} is dated ahead" for each in objects if future_times(each, now)), "")
 
 
 def _locks(world: "World", view: View) -> str:

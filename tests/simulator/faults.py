@@ -30,6 +30,7 @@ class Faults:
         }
         self.pace = 0.3
         self.amid = Random(f"{world.seed} amid role changes")
+        self.clocks = Random(f"{world.seed} wrong clocks")
         self._undo: dict[int, tuple[str, Undo]] = {}
         self._serial = 0
 
@@ -168,6 +169,18 @@ class Faults:
             jump = self.rng.choice((-3600, -30, -5, 5, 30, 3600)) * SECOND
             self.world.fault(f"clock of {node.name} jumps {jump // SECOND} s")
             node.clock.skew += jump
+            if self.clocks.random() < 0.5:
+                self._wrong_date(self.clocks.choice((node, self.world.leader() or node)))
+
+    def _wrong_date(self, node: "SimNode") -> None:
+        """A clock is off by days or a year, until NTP corrects it."""
+        days = self.clocks.choice((-365, -30, -2, 2, 30, 365))
+        node.clock.skew += days * 86400 * SECOND
+
+        def undo() -> None:
+            node.clock.skew -= days * 86400 * SECOND
+
+        self._begin(f"clock of {node.name} is off by {days} days", self.clocks.uniform(1, 70), undo)
 
     # --- network ------------------------------------------------------------------------------------------
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from cluster.extensions.cron import LABEL, MISSED, MISSED_LABEL, OVERLAP_LABEL, OVERLAPS, schedule
 from cluster.objects import Service
 from cluster.seams import SECOND
+from cluster.wall_clock import is_future
 from manager.orchestrator.snapshot import iteration
 from manager.store import View
 from tests.simulator.workload import Client
@@ -73,7 +74,8 @@ class PeriodicClient(Client):
 
 
 class SchedulePromises:
-    """No time of a schedule has two runs, whoever leads and whatever the clocks say."""
+    """No time of a schedule has two runs, whoever leads. Only a clock that goes back by more than a minute
+    passes times anew."""
 
     def __init__(self, checks: "Checks") -> None:
         self._checks = checks
@@ -82,11 +84,13 @@ class SchedulePromises:
     def written(self, old: Service | None, new: Service) -> None:
         """A run is one by schedule if nothing else of the service changed with it."""
         times = schedule(new.spec.labels)
-        if old is None or times is None or new.job_status is None or old.spec != new.spec:
-            return
-        if iteration(old) == iteration(new):
+        if old is None or times is None or new.job_status is None or iteration(old) == iteration(new):
             return
         due, served = times.latest(new.job_status.last_execution), self._served.setdefault(new.id, set())
+        if old.job_status and is_future(old.job_status.last_execution, new.job_status.last_execution):
+            served -= {each for each in served if each >= due}
+        if old.spec != new.spec:
+            return
         if due in served:
             self._checks.violated(f"job {new.spec.name} runs twice for one time of its schedule")
         served.add(due)
@@ -102,6 +106,8 @@ def missed(service: Service, now: int) -> str:
     times, status = schedule(service.spec.labels), service.job_status
     if times is None or status is None:
         return ""
+    if is_future(max(status.last_execution, service.updated_at), now):
+        return f"job {service.spec.name} has not run since the clock went back"
     due = times.latest(now - BEGINS_WITHIN)
     if due > max(status.last_execution, service.updated_at):
         return f"job {service.spec.name} did not run at its time"

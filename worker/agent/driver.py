@@ -76,6 +76,7 @@ class TaskDriver:
         self._clock = clock
         self._report = report
         self._removed = False
+        self._monotonic_deadline: int | None = None
         self._changed = asyncio.Event()
         self._others = others
         self._over = asyncio.Event()
@@ -241,6 +242,7 @@ class TaskDriver:
             self._check_only_writer()
         if not self.status.deadline and (timeout := TIMEOUT.get(self.task.service_labels)):
             self.status = replace(self.status, deadline=self._clock.now() + timeout)
+            self._monotonic_deadline = self._clock.monotonic() + timeout
         self._set(TaskState.STARTING, "starting")
         started = await self._executor.start(self.task)
         if self._first_since is not None:  # the start itself may have taken long
@@ -504,13 +506,21 @@ class TaskDriver:
 
     @property
     def _overdue(self) -> bool:
-        return 0 < self.status.deadline <= self._clock.now()
+        return bool(self.status.deadline) and self._time_left() <= 0
+
+    def _time_left(self) -> int:
+        """Return the ns until the job's deadline. The wall clock is read once, as it may be set later."""
+        if self._monotonic_deadline is None:
+            left = self.status.deadline - self._clock.now()
+            timeout = TIMEOUT.get(self.task.service_labels) or left
+            self._monotonic_deadline = self._clock.monotonic() + min(left, timeout)
+        return self._monotonic_deadline - self._clock.monotonic()
 
     async def _change_or_deadline(self) -> None:
         if not self.status.deadline:
             await self._changed.wait()
             return
-        left = self._clock.sleep(self.status.deadline - self._clock.now())
+        left = self._clock.sleep(self._time_left())
         waits = asyncio.ensure_future(self._changed.wait()), asyncio.ensure_future(left)
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)

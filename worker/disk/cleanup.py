@@ -19,6 +19,7 @@ from cluster.seams import SECOND, Clock
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.quantities import amount
 from cluster.values.reference import Reference
+from cluster.wall_clock import is_future
 from worker.agent.execution.task_images import credential
 from worker.api.image.images import image_users
 from worker.build.builder import Builder
@@ -95,7 +96,7 @@ class Cleanup:
 
         async def remove(things: Sequence[Removable]) -> None:
             for at, removal in sorted(things, key=lambda each: each[0]):
-                if at < before and not enough():
+                if (at < before or is_future(at, self._clock.now())) and not enough():
                     with suppress(Conflict, NotFound):  # it is used again, or gone
                         await removal()
 
@@ -185,7 +186,7 @@ class Cleanup:
 
     def _login(self, source: Reference) -> RegistryAuth | None:
         """Return the login of the newest task here whose image is from the same repository."""
-        for task, _ in sorted(self._agents.tasks, key=lambda each: -each[0].created_at):
+        for task, _ in sorted(self._agents.tasks, key=lambda each: -each[0].created_version):
             if task.registry_auth and (container := task.spec.container_spec) is not None:
                 with suppress(ShoalError):
                     if Reference.parse(container.image).name in (source.name, source.other_spelling.name):

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from cluster.seams import SECOND, Clock
 from cluster.spec import ContainerSpec
 from cluster.system.state_files import json_of, read_or_report, write_durably
+from cluster.wall_clock import GRACE, AgeGuard, PastTimes, StepDetector
 from worker.logs.files import lines_backwards, log_files
 
 log = logging.getLogger("shoal.logs")
@@ -63,6 +64,8 @@ class LogArchive:
 
     def __init__(self, root: Path, clock: Clock) -> None:
         self._root, self._clock = root, clock
+        self._guard = AgeGuard(clock, "the logs of removed tasks", first_pass=GRACE)
+        self._past, self._detector = PastTimes(), StepDetector(clock)
         self._lock = threading.RLock()
         self._logs: dict[str, KeptLog] | None = None
 
@@ -103,7 +106,16 @@ class LogArchive:
         """Remove what is too old or too much."""
         with self._lock:
             room = min(MAX_SIZE, shutil.disk_usage(self._root.parent).total // 20)
-            for each in surplus(self.logs(), room, self._clock.now()):
+            self._guard.watch_clock()
+            if self._detector.step():
+                self._past = PastTimes()
+            now = self._clock.now()
+            logs = [
+                replace(each, ended=self._past.past(each.task_id, each.ended, now)) for each in self.logs()
+            ]
+            first_due = min((each.ended for each in logs), default=now) + MAX_AGE
+            is_held = now > first_due and self._guard.delay(first_due)
+            for each in surplus(logs, room, first_due if is_held else now):
                 self._remove(each.task_id)
 
     def forget(self, stack: str) -> None:
@@ -141,6 +153,7 @@ class LogArchive:
 
     def _remove(self, task_id: str) -> None:
         self._index().pop(task_id, None)
+        self._past.forget(task_id)
         self.path(task_id).with_suffix(".json").unlink(missing_ok=True)
         self.path(task_id).unlink(missing_ok=True)
 

@@ -55,7 +55,7 @@ class Observer(Protocol):
 async def observe(access: Observer, monitor: Monitor) -> Observed:
     """Return what the leader knows beyond the state. It asks nodes and managers only while somebody looks, so
     after a pause those that answer get a moment for that."""
-    if access.agents.observed().connected and access.clock.now() - monitor.looked_at > _PAUSE:
+    if access.agents.observed().connected and abs(access.clock.now() - monitor.looked_at) > _PAUSE:
         await asyncio.sleep(_ANSWER_SECONDS)
     return access.agents.observed()._replace(trouble=access.error() if access.leading() else "")
 

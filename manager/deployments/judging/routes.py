@@ -20,6 +20,7 @@ from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, RequestUsage
 from cluster.seams import MILLISECOND, SECOND
 from cluster.spec import ServiceSpec
 from cluster.volumes.task_data import data_of_spec
+from cluster.wall_clock import is_future
 from manager.admission.safe_defaults import takes_traffic
 from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_while_listening
 from manager.deployments.judging.deadlines import START_TIMEOUT, TIMEOUT, stopping_tasks
@@ -100,7 +101,8 @@ class RouteWatch:
     def baseline(self) -> Deployment | None:
         """Return the deployment with the present state of its routes, or None while a probe is awaited."""
         elapsed = self._stopwatch.elapsed("baseline")
-        last_release = max(each.ended_at for each in history(self._view, self._deployment.stack))
+        ends = (each.ended_at for each in history(self._view, self._deployment.stack))
+        last_release = max((at for at in ends if not is_future(at, self._traffic.now)), default=0)
         self._traffic.next_look = 50 * MILLISECOND
         states, probed = {}, {}
         for step in filter(_is_watched, self._view.steps_of(self._deployment.id)):

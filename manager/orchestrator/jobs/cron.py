@@ -7,12 +7,14 @@ import msgspec
 
 from cluster.extensions.cron import LATE, schedule
 from cluster.objects import Service, Task
+from cluster.seams import Clock
 from cluster.states import TaskState
+from cluster.wall_clock import CHECK_INTERVAL, PastTimes, is_future
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
-from manager.orchestrator.jobs.job import is_job, never_ran, next_execution, of_iteration
+from manager.orchestrator.jobs.job import FAR_AHEAD, is_job, never_ran, next_execution, of_iteration
 from manager.orchestrator.jobs.job_outcome import with_problems
-from manager.store import Event, Transaction, View
+from manager.store import Event, Store, Transaction, View
 
 
 @dataclass(frozen=True)
@@ -26,7 +28,10 @@ class Execute(Change):
         """Write the change, unless the service changed since the decision: that makes a new one."""
         service = tx.get(Service, self.service.id)
         if service is not None and service.version == self.service.version:
-            new = msgspec.structs.replace(service, job_status=next_execution(service, self.at))
+            status = next_execution(service, self.at)
+            if is_future(status.last_execution, self.at):  # from here on, the schedule follows this clock
+                status = msgspec.structs.replace(status, last_execution=self.at)
+            new = msgspec.structs.replace(service, job_status=status)
             tx.update(with_problems(tx, service, new, self.at, on_schedule=True))
 
     def __str__(self) -> str:
@@ -38,6 +43,21 @@ class PeriodicJobs(Controller):
 
     name = "schedules"
     watches = (Service, Task)
+
+    def __init__(self, store: Store, clock: Clock) -> None:
+        super().__init__(store, clock)
+        self._past = PastTimes()
+
+    async def reconcile(self) -> int | None:
+        """Decide what is due. While any job waits, come back to see whether the clock was set."""
+        until = await super().reconcile()
+        return None if until is None else min(until, self.clock.monotonic() + CHECK_INTERVAL)
+
+    def clock_was_set(self) -> None:
+        """Plan all jobs again. If the clock was behind, their stored times were right after all."""
+        super().clock_was_set()
+        self._past = PastTimes()
+        self.queue(self._wakes)
 
     def subjects(self, view: View) -> set[str]:
         """Return the jobs with a schedule."""
@@ -53,11 +73,13 @@ class PeriodicJobs(Controller):
 
     def decide(self, view: View, subject: str) -> Plan:
         """Run the job if a time has come since its last execution."""
-        service = view.get(Service, subject)
-        return decide(view, service, self.now(subject)) if service is not None else Plan()
+        if (service := view.get(Service, subject)) is None:
+            self._past.forget(subject)
+            return Plan()
+        return decide(view, service, self.clock.now(), self._past)
 
 
-def decide(view: View, service: Service, now: int) -> Plan:
+def decide(view: View, service: Service, now: int, past: PastTimes | None = None) -> Plan:
     """Decide whether a job runs now, and when its next time is. `now` in ns."""
     plan, times = Plan(), schedule(service.spec.labels)
     if times is None or not is_job(service) or service.stopped:
@@ -66,7 +88,10 @@ def decide(view: View, service: Service, now: int) -> Plan:
     due, following = times.latest(now), times.following(now)
     plan.wake(following, following - now)
     # A change begins anew: what it was late for before is not made up for.
-    if due <= max(last, service.updated_at) or (times.skips_missed and now - due > LATE):
+    since = (past or PastTimes()).past(service.id, max(last, service.updated_at), now)
+    if since < last < since + FAR_AHEAD and due == times.latest(last):
+        return plan  # the clock was set back, and this time has had its run
+    if due <= since or (times.skips_missed and now - due > LATE):
         return plan
     if times.stops_last or not _runs(view, service):
         plan.do(Execute(service, now))

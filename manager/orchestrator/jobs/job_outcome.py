@@ -12,12 +12,13 @@ from msgspec.structs import replace
 from cluster.extensions.cron import LATE, schedule
 from cluster.objects import JobProblem, JobStatus, Node, Service, Task
 from cluster.states import NodeState, TaskState
+from cluster.wall_clock import is_future
 from manager.orchestrator.jobs.job import completed, never_ran, of_iteration
 from manager.orchestrator.jobs.replicated_job import is_replicated_job, total_completions
 from manager.orchestrator.snapshot import Slot, group
 from manager.store import View
 
-NO_LEADER = "no manager was leading at that time"
+NO_LEADER = "the cluster had no leader at that time, or its clock jumped past it"
 OVERLAP = "the run before it had not ended"
 UNPLACED = "none of its tasks got a node"
 STOPPED = "it had not ended when the next run was due, and was stopped"
@@ -97,7 +98,9 @@ def problems(service: Service, run: Run, now: int) -> Problems:
     """Return what is wrong with a job. `now` by the wall clock, in ns."""
     status = service.job_status or JobStatus()
     stored = status.missed
-    if stored is not None and run.succeeded and status.last_execution >= stored.at:
+    if stored is not None and (
+        is_future(stored.at, now) or (run.succeeded and status.last_execution >= stored.at)
+    ):
         stored = None
     return Problems(open_failure(service, run), _missed(service, run, now) or stored)
 

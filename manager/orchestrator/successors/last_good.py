@@ -15,6 +15,7 @@ from cluster.seams import SECOND
 from cluster.states import UNDER_WAY, Availability, TaskState
 from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.task_data import data_of
+from cluster.wall_clock import is_recent
 from manager.controller.plan import Plan
 from manager.failover.data_node import keeps_to_data
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, misplaced, misplaced_on
@@ -74,7 +75,9 @@ def _is_stateless(snapshot: ServiceSnapshot, task: Task) -> bool:
 
 def _has_failed_to_move(slot: Slot, old: Task, now: int) -> bool:
     """A successor that was stopped because its own node was drained has not failed."""
-    tries = (task for task in slot.tasks if task.moves == old.id and task.updated_at + _SAME_DRAIN > now)
+    tries = (
+        task for task in slot.tasks if task.moves == old.id and is_recent(task.updated_at, now, _SAME_DRAIN)
+    )
     return any(
         not task.node_id or (task.status.state.terminal and task.status.state is not TaskState.SHUTDOWN)
         for task in tries

@@ -145,7 +145,9 @@ def _runs_well(snapshot: ServiceSnapshot, task: Task) -> bool:
 
 
 def overdue(plan: Plan, snapshot: ServiceSnapshot, started_at: int) -> bool:
-    """Return whether an update that is not done by now takes too long. A promotion begins the time anew."""
+    """Return whether an update that is not done by now takes too long. A promotion begins the time anew,
+    and so does a jump of the clock."""
+    started_at = max(started_at, snapshot.clock_set_at)
     if (rollout := snapshot.service.rollout) is not None:
         started_at = max(started_at, rollout.promoted_at)
     deadline = release(snapshot.service.spec.labels).deadline

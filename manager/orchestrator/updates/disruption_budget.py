@@ -8,6 +8,7 @@ from cluster.objects import Task
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
 from cluster.volumes.replicated import follows
+from cluster.wall_clock import is_recent
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, lost_to_shutdown, misplaced
 
 _JUST = 60 * SECOND
@@ -55,7 +56,7 @@ def kept_until_replaced(snapshot: ServiceSnapshot, slots: Sequence[Slot], replic
 def _tried(slot: Slot, task: Task, now: int) -> bool:
     """Whether a move of the task has just failed. What failed earlier may have been another node's fault."""
     return any(
-        other.moves == task.id and other.desired_state.stops and other.updated_at + _JUST > now
+        other.moves == task.id and other.desired_state.stops and is_recent(other.updated_at, now, _JUST)
         for other in slot.tasks
     )
 

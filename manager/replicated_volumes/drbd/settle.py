@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from cluster.objects import SYNC_VOLUMES, LeftBehind, Node, ReplicatedVolume, Task
 from cluster.states import Availability, NodeState
+from cluster.wall_clock import is_future
 from manager.constraint.enforcer import unfit
 from manager.replicated_volumes import sync_records as records
 from manager.replicated_volumes.decide import gone
@@ -53,7 +54,8 @@ def rebuild_at(view: View, volume: ReplicatedVolume) -> int | None:
     sync = mirror(volume)
     node = view.get(Node, sync.secondary)
     if node is not None and node.status.state is NodeState.DOWN:
-        return node.status.down_at + sync.rebuild_after
+        is_misdated = node.updated_at and is_future(node.status.down_at, node.updated_at)
+        return (node.updated_at if is_misdated else node.status.down_at) + sync.rebuild_after
     if not _broken(volume):
         return None
     if not sync.in_sync and has_no_copy(volume) and not sync.refused.get(sync.secondary):

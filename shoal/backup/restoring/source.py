@@ -104,7 +104,7 @@ class Source:
                 manifests = [point]
                 break
         chosen = manifests[0]
-        self._newer_points = [each for each in points if each.time > chosen.time]
+        self._newer_points = points[: points.index(chosen)] if chosen in points else points
         self._report(f"restoring from backup {chosen.id}, {restore_plan.age(chosen.time, time.time_ns())}")
         state = await self.state(chosen) if stack else None
 
@@ -125,12 +125,14 @@ class Source:
         """Return the newer restore points with the stack or volume, if one is given, newest first."""
         points = []
         for snapshot in await latest_restore_points(self.repository, backup.cluster_id):
+            if tag_of(snapshot, "backup") == backup.id:
+                break
             try:
                 point = await read_manifest(self.repository, snapshot.id)
             except ShoalError as error:  # it must not prevent the restore of an intact backup
                 self._report(f"restore point {tag_of(snapshot, 'backup')} can't be read: {error}")
                 continue
-            if point and point.time > backup.time and stack in ("", point.stack):
+            if point and stack in ("", point.stack):
                 points.append(point)
         return [each for each in points if volume in ("", *(part.name for part in each.volumes))]
 

@@ -16,6 +16,7 @@ from cluster.objects.user import Credential
 from cluster.rbac import Caller, UserRole, digest, new_token
 from cluster.seams import SECOND, Random
 from cluster.system.state_files import json_of, read_or_report
+from cluster.wall_clock import is_future
 from shoal.daemon.auth.users import KnownUsers
 from shoal.daemon.membership import write_file
 
@@ -62,6 +63,8 @@ class Logins:
         login, now = self._by_digest.get(digest(credential.token)), self._users.clock.now()
         if login is None or login.expires_at <= now:
             return None
+        if is_future(login.expires_at - (LINK_LIFETIME if login.kind == LINK else SESSION_LIFETIME), now):
+            return None  # it would last for as long as the clock was ahead
         caller: Caller | None
         if login.token_digest:
             user = next((each for each in self._users.latest if each.token == login.token_digest), None)

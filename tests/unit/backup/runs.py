@@ -48,6 +48,9 @@ class Sink:
     async def store(self, name, chunks, tags):
         return Stored("s", sum([len(chunk) async for chunk in chunks]), "", name)
 
+    async def snapshots(self, tags):
+        return []
+
     async def every_snapshot(self):
         raise Locked("it is locked")
 

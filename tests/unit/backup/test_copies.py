@@ -32,7 +32,7 @@ from shoal.backup.restoring.nodes import following, maybe_cut_off, still_awaited
 from shoal.backup.restoring.plan import stack_plan, unrecorded, volume_plan
 from shoal.backup.restoring.second_writers import check_writers
 from shoal.backup.restoring.source import Source
-from shoal.backup.run import kept
+from shoal.backup.retention import kept
 from tests.unit.data.world import World, world_in
 from tests.unit.replicated_volumes.volumes import node
 
@@ -332,7 +332,9 @@ async def test_the_newest_other_backup_with_a_volume_is_named(monkeypatch) -> No
     manifests = {each.id: each for each in (*older, empty)}
 
     async def snapshots(_):
-        return [SimpleNamespace(id=e.id, tags=tags(e.cluster_id, e.id)) for e in manifests.values()]
+        return [
+            SimpleNamespace(id=e.id, tags=[*tags(e.cluster_id, e.id), "order=0"]) for e in manifests.values()
+        ]
 
     async def read(_, id):
         return manifests[id]

@@ -20,7 +20,8 @@ from shoal.backup.manifest import (
 )
 from shoal.backup.restic import Stored
 from shoal.backup.restoring.plan import can_replace, cluster_plan, stack_plan
-from shoal.backup.run import Inventory, Run, kept
+from shoal.backup.retention import kept
+from shoal.backup.run import Inventory, Run
 from tests.unit.backup.runs import DAY, Contents, Sink, confirm
 from tests.unit.backup.samples import state
 
@@ -39,7 +40,7 @@ async def test_it_stores_no_other_data_and_is_not_tagged_as_whole():
         tags.update(marks)
         return await Sink().store(name, chunks, marks)
 
-    opened = SimpleNamespace(repository=SimpleNamespace(store=store))  # it can neither list nor forget
+    opened = SimpleNamespace(repository=SimpleNamespace(store=store, snapshots=Sink().snapshots))  # no forget
     result = await Run("b", "c", BackupSettings(), opened, int, confirm, stack="shop").back_up(Contents("db"))
     assert (result.volumes, result.warnings) == ((), ())
     assert tags & {MANIFEST_TAG, RESTORE_POINT_TAG} == {RESTORE_POINT_TAG}
@@ -107,6 +108,6 @@ def test_only_a_complete_one_replaces_a_backup():
 
 async def test_a_whole_backup_outdates_earlier_ones():
     tags = (RESTORE_POINT_TAG, MANIFEST_TAG, RESTORE_POINT_TAG, "part", RESTORE_POINT_TAG)
-    snapshots = [SimpleNamespace(id=number, tags=[tag]) for number, tag in enumerate(tags)]
+    snapshots = [SimpleNamespace(id=number, tags=[tag, f"order={number}"]) for number, tag in enumerate(tags)]
     repository = SimpleNamespace(snapshots=AsyncMock(return_value=snapshots))
     assert [each.id for each in await latest_restore_points(repository, "c")] == [4, 2]

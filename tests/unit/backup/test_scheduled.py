@@ -18,7 +18,8 @@ from shoal.backup.catalog import Entry, Part, list_backups
 from shoal.backup.manifest import Missing, tag_of
 from shoal.backup.restic import Repository
 from shoal.backup.restic_process import NoRepository, WrongPassphrase
-from shoal.backup.run import Run, kept
+from shoal.backup.retention import kept
+from shoal.backup.run import Run
 from shoal.backup.settings import open_store
 from shoal.commands.backups.backup import backup_status
 from tests.unit.backup.runs import DAY, HOUR, MINUTE, STORE, Contents, Sink, confirm

@@ -165,6 +165,7 @@ CASES = [
         lambda id: Network(id=id, spec=NetworkSpec(name=id)),
     ),
     Case("root CA", "dispatcher.dispatcher:Dispatcher.renew", node),
+    Case("clock", "controller.future_times:redated", node, seconds=45),
     Case("roles", "ca.roles:RoleManager._set_role", promoted),
 ]
 

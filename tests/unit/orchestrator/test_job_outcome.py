@@ -187,7 +187,7 @@ async def test_a_time_without_a_leader_was_missed(mode: ServiceMode, missed: str
     site.change()
     for minutes in (25, 29):
         site.at(minutes)
-        assert "09:20 UTC was missed: no manager was leading" in await site.problem()
+        assert "09:20 UTC was missed: the cluster had no leader" in await site.problem()
         assert site.metrics() == MISSED
     if missed == "skip":
         site.at(30)

@@ -1,0 +1,99 @@
+"""These functions say which backups are kept, also when a wrong clock has dated some of them."""
+
+import logging
+from collections.abc import Callable, Sequence
+from datetime import datetime, tzinfo
+from itertools import pairwise
+
+from msgspec.structs import replace
+
+from cluster.objects.backup import BACKUP, BackupSettings, Retention
+from cluster.seams import SECOND
+from cluster.validation.backup import schedule_of
+from cluster.wall_clock import GRACE, MAX_GAP
+from shoal.backup.catalog import Entry
+from shoal.backup.manifest import is_manifest, stand_in, tag_of
+from shoal.backup.restic import Snapshot
+
+log = logging.getLogger("shoal.daemon.backup")
+
+RESTORE_POINT_LIFETIME = 14 * 24 * 3600 * SECOND
+"""A restore point stays until a whole backup is so much newer. No count limits them, as repeated attempts at
+a release would displace the one from before the first."""
+
+
+def retained(backups: Sequence[Entry], settings: BackupSettings) -> set[str]:
+    """Return the ids to keep of one cluster's backups, which are in the order in which they were stored.
+
+    A gap in the schedule may be a jump of the clock. The backups after it displace none from before it until
+    they span `GRACE`, which shows that Shoal has run so long with that clock.
+    """
+    schedule = schedule_of(settings, BACKUP)
+    ids = _kept_by_either_clock(backups, settings.keep, schedule.zone)
+    whole = [each for each in backups if not each.stack]
+    for after, before in pairwise(reversed(whole)):
+        if not 0 <= whole[-1].time - after.time < GRACE:
+            break
+        if after.time > schedule.following(before.time) + MAX_GAP:
+            earlier = backups[: backups.index(after)]
+            if spared := _kept_by_either_clock(earlier, settings.keep, schedule.zone) - ids:
+                log.warning(
+                    "old backups are kept for now: the clock has jumped, or backups were missed",
+                    extra={"backups": len(spared)},
+                )
+            return ids | spared
+    return ids
+
+
+def _kept_by_either_clock(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:
+    """Backups dated after the last one have a retention of their own, as either date may be wrong."""
+    last = next((each.time for each in reversed(backups) if not each.stack), 0)
+    ahead, whole, points, reached = [], [], [], 0
+    for each in backups:
+        if each.stack:  # it is no older than a backup that was stored before it
+            points.append(replace(each, time=max(each.time, reached)))
+        elif each.time > last:
+            ahead.append(each)
+        else:
+            whole.append(each)
+            reached = max(reached, each.time)
+    whole.reverse()
+    latest = {each.id for each in whole[: keep.last]}
+    return latest | kept([*whole, *points], keep, zone) | kept(ahead, keep, zone)
+
+
+def kept(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:
+    """Return the ids of the backups to keep, of one cluster's.
+
+    Only periods that have a backup count, so nothing expires while backups fail. A part that failed in the
+    newest backup also keeps the newest backup that has it. Restore points take no other backup's place.
+    """
+    newest_first = sorted(
+        (each for each in backups if not each.stack), key=lambda each: each.time, reverse=True
+    )
+    ids = {each.id for each in newest_first[: max(1, keep.last)]}
+    oldest_point = newest_first[0].time - RESTORE_POINT_LIFETIME if newest_first else 0
+    ids.update(each.id for each in backups if each.stack and each.time >= oldest_point)
+    periods: list[tuple[int, Callable[[datetime], object]]] = [
+        (keep.daily, datetime.date),
+        (keep.weekly, lambda time: time.isocalendar()[:2]),
+        (keep.monthly, lambda time: (time.year, time.month)),
+    ]
+    for count, period in periods:
+        newest: dict[object, str] = {}
+        for each in newest_first:
+            newest.setdefault(period(datetime.fromtimestamp(each.time // SECOND, zone)), each.id)
+        ids.update(list(newest.values())[:count])
+    for failed in newest_first[0].failed if newest_first else ():
+        ids.update([each.id for each in newest_first if stand_in(failed, each.parts)][:1])
+    return ids
+
+
+def expired(snapshots: Sequence[Snapshot], cluster_id: str, keep: set[str]) -> list[Snapshot]:
+    """Return the cluster's snapshots that belong to no kept backup, those of broken-off backups included.
+
+    Manifests come first, so that no backup is listed without its parts.
+    """
+    own = (each for each in snapshots if tag_of(each, "cluster") == cluster_id)
+    gone = (each for each in own if tag_of(each, "backup") not in keep)
+    return sorted(gone, key=lambda each: not is_manifest(each))
