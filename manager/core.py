@@ -28,6 +28,7 @@ from manager.csi import Provisioner, VolumeController
 from manager.data.claims import ClaimController
 from manager.data_moves.controller import DataMover
 from manager.deployments.controller import Deployer
+from manager.deployments.judging.watchdog import DeploymentWatchdog
 from manager.dispatcher import Dispatcher
 from manager.dispatcher.channel import Sessions
 from manager.dispatcher.relay.passing import Relay
@@ -203,6 +204,7 @@ class Core(Reader):
             PeriodicJobs(store, clock),
             StartOrder(store, clock),
             Deployer(store, clock, rng, lambda: self.raft.status().generation, self.agents.answers),
+            DeploymentWatchdog(store, clock),
             Remover(store, clock, rng, self.agents.tell),
             StackController(store, clock),
             Expirer(store, clock, rng, lambda: self.raft.status().generation),

@@ -172,6 +172,8 @@ class ManagerHealth(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """Its syncs were slow in so many of the last ten minutes; None from a release that does not tell."""
     clock_skew: int = 0
     """It can't be asked, and its clock is so far ahead of the asking manager's; negative if behind."""
+    reported_outage: int = 0
+    """It has just notified the channels of a lost quorum, which lasted so long."""
 
 
 class Quorum(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import os
 import socket
 import ssl
 from collections.abc import AsyncIterator, Iterable, Mapping
@@ -13,7 +14,7 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from cluster.api.request import body
-from cluster.cancellation import cancel_and_wait
+from cluster.cancellation import cancel_and_wait, race
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.objects import Cluster, Node
 from cluster.pki.identity import Identity, check_identity
@@ -21,6 +22,7 @@ from cluster.pki.tls import server_context
 from cluster.protocol.join import RenewRequest
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.seams import Clock, Random
+from cluster.system.boot import boot_id, is_clock_synchronized
 from cluster.system.turns import Pace
 from cluster.telemetry import logs
 from manager.acme import Acme
@@ -33,13 +35,14 @@ from manager.ca.external import ExternalCAs, https
 from manager.certificates import load_identity, save_identity
 from manager.core import Core
 from manager.dispatcher.relay.streams import Wire
-from manager.exits import write_exit_reason
+from manager.exits import parent_has_died, write_exit_reason
 from manager.explain.formatting import host
 from manager.health import ClusterHealth, ManagerHealth, judge
 from manager.keys.locks import lock_of
 from manager.locking import DaemonPipe
 from manager.metrics_endpoint import MetricsAnswer
 from manager.notifications.controller import watch_quorum
+from manager.notifications.outages import OutageLog, Sighting
 from manager.problems.monitor import Monitor
 from manager.raft import Raft, RaftStatus, TlsMaterial
 from manager.raft.environment import Environment, exit_process
@@ -103,6 +106,8 @@ class Manager(Core):
         self._tls: ssl.SSLContext | None = None
         self._monitor = Monitor(lambda: Pace(self.store.turns, self.clock))
         self._reports = Reports(clock, self._ask_manager)
+        self._outages = OutageLog(self, settings.state_dir / "outages", self._sight)
+        self._parent = os.getppid()
         self._recorder = Recorder(
             self.store,
             clock,
@@ -130,13 +135,19 @@ class Manager(Core):
                 await self.ensure_member(self._settings.peers, self._post)
             stack.push_async_callback(cancel_and_wait, asyncio.create_task(self._recorder.run()))
             quorum = watch_quorum(
-                self.node_id, self.store, self.clock, self.known_leader, self.cluster_health
+                self.node_id, self.store, self.clock, self.known_leader, self.cluster_health, self._outages
             )
             stack.push_async_callback(cancel_and_wait, asyncio.create_task(quorum))
             await self._serve(stack)
             log.info("manager ready", extra={"node": self.node_id, "address": self._settings.advertise})
-            await self.lead_until(stop, self._post)
+            await race(self.lead_until(stop, self._post), self._outages.run())
+            if not parent_has_died(self._parent):
+                await self._outages.stopping()
             await self.hand_over()
+
+    def _sight(self) -> Sighting:
+        clock, term = self.clock, self.raft.status().term
+        return Sighting(boot_id(), clock.monotonic(), clock.now(), is_clock_synchronized(), term)
 
     def _become(self) -> Cluster | None:
         """Take up the identity in the files, or found a cluster and take its first; returns a new cluster."""
@@ -301,7 +312,8 @@ class Manager(Core):
     def health(self) -> ManagerHealth:
         """Return this manager's own report of its health."""
         settings, expires = self._settings, self._identity.peer.not_after
-        return own_health(self, self.raft, self.advertise, settings.state_dir, expires)
+        health = own_health(self, self.raft, self.advertise, settings.state_dir, expires)
+        return replace(health, reported_outage=self._outages.reported)
 
     async def cluster_health(self) -> ClusterHealth:
         """Ask every manager for its health, and judge the cluster's. Needs no leader."""

@@ -11,6 +11,7 @@ from cluster.spec import GenericResource
 from cluster.telemetry.tracing import Tracer
 from netplane.plane import NetPlane
 from worker.container_logs import ContainerLogs
+from worker.crashes import CrashLog
 from worker.csi import CSIVolumes
 from worker.docker_root import DockerRoot
 from worker.events import EngineEvents
@@ -59,6 +60,7 @@ class Engine:
     cluster_networks: Callable[[], Mapping[str, NetworkRecord]] = dict
     events: EngineEvents = field(default_factory=lambda: EngineEvents(SystemClock()))
     tracer: Tracer = field(default_factory=lambda: Tracer(SystemClock(), system_random()))
+    crashes: CrashLog = field(default_factory=lambda: CrashLog(SystemClock()))
 
     def log_path(self, container_id: str) -> Path:
         """Return the path of a container's log."""

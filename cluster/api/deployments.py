@@ -246,7 +246,7 @@ class Release(_Message, frozen=True):
     Of the services in `Serving`, some may be `Stopped`, or `Moving` off a drained node while clients wait.
     `WayOut` says what to do now about a release that has gone wrong; lists leave it out.
     No node that is up has the built images of the services in `WithoutImage`, so a rollback to it is refused.
-    A stack's restore names its `Backup`.
+    A stack's restore names its `Backup`. `Fault` is the failure of a controller that holds it up.
     """
 
     stack: str
@@ -273,6 +273,7 @@ class Release(_Message, frozen=True):
     moving: list[str] = []
     without_image: list[str] = []
     backup: str = ""
+    fault: str = ""
 
 
 class Releases(_Message, frozen=True):

@@ -121,6 +121,8 @@ class Deployment(StoreObject, frozen=True):
     failing: tuple[str, ...] = ()
     """The services of these names, or their routes, did not work when it ended."""
     restore_point: RestorePoint | None = None
+    fault: str = ""
+    """This failure of a controller holds it up. It is stored so that any manager can tell its clients."""
 
     @property
     def rolls_back(self) -> bool:

@@ -105,6 +105,26 @@ class FilelessVolume(Record, frozen=True):
     """No container ran on the volume, so the finding holds until the next task starts."""
 
 
+CRASH_ADVICE = (
+    "On that node, `journalctl -u shoald` says why, and `journalctl -k` shows kills for lack of memory. "
+    "To report a bug, run `sudo shoal support-bundle` there."
+)
+
+
+class ProcessCrashes(Record, frozen=True):
+    """One of Shoal's processes keeps crashing on a node. `ending` is its last signal or exit code, or ""."""
+
+    process: str
+    count: int
+    ending: str = ""
+
+    @property
+    def text(self) -> str:
+        """Return this as a clause."""
+        last = f", last with {self.ending}" if self.ending else ""
+        return f"{self.process} has ended unexpectedly at least {self.count} times within an hour{last}"
+
+
 class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     """A node reports this description of itself to the managers."""
 
@@ -158,6 +178,7 @@ class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     """The node has data of these async volumes. Recovered managers find forgotten volumes by it."""
     database_runs: tuple[DatabaseRun, ...] = ()
     """These are the last runs of guarded database servers on data that the node has, or has a copy of."""
+    crashes: tuple[ProcessCrashes, ...] = ()
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """Return the node's CSI driver of that name, or None."""

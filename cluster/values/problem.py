@@ -10,6 +10,7 @@ AFTER_NODE_DOWN = 45 * SECOND
 """What a lost node may cause is held for so long, so that the loss of the node is known first."""
 DRAINED_FOR = 30 * 60 * SECOND
 """Copies and standbys may be missing for so long as planned work, because of a drained or paused node."""
+REPORT_BUG = "Report it, with the file that `sudo shoal support-bundle` writes on the leader."
 FIRST_COPY_TIMEOUT = 300 * SECOND
 MIN_COPY_RATE = 5 << 20
 

@@ -13,6 +13,7 @@ AUTOSCALER, CERTIFICATES = "autoscaler", "certificates"
 """The controllers whose reasons `explain` puts into sentences of its own."""
 NOTIFICATIONS = "notifications"
 """This controller's reasons are the errors of the last deliveries, by channel."""
+DEPLOYER = "deployments"
 WHOLE = ""
 """The subject of a failure that no single object caused."""
 

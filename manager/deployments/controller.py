@@ -7,6 +7,7 @@ from cluster.protocol.usage import Probe
 from cluster.seams import SECOND, Clock, Random
 from cluster.wall_clock import is_recent
 from manager.controller.base import Controller
+from manager.controller.board import DEPLOYER
 from manager.controller.plan import Plan
 from manager.controller.retries import Write
 from manager.deployments.afterwards import WATCHED, trim, watch
@@ -32,7 +33,7 @@ AskRoutes = Callable[[Collection[str], Mapping[str, Probe]], Heard]
 class Deployer(Controller):
     """This controller decides about one stack at a time."""
 
-    name = "deployments"
+    name = DEPLOYER
     deletes_by_age = "the releases of removed stacks"
     watches = (Deployment, DeploymentStep, Service, Task, Node, Cluster)
     works_on = (Deployment, DeploymentStep)

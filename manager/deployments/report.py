@@ -47,6 +47,7 @@ def row(deployment: Deployment) -> Release:
         rolls_back=deployment.rolls_back,
         kept=list(deployment.kept),
         failing=list(deployment.failing),
+        fault=deployment.fault if deployment.status.active else "",
     )
 
 

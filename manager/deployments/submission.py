@@ -445,7 +445,7 @@ def cancel(tx: Transaction, stack: str, number: int, by: str) -> Deployment:
     if not deployment.status.active:
         raise Conflict(f"release {number} of stack {stack} has ended already: it is {deployment.status}")
     awaits_upgrade = any(upgrading_task(tx, step) for step in tx.steps_of(deployment.id))
-    has_effect = deployment.status is not DeploymentStatus.ROLLING_BACK or awaits_upgrade
+    has_effect = deployment.status is not DeploymentStatus.ROLLING_BACK or awaits_upgrade or deployment.fault
     if has_effect and not deployment.cancelled_by:
         tx.update(deployment := replace(deployment, cancelled_by=by or "somebody"))
     return deployment

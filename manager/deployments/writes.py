@@ -139,6 +139,24 @@ class SetStatus(Change):
 
 
 @dataclass(frozen=True)
+class NoteFault(Change):
+    """This change stores a deployment whose `fault` has begun or ended."""
+
+    deployment: Deployment
+
+    def overtaken(self, tx: Transaction) -> bool:
+        """Return whether it has changed since."""
+        return _is_stale(tx, self.deployment)
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change."""
+        tx.update(self.deployment)
+
+    def __str__(self) -> str:
+        return f"release {self.deployment.number}: {self.deployment.fault or 'goes on'}"
+
+
+@dataclass(frozen=True)
 class NoteRoutes(Change):
     """This change stores a deployment with what it has learnt of its routes."""
 

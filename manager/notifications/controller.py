@@ -10,6 +10,7 @@ from manager.controller.board import NOTIFICATIONS
 from manager.controller.loop import PeriodicController
 from manager.dispatcher import Dispatcher
 from manager.health import ClusterHealth
+from manager.notifications.outages import OutageLog
 from manager.store import Store
 
 if TYPE_CHECKING:
@@ -63,19 +64,25 @@ async def watch_quorum(
     clock: Clock,
     leader: Callable[[], str],
     health: Callable[[], Awaitable[ClusterHealth]],
+    outages: OutageLog | None = None,
 ) -> None:
-    """Tell of a lost quorum and its return, until cancelled. Every manager runs this."""
+    """Tell of a lost quorum and its return, and of past outages, until cancelled. Every manager runs this."""
     notifier = None
     while True:
         await clock.sleep(INTERVAL)
         cluster = store.view().cluster()
         if cluster is None or not cluster.channels:
             notifier = None
-        elif notifier or not leader():
+        elif notifier or not leader() or (outages and outages.unsent):
             from manager.notifications.quorum import QuorumNotifier
 
             notifier = notifier or QuorumNotifier(own, clock, health)
             try:
                 await notifier.look(cluster, has_leader=bool(leader()))
+                if outages is not None:
+                    outages.reported = notifier.reported()
+                    for outage in outages.unsent:
+                        await notifier.tell_outage(cluster, outage)
+                        await outages.save()
             except Exception:
                 log.exception("the check of the quorum failed")

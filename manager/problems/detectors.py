@@ -18,12 +18,13 @@ from manager.problems import (
     traffic,
     volumes,
 )
-from manager.problems.accidents import clones, credentials, memory, reserved_host, skew
+from manager.problems.accidents import clones, crashes, credentials, memory, reserved_host, skew
 
 DETECTORS = (
     managers.DETECTOR,
     failures.DETECTOR,
     credentials.DETECTOR,
+    crashes.DETECTOR,
     nodes.DETECTOR,
     clones.DETECTOR,
     skew.DETECTOR,

@@ -1,7 +1,21 @@
 """A controller or a detector that raises an unexpected error is a problem. Pure."""
 
-from cluster.objects import Config, Network, Node, Secret, Service, Task, Volume
-from cluster.values.problem import Area, Kind, Level, Problem
+from cluster.objects import (
+    Config,
+    DataClaim,
+    DataMove,
+    Deployment,
+    Network,
+    Node,
+    ReplicatedVolume,
+    Secret,
+    Service,
+    Stack,
+    StackRemoval,
+    Task,
+    Volume,
+)
+from cluster.values.problem import REPORT_BUG, Area, Kind, Level, Problem
 from manager.controller.board import WHOLE, Board, Failure
 from manager.explain.formatting import host, place, sentence
 from manager.problems.snapshot import Detector
@@ -14,7 +28,7 @@ CONTROLLER_FAILS = Kind(
     Area.CLUSTER,
     Level.WARNING,
     meaning="A part of the leader meets a bug in Shoal, and retries.",
-    cure="Report it, with what `journalctl -u shoald` shows there.",
+    cure=REPORT_BUG,
     ended="The leader's {subject} controller works again.",
     explained=True,
     shown=10,
@@ -29,7 +43,7 @@ def controller_problems(board: Board, seen: View, *, restricted: bool) -> list[P
 
 def of_failure(failure: Failure, seen: View, *, restricted: bool) -> Problem | None:
     """Describe one failure, if the caller may hear of it."""
-    name, service = _name(seen, failure.subject), seen.get(Service, failure.subject)
+    (name, stack), service = _name_and_stack(seen, failure.subject), seen.get(Service, failure.subject)
     if restricted and not name and failure.subject != WHOLE:
         return None
     return Problem(
@@ -38,18 +52,28 @@ def of_failure(failure: Failure, seen: View, *, restricted: bool) -> Problem | N
         CONTROLLER_FAILS.cure,
         kind=CONTROLLER_FAILS,
         subject=failure.controller,
-        stack=stack_of(service) if service else "",
+        stack=stack,
         services=(service.id,) if service else (),
     )
 
 
-def _name(view: View, id: str) -> str:
+def _name_and_stack(view: View, subject: str) -> tuple[str, str]:
+    """A subject is the id of an object, or the name of a stack."""
+    if subject == WHOLE:
+        return "", ""
     for kind in (Service, Network, Volume, Secret, Config):
-        if (stored := view.get(kind, id)) is not None:
-            return f"{kind.kind} {stored.spec.name}"  # type: ignore[attr-defined]
-    if (task := view.get(Task, id)) is not None:
-        return f"task {place(task)}"
-    return f"node {host(view, id)}" if view.get(Node, id) is not None else ""
+        if (stored := view.get(kind, subject)) is not None:
+            return f"{kind.kind} {stored.spec.name}", stack_of(stored)  # type: ignore[attr-defined]
+    if (task := view.get(Task, subject)) is not None:
+        return f"task {place(task)}", stack_of(task)
+    if view.deployments_of(subject) or view.of_stack(Service, subject):
+        return f"stack {subject}", subject
+    if (volume := view.get(ReplicatedVolume, subject)) is not None:
+        return f"volume {subject}", stack_of(volume)
+    for part in (Stack, StackRemoval, Deployment, DataClaim, DataMove):
+        if (found := view.get(part, subject)) is not None and (stack := stack_of(found)):
+            return f"stack {stack}", stack
+    return f"node {host(view, subject)}" if view.get(Node, subject) is not None else "", ""
 
 
 DETECTOR = Detector(

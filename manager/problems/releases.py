@@ -116,7 +116,9 @@ def _fails_probes(answers: Answers) -> bool:
 def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     service, stack = standing.service, stack_of(standing.service)
     releases = history(snapshot.view, stack)
-    if not standing.running or standing.http_faults or (releases and releases[0].status.active):
+    is_deploying = bool(releases) and releases[0].status.active
+    has_just_begun = is_deploying and 0 <= snapshot.now - releases[0].created_at < ANSWERS_ERRORS.hold
+    if not standing.running or standing.http_faults or has_just_begun:
         return None  # another problem names the cause, or the deployment judges the route
     # Errors from before the last release, or the present tasks of what a request needs, are out of date.
     needed = _with_dependencies(snapshot.view, service)
@@ -130,6 +132,9 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     name = service.spec.name
     text = f"Service {name} answers most requests with a server error (5xx)."
     advice = f"`shoal service logs {name}` may say why."
+    if is_deploying:
+        text += f" Release {releases[0].number} of stack {stack} is being deployed."
+        return of_service(service, ANSWERS_ERRORS, "answers", text, advice).planned()
     if stopped := [each for each in needed[1:] if each.stopped]:
         text += f" It depends on the stopped {_named(stopped)}."
         names = " ".join(each.spec.name.removeprefix(f"{stack}_") for each in stopped)

@@ -34,11 +34,11 @@ from manager.store.tables import stack_of
 
 SETBACK_SHOWN = 300 * SECOND
 """What has happened and needs no cure, as an update that was rolled back, is a problem for so long."""
-_ALL_MISSING = 3
+ALL_MISSING = 3
 _EXPLAIN = "`shoal service explain NAME`"
 
 service_kind = partial(Kind, noun="service", area=Area.SERVICES, level=Level.WARNING, explained=True)
-_of_tasks = partial(service_kind, ended="Service {subject} runs again.", critical_from=_ALL_MISSING)
+_of_tasks = partial(service_kind, ended="Service {subject} runs again.", critical_from=ALL_MISSING)
 _of_failures = partial(_of_tasks, hold=10 * SECOND)
 
 BY_CAUSE = {

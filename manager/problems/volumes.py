@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from cluster.objects import Node, ReplicatedVolume, Service
 from cluster.objects.notifications import Told
-from cluster.values.problem import Problem
+from cluster.values.problem import REPORT_BUG, Problem
 from cluster.values.stack_label import STACK
 from manager.explain.formatting import host, sentence
 from manager.problems.backups import RESTORE_KEY, is_restored, restore_goes_on
@@ -127,7 +127,7 @@ def _detect_illegal_changes(snapshot: Snapshot) -> Iterator[Problem]:
         if not sees_all_stacks and name not in stacks:
             continue
         advice = (
-            "This is a bug in Shoal: please report this message. Check that the application has its newest "
+            f"This is a bug in Shoal. {REPORT_BUG} Check that the application has its newest "
             f"data, then run `shoal volume acknowledge {name}` as an admin."
         )
         key = kinds.volume_key(name, kinds.ILLEGAL_CHANGE)

@@ -126,6 +126,8 @@ class HttpIngress:
         """This says why the node serves no HTTP requests although it should."""
         self.blocked: tuple[tuple[str, str], ...] = ()
         """The host's firewall closes ports: each has a sentence, and the command that opens it."""
+        self.crashed: Callable[[], None] = lambda: None
+        """This callback hears that the proxy has ended without being told to."""
         self.hung = ""
         """This says so while the proxy runs and does not answer."""
 
@@ -267,6 +269,7 @@ class HttpIngress:
                 await self._configured.wait()
             elif not await self._wait(self._changed):
                 log.warning("the HTTP ingress proxy exited: restarting it")
+                self.crashed()
                 running = None
 
     async def _serve(self, edge: Edge, running: str | None) -> str | None:

@@ -6,6 +6,8 @@ import os
 import signal
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from dataclasses import replace
+from pathlib import Path
 
 from cluster.cancellation import race
 from cluster.seams import SystemClock, system_random
@@ -39,6 +41,7 @@ from shoal.daemon.swarm.parts import SwarmParts
 from shoal.daemon.systemd import Systemd, machine_stops
 from worker.build.builder import Builder
 from worker.containers.containers import Containers
+from worker.crashes import HAPROXY, CrashLog
 from worker.disk import marks as disk_marks
 from worker.disk.watch import Cleaner, DiskWatch, inodes_of, scarcer, space_of
 from worker.engine import Engine
@@ -69,6 +72,7 @@ class Daemon:
         self._rng = system_random()
         self._systemd = Systemd(os.environ, self._clock)
         self._counts = Counts()
+        self._crashes = CrashLog(self._clock, Path(config.exec_root) / "crashes.json")
         self._disk: DiskWatch
         self._builder: Builder
         self._standalone: Containers
@@ -86,6 +90,7 @@ class Daemon:
             self._machine_stops = True
         log_accept_errors_once(asyncio.get_running_loop())
         listeners.check_free(self._config)
+        self._crashes.daemon_starts()
         async with AsyncExitStack() as stack:
             swarm = await self._start_node(stack)
             api_loops = await self._serve(swarm, stack)
@@ -103,6 +108,7 @@ class Daemon:
         containers."""
         if not self._machine_stops:
             await stop.wait()
+        self._crashes.daemon_stops()
         async with self._systemd.extending():
             if self._machine_stops or await asyncio.to_thread(machine_stops):
                 self._machine_stops = True
@@ -137,6 +143,8 @@ class Daemon:
             counts=self._counts,
             tracer=self._tracer,
         )
+        engine.network.ingress.crashed = lambda: self._crashes.add(HAPROXY)
+        engine = replace(engine, crashes=self._crashes)
         swarm = SwarmParts(engine, self._config, self._traces, self._clock, self._rng)
         self._disk = self._disk_watch(swarm)
         swarm.agents.check_disk = self._disk.glance
@@ -236,6 +244,7 @@ class Daemon:
             HealthSupervisor(engine.runtime, self._clock, self._rng, engine.events.container).run(),
             engine.csi.run(self._clock, engine.network.description_changed.set),
             watchdog.run(),
+            self._crashes.run(engine.network.description_changed.set),
             malloc.trim_after_work(),
             watch_backups(swarm, self._clock),
             self._systemd.run(watchdog.well, lambda: _status(engine, swarm.node)),

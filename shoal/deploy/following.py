@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from cluster.api.deployments import Progress, Release, Serving, StepReport
 from cluster.errors import ShoalError
+from cluster.values.problem import REPORT_BUG
 from shoal.cli.output import eprint, eprint_lines
 from shoal.client.answers import ObjectJson
 from shoal.client.engine.requests import Engine
@@ -50,6 +51,8 @@ class News:
 
     def _lines(self, release: Release, now: float) -> Iterator[tuple[int, str]]:
         waiting = []
+        if release.fault:
+            yield -1, f"warning: {release.fault}. {REPORT_BUG}"
         for position, step in enumerate(release.steps):
             if step.written and position not in self._written:
                 self._written.add(position)

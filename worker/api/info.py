@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import urlsplit, urlunsplit
 
 from cluster.api.spec_json import spec_json
+from cluster.objects.node import CRASH_ADVICE
 from cluster.values.timestamps import rfc3339
 from cluster.values.version import engine_version
 from worker import host_support, node
@@ -74,6 +75,10 @@ def info_json(
         *(swarm.get("Warnings") or ()),
         *host_support.warnings(support, machine.cgroup_version),
         *(f"WARNING: {text}" for text in engine.network.warnings),
+        *(
+            f"WARNING: on {machine.hostname}, {each.text}. {CRASH_ADVICE}"
+            for each in engine.crashes.repeated()
+        ),
         *(f"CDI: Error associated with spec file {path}: {why}" for path, why in devices.faults.items()),
     ]
     discovered = [{"Source": "cdi", "ID": name} for name in devices.devices]

@@ -2,16 +2,10 @@
 
 import os
 import signal
-from functools import cache
 from pathlib import Path
 
+from cluster.system.boot import boot_id as boot_id
 from worker.model.container import ProcessIdentity
-
-
-@cache
-def boot_id() -> str:
-    """Return the kernel's id for this boot."""
-    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 
 
 def start_time(pid: int) -> int | None:

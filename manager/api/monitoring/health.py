@@ -28,8 +28,10 @@ from manager.api.monitoring.problems import visible_problems
 from manager.api.routes import FORWARDED
 from manager.health import ClusterHealth, ManagerHealth, Role, listing
 from manager.problems import managers, volumes
+from manager.problems.accidents.downtime import keeps_site_down
 from manager.raft import NotLeader, Raft
 from manager.raft.storage.disk_reserve import full_reason
+from manager.store import View
 from manager.store.format import reminders
 
 LEADER_TIMEOUT_SECONDS = 4.0
@@ -54,7 +56,7 @@ class Diagnosed(Access, Protocol):
 async def cluster_health(request: web.Request) -> web.StreamResponse:
     """Report each manager's health and all problems, also without a quorum.
 
-    Planned work counts only on replicated volumes.
+    Planned work counts only on replicated volumes, and if it keeps a site down.
     The leader answers if it can; with `managers`, always the manager that is asked. Managers that are silent
     for two seconds are named.
     """
@@ -63,11 +65,12 @@ async def cluster_health(request: web.Request) -> web.StreamResponse:
     if not (only_managers or manager.leading()) and (response := await _of_leader(request)) is not None:
         return response
     health, view = await manager.cluster_health(), manager.own_read().view
+    now = request.app[ACCESS].clock.now()
     advice = [*health.advice, *reminders(view)]
     if manager.leading() and health.quorum.may_fail >= 0 and not only_managers:
-        rows = problem_rows(_with_volume_work(await visible_problems(request, view, health)))
+        rows = problem_rows(_with_planned_work(await visible_problems(request, view, health), view, now))
         return answer(replace(listing(health, rows), advice=advice))
-    others = _with_volume_work(await visible_problems(request, view))
+    others = _with_planned_work(await visible_problems(request, view), view, now)
     others = [each for each in others if each.kind not in managers.DETECTOR.kinds]
     if only_managers:
         others = [each for each in others if each.kind in volumes.DETECTOR.kinds]
@@ -76,11 +79,14 @@ async def cluster_health(request: web.Request) -> web.StreamResponse:
     return answer(replace(listing(health, (*health.problem_details, *problem_rows(others))), advice=advice))
 
 
-def _with_volume_work(problems: Iterable[Problem]) -> list[Problem]:
-    """Planned work on volumes counts: scripts wait for a resync to end before they restart the next host."""
-    return [
-        each._replace(expected=False) if each.kind in volumes.DETECTOR.kinds else each for each in problems
-    ]
+def _with_planned_work(problems: Iterable[Problem], view: View, now: int) -> list[Problem]:
+    """Planned work counts if it keeps a site down, and on volumes: scripts wait for a resync to end before
+    they restart the next host."""
+
+    def counts(problem: Problem) -> bool:
+        return problem.kind in volumes.DETECTOR.kinds or keeps_site_down(view, problem, now)
+
+    return [each._replace(expected=False) if each.expected and counts(each) else each for each in problems]
 
 
 async def _of_leader(request: web.Request) -> web.Response | None:

@@ -18,6 +18,8 @@ from shoal.client.stacks.namespace import Namespace
 from shoal.commands import here
 from shoal.deploy.addresses import address_lines
 
+_CONTROLLER_FAILS = "controller-fails"
+
 
 @click.command(cls=Command)
 @here.project_options
@@ -30,11 +32,12 @@ def status(session: Session, as_json: bool) -> None:
     services = sorted((e for e in overview["Services"] if e["Stack"] == stack), key=lambda e: str(e["Name"]))
     listed = deployments.releases(engine, stack)
     releases = listed.releases if listed else []
-    if not services and not (releases and releases[0].active):
+    problems = _with_causes(overview.get("ProblemDetails", []), stack)
+    has_fault = any(each["Kind"] == _CONTROLLER_FAILS and each["Stack"] for each in problems)
+    if not services and not has_fault and not (releases and releases[0].active):
         flag = f" -e {session.project.environment}" if session.project.environment else ""
         raise NotFound(f"stack {stack} is not deployed: `shoal deploy{flag}` deploys it")
     addresses: AddressesJson = engine.get(f"/shoal/stacks/{stack}/addresses")
-    problems = _with_causes(overview.get("ProblemDetails", []), stack)
     waits = _waits(engine.get("/tasks", filters=Namespace(stack).filter), services)
     defaults = SAFE if listed and listed.safe else PLAIN
     if as_json:
@@ -89,8 +92,10 @@ def _waits(tasks: list[Json], services: list[Json]) -> dict[str, str]:
 
 
 def _with_causes(problems: list[Json], stack: str) -> list[Json]:
-    """Return the stack's problems, and those of the cluster that have caused them."""
+    """Return the stack's problems, and those of the cluster that have caused them or hit every stack."""
     causes = {each["PartOf"] for each in problems if each["Stack"] == stack}
+    # The key of a controller that fails as a whole names no subject.
+    causes |= {e["Key"] for e in problems if e["Kind"] == _CONTROLLER_FAILS and e["Key"].endswith("/")}
     return [each for each in problems if each["Stack"] == stack or each["Key"] in causes]
 
 

@@ -396,6 +396,7 @@ class AgentRunner:
             volume_port=port.port if (port := self.volume_port) and port.listening else 0,
             http_refused=self._network.http_refused,
             http_trouble=self._network.http_trouble,
+            crashes=self._engine.crashes.repeated(),
             http_blocked=self._network.ingress.blocked,
             devices=tuple(cdi.read(settings.cdi_folders).devices),
             local_volumes=self._local_volumes,

@@ -74,6 +74,8 @@ class ManagerProcess:
         self.error = ""
         """This says why the manager does not run; it is empty when the manager runs, as far as is known."""
         self._ended = (0, "")
+        self.crashed: Callable[[int], None] = lambda status: None
+        """This callback gets the return code of a manager that was neither stopped nor refused to start."""
 
     @property
     def exit_reason(self) -> str:
@@ -230,6 +232,8 @@ class ManagerProcess:
             if self._stopping:
                 return
             self.error = self.error or self._reason(status)
+            if status and status != EXIT_REFUSED:
+                self.crashed(status)
             if status == EXIT_FAIL_STOP:
                 self._ended = (self._clock.monotonic(), self.error)
             if self._clock.monotonic() - begun > STEADY:

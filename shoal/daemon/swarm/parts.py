@@ -31,6 +31,7 @@ from shoal.daemon.swarm.node import SwarmNode
 from worker.agent.state import JOURNAL
 from worker.api.caller import ASKS
 from worker.api.image.images import image_users
+from worker.crashes import MANAGER, ending_of
 from worker.engine import Engine
 from worker.floating.addresses import FloatingAddresses
 from worker.replicated_volumes.live_migration import LiveMigrations
@@ -99,6 +100,7 @@ class SwarmParts:
         files = ManagersFiles(store, run / "manager" / "manager.sock", manager_account(config.manager_user))
         log_as = config.level, config.log_format
         self._member = Member(store, agents, self.proxy, files, log_as, clock, _manager_flags(config, traces))
+        self._member.manager.crashed = lambda status: engine.crashes.add(MANAGER, ending_of(status))
         self.node: SwarmNode = SwarmNode(self._member, clock, rng, config.advertise_addr)
         self.node.usual_address = config.swarm_default_advertise_addr
 

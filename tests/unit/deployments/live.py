@@ -44,6 +44,7 @@ from manager.data.claims import ClaimController
 from manager.data_moves import nodes as moves
 from manager.data_moves.controller import DataMover
 from manager.deployments.controller import AskRoutes, Deployer
+from manager.deployments.judging.watchdog import DeploymentWatchdog
 from manager.dispatcher.queries.answers import Heard
 from manager.orchestrator.failover import TaskFailover
 from manager.orchestrator.orchestrator import Orchestrator
@@ -123,6 +124,7 @@ class Live:
             DataMover(store, clock, rng, lambda *_: True),
             *(scheduler, Reaper(store, clock), VersionCollector(store, clock)),
             Deployer(store, clock, rng, lambda: self.generation, lambda *asked: self.ask_routes(*asked)),
+            DeploymentWatchdog(store, clock),
             Remover(store, clock, rng, lambda *_: True),
             StackController(store, clock),
             Expirer(store, clock, rng, lambda: self.generation),

@@ -1,0 +1,102 @@
+"""The watchdog keeps a deployment's timeout and its cancellation while a controller that it needs fails.
+
+It is a controller of its own, and uses none of the deployer's decisions, as any of them may have the bug.
+"""
+
+from msgspec.structs import replace
+
+from cluster.objects import Deployment, Task
+from cluster.objects.deployment import DeploymentStatus, StepKind
+from cluster.seams import SECOND
+from manager.allocator import Allocator
+from manager.controller.base import Controller
+from manager.controller.board import DEPLOYER, WHOLE, Board, Failure
+from manager.controller.plan import Plan
+from manager.deployments.judging.deadlines import TIMEOUT
+from manager.deployments.judging.stopwatch import Stopwatch
+from manager.deployments.releases import inherited_steps
+from manager.deployments.writes import NoteFault, SetStatus
+from manager.orchestrator.orchestrator import Orchestrator
+from manager.orchestrator.start_order import StartOrder
+from manager.scheduler import Scheduler
+from manager.store import Event, View
+
+_INTERVAL = SECOND
+"""Failures are no events of the store, so the board is read this often during a deployment."""
+_RETRY_TIME = 2 * SECOND
+"""After a cancellation or a new status, a failing deployer has this long to recover."""
+_ROLLBACK_TIME = 30 * SECOND
+"""While another controller fails, a cancelled deployment has this long to go back."""
+_NEEDED = (DEPLOYER, Orchestrator.name, StartOrder.name, Allocator.name, Scheduler.name)
+
+
+class DeploymentWatchdog(Controller):
+    """This controller stores the failure that holds up a deployment, and ends the deployment in time."""
+
+    name = "deployment-watchdog"
+    watches = (Deployment,)
+
+    def subjects(self, view: View) -> set[str]:
+        """Return the ids of the active deployments."""
+        return {each.id for each in view.active_deployments()}
+
+    def touched(self, view: View, event: Event) -> set[str]:
+        """Return the deployment's id."""
+        return {event.object.id}
+
+    def decide(self, view: View, subject: str) -> Plan:
+        """Decide about one deployment."""
+        plan, deployment, now = Plan(), view.get(Deployment, subject), self.now(subject)
+        stopwatches: dict[str, Stopwatch] = self.board.carried[self.name]
+        stopwatch = stopwatches.pop(subject, None) or Stopwatch(self.clock, self.board.downtime.time)
+        if deployment is None or not deployment.status.active:
+            return plan
+        plan.wake(now + _INTERVAL, _INTERVAL)
+        failure = _failure_of(view, self.board, deployment)
+        fault = failure.about(f"stack {deployment.stack}") if failure else ""
+        if failure is not None:
+            stopwatches[subject] = stopwatch
+        if failure is not None and _is_overdue(deployment, failure, stopwatch):
+            plan.do(_give_up(view, deployment, fault, now))
+        elif bool(fault) != bool(deployment.fault):  # the error's text may differ at each retry
+            plan.do(NoteFault(replace(deployment, fault=fault)))
+        return plan
+
+
+def _failure_of(view: View, board: Board, deployment: Deployment) -> Failure | None:
+    """Return the failure that holds up a deployment, the deployer's own first."""
+    failures = [each for each in board.failures.values() if each.controller in _NEEDED]
+    if not failures:
+        return None
+    subjects = {WHOLE, deployment.stack, *(s.object_id for s in view.steps_of(deployment.id) if s.changed)}
+
+    def concerns(failure: Failure) -> bool:
+        task = view.get(Task, failure.subject)
+        return (task.service_id or task.id if task else failure.subject) in subjects
+
+    return min(filter(concerns, failures), key=lambda each: each.controller != DEPLOYER, default=None)
+
+
+def _is_overdue(deployment: Deployment, failure: Failure, stopwatch: Stopwatch) -> bool:
+    cancelled = bool(deployment.cancelled_by)
+    unchanged_for = stopwatch.elapsed(f"{failure.controller} {deployment.status} {cancelled}")
+    if failure.controller != DEPLOYER:  # then the deployer keeps the timeout
+        return cancelled and unchanged_for >= _ROLLBACK_TIME
+    timed_out = stopwatch.elapsed(DEPLOYER) >= (deployment.timeout or TIMEOUT)
+    return (cancelled or timed_out) and unchanged_for >= _RETRY_TIME
+
+
+def _give_up(view: View, deployment: Deployment, fault: str, now: int) -> SetStatus:
+    """Try the way back, which may not have the bug. Otherwise end the deployment where it is."""
+    steps = (*view.steps_of(deployment.id), *inherited_steps(view, deployment))
+    has_written = any(step.since and step.object_kind is not StepKind.IMAGE for step in steps)
+    must_undo = deployment.rolls_back and has_written
+    if deployment.status is DeploymentStatus.ROLLING_BACK:
+        text = f"{deployment.message}\nThe way back has failed, too: {fault}"
+        return SetStatus(deployment, DeploymentStatus.FAILED, text, now)
+    if deployment.cancelled_by:
+        status, text = DeploymentStatus.CANCELLED, f"{deployment.cancelled_by} has cancelled it"
+    else:
+        seconds = (deployment.timeout or TIMEOUT) / SECOND
+        status, text = DeploymentStatus.FAILED, f"it has made no progress for {seconds:.0f} s, as {fault}"
+    return SetStatus(deployment, DeploymentStatus.ROLLING_BACK if must_undo else status, text, now)
