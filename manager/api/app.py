@@ -176,7 +176,11 @@ async def errors(request: web.Request, handler: Handler) -> web.StreamResponse:
         raise  # the client went away; nobody is left to answer
     except Exception:
         log.exception("a request failed", extra={"method": request.method, "path": request.path})
-        return problem(500, "internal error of the manager: its log has the details")
+        return problem(
+            500,
+            "internal error of the manager: its log has the details, and `shoal support-bundle` there "
+            "collects them for a bug report",
+        )
 
 
 def _refusal(request: web.Request, error: ShoalError) -> web.Response:

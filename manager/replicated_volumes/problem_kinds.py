@@ -107,7 +107,8 @@ ILLEGAL_CHANGE = Kind(
     Area.DATA,
     Level.CRITICAL,
     meaning="The managers changed a replicated volume's state in a way that no transition allows.",
-    cure="Check the data, report the bug with `shoal support-bundle`, and run `shoal volume acknowledge NAME`.",
+    cure="Check the data, report the bug with the file that `shoal support-bundle` writes, and "
+    "run `shoal volume acknowledge NAME`.",
     ended="The illegal change of volume {subject} was acknowledged.",
     hold=0,
 )

@@ -1,6 +1,5 @@
 """Collects the facts about this machine. Trials run in namespaces that end with them."""
 
-import ctypes
 import os
 import platform
 import shutil
@@ -13,6 +12,7 @@ import msgspec
 from cluster.children import python
 from cluster.errors import InvalidArgument
 from cluster.protocol.codec import UNREADABLE
+from cluster.system.boot import is_clock_synchronized
 from manager import landlock
 from netplane.errors import NetworkError
 from netplane.firewalls.inspection import obstacles
@@ -33,7 +33,6 @@ from worker.runtime.mounts import mountinfo
 from worker.runtime.resources import cgroups, controllers
 from worker.sync_volumes.needs import lacking
 
-_TIME_ERROR = 5  # adjtimex(2): nothing keeps the clock right
 _IMPORT_SECONDS = 20
 
 
@@ -81,7 +80,7 @@ def look(place: Place | None = None) -> Machine:
         bridged_frames=serving and sysctl.read("bridge/bridge-nf-call-iptables") == "1",
         name_servers=resolv.host_dns().servers,
         free=_free(place.data_root),
-        clock=_clock_is_right(),
+        clock=is_clock_synchronized(),
         claims=claims,
         subnets=subnets,
         shortfalls={name: lacks for need in needs.needs() for name, lacks in need.shortfalls().items()},
@@ -208,9 +207,3 @@ def _free(path: Path) -> int:
     while not path.exists():
         path = path.parent
     return shutil.disk_usage(path).free
-
-
-def _clock_is_right() -> bool:
-    """The kernel's own word (adjtimex(2)), which every time service gives it. Asking changes nothing."""
-    question = ctypes.create_string_buffer(1024)  # struct timex, whose first word, no changes, is 0
-    return bool(ctypes.CDLL(None).adjtimex(question) != _TIME_ERROR)

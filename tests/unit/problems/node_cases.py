@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.objects import ManagerStatus, Node, User
+from cluster.objects.node import ProcessCrashes
 from cluster.protocol.usage import NodeUsage, OomKill
 from cluster.states import Availability, Role
 from manager.dispatcher.queries.observed import Certificate
@@ -25,6 +26,7 @@ def described(kind, ended, **description):
 
 
 described("node-disk-full", "host2 has room", disk_full="images take 9 GiB")
+described("shoal-crashes", "no longer crash", crashes=(ProcessCrashes(process="shoald", count=3),))
 described("node-firewall", "no longer blocks", http_blocked=(("ufw drops 80/tcp", "ufw allow 80/tcp"),))
 described("node-ingress-fails", "no longer fails", http_trouble="nginx has port 80")
 
