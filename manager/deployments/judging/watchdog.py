@@ -33,7 +33,7 @@ _NEEDED = (DEPLOYER, Orchestrator.name, StartOrder.name, Allocator.name, Schedul
 class DeploymentWatchdog(Controller):
     """This controller stores the failure that holds up a deployment, and ends the deployment in time."""
 
-    name = "deployment-watchdog"
+    name = "deployment watchdog"
     watches = (Deployment,)
 
     def subjects(self, view: View) -> set[str]:

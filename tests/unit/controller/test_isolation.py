@@ -148,6 +148,11 @@ CASES = [
     ),
     Case("images", "images.controller:settled", lambda id: ClusterImage(id=id, published_at=1 << 62)),
     Case("deployments", "deployments.controller:history", lambda id: Deployment(id=id, stack=id, number=1)),
+    Case(
+        "deployment watchdog",
+        "deployments.judging.watchdog:DeploymentWatchdog.decide",
+        lambda id: Deployment(id=id, stack=id, number=1),
+    ),
     Case("removals", "removals.controller:decide", lambda id: StackRemoval(id=id)),
     Case(
         "expiry",
