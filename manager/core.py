@@ -70,6 +70,7 @@ from manager.settings import Founding
 from manager.snapshot_settings import SnapshotSettings
 from manager.store import Store
 from manager.tracing.collector import Collector
+from manager.tracing.operation_log import OperationLog
 from manager.tracing.task_starts import TaskStarts
 from manager.trends.day import Day
 from manager.versions import VersionCollector
@@ -231,6 +232,7 @@ class Core(Reader):
             scheduler,
             Rebalancer(store, clock, rng, lambda: scheduler.table),
             NotificationController(store, clock, self.agents, self.error),
+            OperationLog(store, clock),
             TaskLives(store, clock, self.counts),
             *([TaskStarts(store, clock, self.tracer)] if self.tracer.on else []),
             self.agents,

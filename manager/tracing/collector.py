@@ -13,6 +13,7 @@ from cluster.protocol.urls import as_typed
 from cluster.seams import SECOND, Clock
 from cluster.telemetry.otlp import encode
 from cluster.telemetry.tracing import Span
+from cluster.values.redaction import redacted
 
 log = logging.getLogger("shoal.traces")
 
@@ -65,11 +66,11 @@ class Collector:
             ) as answer:
                 reason = "" if answer.ok else f"{answer.status} {answer.reason}"
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
-            reason = str(error) or type(error).__name__
+            reason = redacted(str(error)) or type(error).__name__
         if bool(reason) != self._silent:
             self._silent = bool(reason)
             if reason:
-                log.warning("traces are lost", extra={"collector": self._url, "reason": reason})
+                log.warning("traces are lost", extra={"collector": redacted(self._url), "reason": reason})
             else:
-                log.info("traces are sent again", extra={"collector": self._url})
+                log.info("traces are sent again", extra={"collector": redacted(self._url)})
         return not reason

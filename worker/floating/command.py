@@ -105,6 +105,7 @@ class Routing:
             self.failure = await run_once(wanted, variables)
             if self.failure is None:
                 return True
-            log.warning("floating address %s: %s: %s", wanted.address, *self.failure)
+            reason, quote = self.failure
+            log.warning("floating address %s: %s", wanted.address, reason, extra={"quote": quote})
         self._rests_until = self._clock.monotonic() + REST
         return False

@@ -21,6 +21,7 @@ from cluster.volumes.catalog import LocalChange
 from cluster.volumes.replicated import Locate, Located, options
 from shoal.daemon.api.local_volumes import LocalVolumesAPI, ordered
 from shoal.daemon.manager.proxy import ManagerProxy
+from shoal.daemon.restore_log import logged_restore
 from worker.api.http import add_route, answer
 from worker.replicated_volumes.copying.link import Done, Link, Order
 from worker.replicated_volumes.copying.pipes import PIECE
@@ -118,7 +119,10 @@ class _Handlers:
     async def _imported(
         self, request: web.Request, order: Order, there: Located | None = None
     ) -> tuple[Done, Located]:
-        async with self._ordered(request, order, there=there) as (link, there):
+        async with (
+            logged_restore("import", volume=request.match_info["name"]),
+            self._ordered(request, order, there=there) as (link, there),
+        ):
             await link.hear(Done)
             sending = asyncio.create_task(_send(request, link))
             try:
@@ -142,9 +146,10 @@ class _Handlers:
     async def restore(self, request: web.Request) -> web.Response:
         """Restore a volume's set-aside data, and set the present data aside."""
         asked = await body(request, _Restore)
-        async with self._ordered(
-            request, Order("restore", set_aside=asked.id, force=asked.force)
-        ) as asked_node:
+        async with (
+            logged_restore("set-aside", volume=request.match_info["name"]),
+            self._ordered(request, Order("restore", set_aside=asked.id, force=asked.force)) as asked_node,
+        ):
             return await _done(*asked_node)
 
     @documented(status=204)

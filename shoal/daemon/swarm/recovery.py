@@ -19,6 +19,7 @@ from manager.keys.locks import lock_of
 from shoal.daemon.manager.process import ManagerFailed
 from shoal.daemon.manager.proxy import NoManagerHere
 from shoal.daemon.membership import Membership
+from shoal.daemon.restore_log import logged_restore
 from shoal.daemon.swarm.addressing import moved
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.requests import Addresses, InitRequest, addresses, listening
@@ -116,7 +117,7 @@ class Recovery:
 
         Raises Conflict when the node is in a cluster and may not leave it; Unauthorized, DamagedBackup.
         """
-        async with self._member.lock:
+        async with self._member.lock, logged_restore("managers"):
             if self._member.membership is not None and not request.force:
                 raise Conflict(IN_A_CLUSTER)
             contents = await asyncio.to_thread(verified, file, request.passphrase)

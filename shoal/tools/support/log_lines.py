@@ -11,19 +11,22 @@ from cluster.telemetry.logs import logfmt
 from shoal.tools.support.phrases import OMITTED, ROOT, own_words
 
 _NAMES = frozenset(
-    {"node", "peer", "leader", "service", "stack", "task", "container", "volume", "network", "channel"}
+    {
+        *("node", "peer", "leader", "service", "services", "stack", "task", "container", "volume"),
+        *("volumes", "network", "channel"),
+    }
 )
 _PLAIN = _NAMES | {
     *("time", "level", "logger", "version", "python", "kernel", "pid", "id", "cluster", "role", "session"),
     *("address", "manager", "port", "from", "to", "was", "is", "term", "index", "generation", "controller"),
     *("kind", "status", "health", "method", "release", "restores", "backup", "outcome", "data_root"),
     *("count", "tasks", "bytes", "seconds", "milliseconds", "after_seconds", "silent_seconds", "delay_ms"),
-    *("connections", "offset", "volumes", "steps_left"),
+    *("connections", "offset", "steps_left"),
 }
-"""These fields are kept if they are one word."""
+"""These fields are kept if they are one word, an address or a time."""
 _TEXTS = _PLAIN | {"msg", "error", "reason", "why", "subject", "step"}
 """These are reduced to Shoal's own words. Of any other field, only the name is kept."""
-_WORD = re.compile(r"[\w.,:/+\[\]-]{0,200}")
+_WORD = re.compile(r"[\w.,/+-]{0,2000}(:\d+)?|[\da-fT.:+\[\]-]{1,50}")
 _FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|[^ "]*)(?: |$)')
 _FRAME = re.compile(r'[ |]*File "([^"]+\.py)", (line \d+,? in [\w<>]+)')
 _EXCEPTION = re.compile(r"[ |]*((?:\w+\.)*[A-Z][A-Za-z]+)(?:: (.*))?")
@@ -36,7 +39,8 @@ class SystemdLine(str):
 def shareable(lines: Iterable[str], names: Collection[str] = ()) -> Iterator[str]:
     """Yield a log as text. `names` may be shown, besides those of the objects that the log is about."""
     parsed = [(line, _fields(line)) for line in lines]
-    known = {*names, *(fields[key] for _, fields in parsed for key in _NAMES & fields.keys())}
+    listed = (fields[key] for _, fields in parsed for key in _NAMES & fields.keys())
+    known = {*names, *",".join(listed).split(",")}
     stray: list[str] = []
     for line, fields in parsed:
         if not fields and not isinstance(line, SystemdLine):
@@ -64,7 +68,7 @@ def _fields(line: str) -> dict[str, str]:
 
 
 def _value(key: str, value: str, names: Collection[str]) -> str:
-    if key in _PLAIN and _WORD.fullmatch(value) and "//" not in value:
+    if key in _PLAIN and _WORD.fullmatch(value):
         return value
     if key not in _TEXTS:
         return OMITTED

@@ -25,6 +25,7 @@ _MAX_WORDS = 400
 _PUNCTUATION = ".,:;()[]`'\"!?"
 _PLACEHOLDER = re.compile(r"%[-.\d]*[sdrf]|\{\w*\}")
 _QUOTE = re.compile(r'"(?:.*"|.*)', re.DOTALL)
+_COMMAND = re.compile(r"`(shoald? |docker |sudo |systemctl |journalctl )?[^`]*`?")
 _FIGURE = re.compile(
     r"-?\d{1,3}(\.\d{1,3}){0,3}(%|ms|[smhd]|[kKMGT]i?B)?|\d{1,5}/(tcp|udp)|(\d{1,3}\.){3}\d{1,3}[:/]\d{1,5}"
     r"|\d\d:\d\d(:\d\d)?|\d{4}-\d\d-\d\d|[kKMGT]i?B|(/etc/shoal|/var/lib/shoal/swarm|/proc/sys)/[\w./-]+"
@@ -83,10 +84,13 @@ def _vocabulary() -> tuple[dict[tuple[str, ...], set[tuple[str, ...]]], set[str]
 def own_words(text: str, names: Collection[str] = ()) -> str:
     """Return a text with `OMITTED` for all that is neither Shoal's wording nor one of the objects' `names`.
 
-    All between the first and the last double quote is left out, whatever it says.
+    All between the first and the last double quote is left out, whatever it says, and so is a command in
+    backticks, unless it is of a program that Shoal's advice names.
     """
     phrases, joining = _vocabulary()
-    words = [word for word in _QUOTE.sub(f" {OMITTED} ", text).split() if _bare(word)]
+    text = _QUOTE.sub(f" {OMITTED} ", text)
+    text = _COMMAND.sub(lambda found: found[0] if found[1] else f" {OMITTED} ", text)
+    words = [word for word in text.split() if _bare(word)]
     if len(words) > _MAX_WORDS:
         words[_MAX_WORDS:] = [OMITTED]
     bare = tuple(map(_bare, words))

@@ -161,6 +161,7 @@ CASES = [
     ),
     Case("stacks", "removals.stack_controller:remembered", lambda id: Stack(id=id, variables={"A": "1"})),
     Case("rebalance", "orchestrator.rebalancer:is_rebalanced", lambda id: service(id, REBALANCED)),
+    Case("operation log", "tracing.operation_log:OperationLog.note", updating, seconds=0.5),
     Case("task metrics", "metrics.measured:TaskLives.note", seconds=0.5),
     Case("dispatcher", "dispatcher.dataplane:service_records"),
     Case("dispatcher", "dispatcher.dataplane:peer_record", node),

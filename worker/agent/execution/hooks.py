@@ -10,7 +10,7 @@ from cluster.extensions.container import ContainerOptions, container_options
 from cluster.extensions.hooks import Hook
 from cluster.objects import Task
 from cluster.seams import SECOND, Clock
-from cluster.values.task_output import QuotingError, quoted, with_quote
+from cluster.values.task_output import QuotingError, quoted
 from worker.health import EXIT_DELAY
 from worker.runtime.runtime import Runtime
 
@@ -73,6 +73,7 @@ async def before_stop(runtime: Runtime, id: str, hooks: Sequence[Hook], grace: i
                 raise HookFailed("the grace period ended before a hook could run", f"it is `{hook}`")
             await run_hooks(runtime, id, (hook,), left)
     except HookFailed as error:
-        reason = with_quote(str(error), error.quote)
-        log.warning("a pre_stop hook failed", extra={"container": id, "reason": reason})
+        log.warning(
+            "a pre_stop hook failed", extra={"container": id, "reason": str(error), "quote": error.quote}
+        )
     return max(0, end - clock.monotonic())
