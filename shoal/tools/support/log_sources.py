@@ -3,6 +3,7 @@
 import codecs
 import json
 import os
+import re
 import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
@@ -24,7 +25,7 @@ def from_file(path: Path) -> list[str]:
         encoding = _WIDE.get(file.read(2), "utf-8")
         start = file.seek(max(file.seek(0, os.SEEK_END) - _MAX_BYTES, 0))
         text = file.read(_MAX_BYTES).decode(encoding, errors="replace")
-    lines = [line.strip("\0\ufeff").rstrip() for line in text.rstrip().split("\n")]
+    lines = [line.strip("\0\ufeff").rstrip() for line in re.split(r"\r*\n|\r", text.rstrip())]
     return lines[1 if start else 0 :][-MAX_LINES:]
 
 
