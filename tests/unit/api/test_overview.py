@@ -215,8 +215,11 @@ async def test_a_leader_without_room_says_that_nothing_can_be_changed(api: Api) 
     api.manager.error = lambda: "the disk of /var/lib/shoal is full: free 64 MiB there"  # type: ignore[method-assign]
     first = (await api.ok("GET", "/shoal/overview"))["Problems"][0]
     assert first == (
-        "Nothing can be changed at present: the disk of /var/lib/shoal is full: free 64 MiB there. "
-        "Fix that on the leader, which `shoal node ls` names."
+        "Nothing can be changed at present, except to stop, scale down or remove: "
+        "the disk of /var/lib/shoal is full: free 64 MiB there. "
+        "`docker system df --verbose` on the manager shows what fills it. Stop the service that writes with "
+        "`shoal service scale NAME=0`. Then delete files, or a stack and its data with "
+        "`shoal stack rm --volumes NAME`, or enlarge the disk."
     )
 
 
