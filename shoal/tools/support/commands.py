@@ -58,11 +58,13 @@ def support_bundle(
 def _collect(session: Session, socket: Path | None, log: Path | None, config: Path | None) -> Bundle:
     bundle = Bundle()
     bundle.add("client.json", {"Shoal": VERSION, "Python": platform.python_version(), "System": sys.platform})
+    answered = False
     with bundle.collecting(_CLUSTER):
         answers = Answers(bundle, session.engine)
         answers.add_version()
+        answered = True
         answers.add_cluster()
-    if _CLUSTER not in bundle.missing and not (log or config):
+    if answered and not (log or config):
         with bundle.collecting(_NODE):
             told = session.engine.request("GET", "/shoal/node/support", timeout=_NODE_SECONDS)
             part = msgspec.convert(told, Bundle)
