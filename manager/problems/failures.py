@@ -66,7 +66,8 @@ def _name_and_stack(view: View, subject: str) -> tuple[str, str]:
             return f"{kind.kind} {stored.spec.name}", stack_of(stored)  # type: ignore[attr-defined]
     if (task := view.get(Task, subject)) is not None:
         return f"task {place(task)}", stack_of(task)
-    if view.deployments_of(subject) or view.of_stack(Service, subject):
+    services = view.of_stack(Service, subject)
+    if services or view.deployments_of(subject):
         return f"stack {subject}", subject
     if (volume := view.get(ReplicatedVolume, subject)) is not None:
         return f"volume {subject}", stack_of(volume)
