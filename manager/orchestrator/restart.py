@@ -20,6 +20,7 @@ from cluster.spec.effective import restart_delay
 from cluster.states import RestartCondition, TaskReason, TaskState
 from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.local_data import started
+from cluster.wall_clock import is_future
 from manager.controller.plan import Plan
 from manager.orchestrator.missing_paths import tries_elsewhere
 from manager.orchestrator.plan import Create, Desire
@@ -112,6 +113,8 @@ def longest_delay(task: Task) -> int:
     """Return how long a replacement waits, in ns, by the clock that made it; never longer than its policy
     allows."""
     delay = restart_delay(task.spec.restart_policy)
+    if is_future(task.not_before, task.created_at + max(delay, MAX_BACKOFF)):  # two clocks have dated it
+        return delay
     return max(0, min(task.not_before - task.created_at, max(delay, MAX_BACKOFF)))
 
 
