@@ -1,1 +1,1 @@
-"""What the machine's programs and its Python can do."""
+"""The machine that Shoal runs on: its programs, its Python, its clock and its kernel."""

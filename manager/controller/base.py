@@ -9,7 +9,7 @@ from functools import partial
 
 from cluster.seams import MILLISECOND, Clock
 from cluster.system.turns import AT_ONCE
-from cluster.wall_clock import StepDetector
+from cluster.system.wall_clock import StepDetector
 from manager.controller.loop import AGAIN, Commits, ControlLoop
 from manager.controller.plan import Plan
 from manager.controller.retries import Write

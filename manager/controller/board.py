@@ -5,7 +5,7 @@ from collections.abc import Callable, Container
 from typing import Any, NamedTuple
 
 from cluster.protocol.floating import Reports
-from cluster.wall_clock import AgeGuard
+from cluster.system.wall_clock import AgeGuard
 from manager.controller.stack_leases import Leases
 from manager.failover.downtime import Downtime
 

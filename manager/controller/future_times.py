@@ -1,7 +1,7 @@
 """The leader rewrites the stored times that lie in its future, so that what waits on them goes on.
 
 Its own clock may be the wrong one. So it rewrites only times that do no harm if they turn out too early, and
-leaves history, jobs' last runs and expiries alone. `cluster.wall_clock` has the rules.
+leaves history, jobs' last runs and expiries alone. `cluster.system.wall_clock` has the rules.
 """
 
 import logging
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from cluster.objects import Cluster, ClusterImage, DataMove, Node, ReplicatedVolume, StoreObject, Task
 from cluster.seams import SECOND, Clock
 from cluster.states import NodeState
-from cluster.wall_clock import CHECK_INTERVAL, PastTimes, StepDetector, is_future
+from cluster.system.wall_clock import CHECK_INTERVAL, PastTimes, StepDetector, is_future
 from manager.controller.loop import PeriodicController
 from manager.store import Store, Transaction, View
 

@@ -9,7 +9,7 @@ from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
 from cluster.objects import StoreObject, Task
 from cluster.seams import Clock
-from cluster.wall_clock import AgeGuard
+from cluster.system.wall_clock import AgeGuard
 from manager.controller.board import WHOLE, Board, ControllerError
 from manager.controller.retries import Isolation, Retries
 from manager.store import Event, Store, View, Watch, restarting

@@ -11,7 +11,7 @@ from cluster.quotas.measures import RELEASE_SIZE, RELEASES, STACKS
 from cluster.quotas.stored import stored_bound
 from cluster.seams import SECOND
 from cluster.states import RestartCondition, TaskReason, TaskState
-from cluster.wall_clock import AgeGuard, is_recent
+from cluster.system.wall_clock import AgeGuard, is_recent
 from manager.controller.plan import Plan
 from manager.data.upgrades import is_back
 from manager.deployments.judging.survey import forward

@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from cluster.objects import Cluster, Deployment, DeploymentStep, Node, Service, Task
 from cluster.protocol.usage import Probe
 from cluster.seams import SECOND, Clock, Random
-from cluster.wall_clock import is_recent
+from cluster.system.wall_clock import is_recent
 from manager.controller.base import Controller
 from manager.controller.board import DEPLOYER
 from manager.controller.plan import Plan

@@ -9,7 +9,7 @@ from cluster.objects.cluster_image import COPIES
 from cluster.protocol.images import Inventory
 from cluster.seams import SECOND
 from cluster.states import NodeState, Role
-from cluster.wall_clock import is_recent
+from cluster.system.wall_clock import is_recent
 from manager.failover.awaited import NodesById
 from manager.store.persistent import PersistentMap
 

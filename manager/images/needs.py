@@ -15,9 +15,9 @@ from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec, TaskSpec
 from cluster.states import Role
+from cluster.system.wall_clock import AgeGuard
 from cluster.values.cluster_images import DOMAIN, is_cluster_image
 from cluster.values.reference import Reference
-from cluster.wall_clock import AgeGuard
 from manager.audit.previous_specs import specified
 from manager.images.holders import up
 from manager.store import View

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from cluster.objects import Cluster
 from cluster.objects.notifications import Channel, Told
 from cluster.seams import Clock
+from cluster.system.wall_clock import StepDetector
 from cluster.values.problem import Problem
-from cluster.wall_clock import StepDetector
 from manager.health import NO_QUORUM, ClusterHealth, named
 from manager.notifications.decide import decide
 from manager.notifications.news import News

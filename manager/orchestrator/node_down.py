@@ -8,7 +8,7 @@ given to others only after a while, in which the node, if it lives, has heard th
 from cluster.objects import Node, Task
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
-from cluster.wall_clock import AgeGuard
+from cluster.system.wall_clock import AgeGuard
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
 from manager.failover.awaited import awaited

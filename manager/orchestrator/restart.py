@@ -18,9 +18,9 @@ from cluster.seams import MILLISECOND, SECOND, Random
 from cluster.spec import Placement, PlacementPreference, RestartPolicy, TaskSpec
 from cluster.spec.effective import restart_delay
 from cluster.states import RestartCondition, TaskReason, TaskState
+from cluster.system.wall_clock import is_future
 from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.local_data import started
-from cluster.wall_clock import is_future
 from manager.controller.plan import Plan
 from manager.orchestrator.missing_paths import tries_elsewhere
 from manager.orchestrator.plan import Create, Desire

@@ -7,8 +7,8 @@ from typing import NamedTuple, TypeVar
 
 from cluster.objects import Service
 from cluster.system.turns import Pace
+from cluster.system.wall_clock import is_future
 from cluster.values.problem import Problem
-from cluster.wall_clock import is_future
 from manager.controller.board import Board, Failure
 from manager.explain.ports import TakenPorts, taken_ports
 from manager.problems import detectors

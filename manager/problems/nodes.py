@@ -12,9 +12,9 @@ from cluster.protocol.reachability import Losses, keyed_sentences
 from cluster.protocol.usage import NodeUsage
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, Role, TaskState
+from cluster.system.wall_clock import is_recent
 from cluster.values.problem import Area, Kind, Level, Problem
 from cluster.values.quantities import amount
-from cluster.wall_clock import is_recent
 from manager.addresses import manager_addresses
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used

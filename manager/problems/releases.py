@@ -8,8 +8,8 @@ from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.objects.notifications import Told
 from cluster.seams import SECOND
+from cluster.system.wall_clock import is_recent
 from cluster.values.problem import Area, Kind, Level, Problem
-from cluster.wall_clock import is_recent
 from manager.admission.safe_defaults import takes_traffic
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
 from manager.deployments.judging.routes import MIN_ERRORS, suspects

@@ -7,8 +7,8 @@ from cluster.objects import ClusterImage, Node, Service, Task
 from cluster.objects.notifications import Told
 from cluster.seams import SECOND
 from cluster.states import UpdateState
+from cluster.system.wall_clock import is_recent
 from cluster.values.problem import Area, Kind, Level, Problem
-from cluster.wall_clock import is_recent
 from manager.data.moving import moves_of
 from manager.deployments.judging.ports import unopened_port
 from manager.deployments.judging.way_out import way_out

@@ -14,7 +14,7 @@ from cluster.objects import Deployment, Service
 from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.rbac import caller_in
 from cluster.seams import SECOND, Clock, Random
-from cluster.wall_clock import is_future
+from cluster.system.wall_clock import is_future
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.deployments.releases import newest

@@ -11,7 +11,7 @@ import aiohttp
 from cluster.pki.identity import Identity
 from cluster.pki.tls import MANAGER_NAME, undated_client_context
 from cluster.seams import SECOND, Clock
-from cluster.wall_clock import MAX_SKEW
+from cluster.system.wall_clock import MAX_SKEW
 
 PATH = "/clock"
 _TIMEOUT = aiohttp.ClientTimeout(total=1.5)

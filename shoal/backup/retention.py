@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from cluster.objects.backup import BACKUP, BackupSettings, Retention
 from cluster.seams import SECOND
+from cluster.system.wall_clock import GRACE, MAX_GAP
 from cluster.validation.backup import schedule_of
-from cluster.wall_clock import GRACE, MAX_GAP
 from shoal.backup.catalog import Entry
 from shoal.backup.manifest import is_manifest, stand_in, tag_of
 from shoal.backup.restic import Snapshot

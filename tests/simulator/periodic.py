@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from cluster.extensions.cron import LABEL, MISSED, MISSED_LABEL, OVERLAP_LABEL, OVERLAPS, schedule
 from cluster.objects import Service
 from cluster.seams import SECOND
-from cluster.wall_clock import is_future
+from cluster.system.wall_clock import is_future
 from manager.orchestrator.snapshot import iteration
 from manager.store import View
 from tests.simulator.workload import Client

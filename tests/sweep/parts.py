@@ -137,6 +137,16 @@ PARTS = (
             "playground/test_routing_mesh.py",
         ),
     ),
+    Part(
+        "accidents",
+        _tier_3(
+            "tests/playground/accidents",
+            "test_certificate_dates.py",
+            "test_clones.py",
+            "test_exhaustion.py",
+            "test_moves.py",
+        ),
+    ),
     _apps("apps-copies", "convert_faults", "copy_faults", "import_faults", "plain_folder"),
     _apps("apps-failover", "failover", "lone_manager", "operations"),
     _apps("apps-outages", "outages", "postgres_ha"),

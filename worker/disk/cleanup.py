@@ -16,10 +16,10 @@ from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.objects import Task, TaskStatus
 from cluster.protocol.images import Unused
 from cluster.seams import SECOND, Clock
+from cluster.system.wall_clock import is_future
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.quantities import amount
 from cluster.values.reference import Reference
-from cluster.wall_clock import is_future
 from worker.agent.execution.task_images import credential
 from worker.api.image.images import image_users
 from worker.build.builder import Builder

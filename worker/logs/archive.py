@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from cluster.seams import SECOND, Clock
 from cluster.spec import ContainerSpec
 from cluster.system.state_files import json_of, read_or_report, write_durably
-from cluster.wall_clock import GRACE, AgeGuard, PastTimes, StepDetector
+from cluster.system.wall_clock import GRACE, AgeGuard, PastTimes, StepDetector
 from worker.logs.files import lines_backwards, log_files
 
 log = logging.getLogger("shoal.logs")

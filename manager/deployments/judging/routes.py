@@ -19,8 +19,8 @@ from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState,
 from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, RequestUsage
 from cluster.seams import MILLISECOND, SECOND
 from cluster.spec import ServiceSpec
+from cluster.system.wall_clock import is_future
 from cluster.volumes.task_data import data_of_spec
-from cluster.wall_clock import is_future
 from manager.admission.safe_defaults import takes_traffic
 from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_while_listening
 from manager.deployments.judging.deadlines import START_TIMEOUT, TIMEOUT, stopping_tasks

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from cluster.seams import SECOND, Clock
-from cluster.wall_clock import MAX_SKEW
+from cluster.system.wall_clock import MAX_SKEW
 
 KEPT_FOR = 90 * SECOND
 """A reading counts for so long: several heartbeats, or reports of a node without a session."""

@@ -9,7 +9,7 @@ from cluster.extensions.cron import LATE, schedule
 from cluster.objects import Service, Task
 from cluster.seams import Clock
 from cluster.states import TaskState
-from cluster.wall_clock import CHECK_INTERVAL, PastTimes, is_future
+from cluster.system.wall_clock import CHECK_INTERVAL, PastTimes, is_future
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.orchestrator.jobs.job import FAR_AHEAD, is_job, never_ran, next_execution, of_iteration

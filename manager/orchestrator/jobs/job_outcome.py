@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from cluster.extensions.cron import LATE, schedule
 from cluster.objects import JobProblem, JobStatus, Node, Service, Task
 from cluster.states import NodeState, TaskState
-from cluster.wall_clock import is_future
+from cluster.system.wall_clock import is_future
 from manager.orchestrator.jobs.job import completed, never_ran, of_iteration
 from manager.orchestrator.jobs.replicated_job import is_replicated_job, total_completions
 from manager.orchestrator.snapshot import Slot, group

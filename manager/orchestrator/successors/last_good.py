@@ -13,9 +13,9 @@ from cluster.extensions.readiness import has_standbys
 from cluster.objects import Task
 from cluster.seams import SECOND
 from cluster.states import UNDER_WAY, Availability, TaskState
+from cluster.system.wall_clock import is_recent
 from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.task_data import data_of
-from cluster.wall_clock import is_recent
 from manager.controller.plan import Plan
 from manager.failover.data_node import keeps_to_data
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, misplaced, misplaced_on

@@ -7,8 +7,8 @@ from cluster.extensions.min_running import min_running
 from cluster.objects import Task
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState
+from cluster.system.wall_clock import is_recent
 from cluster.volumes.replicated import follows
-from cluster.wall_clock import is_recent
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot, lost_to_shutdown, misplaced
 
 _JUST = 60 * SECOND

@@ -5,8 +5,8 @@ from statistics import median_low
 
 from cluster.objects import Node
 from cluster.seams import SECOND
+from cluster.system.wall_clock import MAX_SKEW
 from cluster.values.problem import Problem
-from cluster.wall_clock import MAX_SKEW
 from manager.explain.formatting import sentence
 from manager.guidance import SET_CLOCK, skew_text
 from manager.problems.nodes import leader_name, node_kind, of_node

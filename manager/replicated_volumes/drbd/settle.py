@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from cluster.objects import SYNC_VOLUMES, LeftBehind, Node, ReplicatedVolume, Task
 from cluster.states import Availability, NodeState
-from cluster.wall_clock import is_future
+from cluster.system.wall_clock import is_future
 from manager.constraint.enforcer import unfit
 from manager.replicated_volumes import sync_records as records
 from manager.replicated_volumes.decide import gone

@@ -16,7 +16,7 @@ from cluster.objects.user import Credential
 from cluster.rbac import Caller, UserRole, digest, new_token
 from cluster.seams import SECOND, Random
 from cluster.system.state_files import json_of, read_or_report
-from cluster.wall_clock import is_future
+from cluster.system.wall_clock import is_future
 from shoal.daemon.auth.users import KnownUsers
 from shoal.daemon.membership import write_file
 

@@ -21,7 +21,7 @@ from cluster.pki.validity import root_fault, utc
 from cluster.protocol.join import JoinAnswer, RenewAnswer, RenewRequest
 from cluster.seams import SECOND, Clock, Random
 from cluster.states import Role
-from cluster.wall_clock import CHECK_INTERVAL, StepDetector
+from cluster.system.wall_clock import CHECK_INTERVAL, StepDetector
 from manager.keys.locks import UNLOCKED, Lock, lock_in
 from shoal.daemon.manager.proxy import NOT_A_MANAGER
 from shoal.daemon.membership import Membership

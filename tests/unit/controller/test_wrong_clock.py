@@ -13,7 +13,7 @@ from cluster.rbac import UserRole
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, ReplicatedJobMode, ServiceMode, ServiceSpec, TaskSpec
 from cluster.states import NodeState, TaskState
-from cluster.wall_clock import CHECK_INTERVAL, GRACE, MAX_GAP, AgeGuard, PastTimes, sleep_until
+from cluster.system.wall_clock import CHECK_INTERVAL, GRACE, MAX_GAP, AgeGuard, PastTimes, sleep_until
 from manager.backup.schedule import next_time
 from manager.stacks.records import read_expiry
 from tests.fakes.clock import ManualClock, settle
