@@ -18,7 +18,6 @@ from cluster.seams import MILLISECOND, SECOND, Random
 from cluster.spec import Placement, PlacementPreference, RestartPolicy, TaskSpec
 from cluster.spec.effective import restart_delay
 from cluster.states import RestartCondition, TaskReason, TaskState
-from cluster.system.wall_clock import is_future
 from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.local_data import started
 from manager.controller.plan import Plan
@@ -101,21 +100,24 @@ def _ended_how(task: Task) -> str:
     return f"{word} ({task.status.error})" if task.status.error else word
 
 
-def _with_backoff(delay: int, streak: int, rng: Random) -> int:
+def _backoff(delay: int, streak: int) -> int:
+    """Return the backoff after so many crashes in a row, before its jitter; 0 if there is none yet."""
     if streak <= TIMEOUT:
-        return delay
-    doubled = max(delay, 100 * MILLISECOND) << min(streak - TIMEOUT, 16)
-    backoff = min(doubled, MAX_BACKOFF)
-    return max(delay, backoff - int(backoff * 0.2 * rng.random()))
+        return 0
+    return min(max(delay, 100 * MILLISECOND) << min(streak - TIMEOUT, 16), MAX_BACKOFF)
+
+
+def _with_backoff(delay: int, streak: int, rng: Random) -> int:
+    backoff = _backoff(delay, streak)
+    return max(delay, backoff - int(backoff * 0.2 * rng.random())) if backoff else delay
 
 
 def longest_delay(task: Task) -> int:
-    """Return how long a replacement waits, in ns, by the clock that made it; never longer than its policy
-    allows."""
+    """Return how long a replacement waits, in ns. Its times may be from different clocks, so its policy and
+    its streak of crashes limit that."""
     delay = restart_delay(task.spec.restart_policy)
-    if is_future(task.not_before, task.created_at + max(delay, MAX_BACKOFF)):  # two clocks have dated it
-        return delay
-    return max(0, min(task.not_before - task.created_at, max(delay, MAX_BACKOFF)))
+    allowed = max(delay, _backoff(delay, task.restarts.streak))
+    return max(0, min(task.not_before - task.created_at, allowed))
 
 
 def supervise(snapshot: ServiceSnapshot, slot: Slot, kept: Collection[str] = ()) -> Plan:

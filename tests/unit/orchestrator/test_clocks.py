@@ -5,12 +5,13 @@ import random
 
 import pytest
 
-from cluster.objects import Cluster, StoreObject
+from cluster.objects import Cluster, RestartHistory, StoreObject, Task
 from cluster.seams import SECOND
 from cluster.spec import ReplicatedMode, ServiceMode
 from cluster.states import TaskState
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
+from manager.orchestrator.restart import longest_delay
 from manager.store import Event, Store, View
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.proposer import LocalProposer
@@ -96,3 +97,9 @@ async def test_a_task_is_restarted_after_its_delay_when_the_clock_is_set_back(ne
         async with running(manager):
             await manager.clock.advance(DELAY)
     assert manager.tasks[1].desired_state is TaskState.RUNNING
+
+
+@pytest.mark.parametrize(("streak", "seconds"), [(1, 5), (6, 10), (30, 60)])
+def test_a_replacement_that_is_dated_ahead_keeps_its_backoff(streak: int, seconds: int) -> None:
+    task = Task(id="t", created_at=HOUR, not_before=1000 * HOUR, restarts=RestartHistory(streak=streak))
+    assert longest_delay(task) == seconds * SECOND
