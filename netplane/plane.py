@@ -146,15 +146,19 @@ class NetPlane:
 
     # --- life ---------------------------------------------------------------------------------------------
 
-    async def start(self) -> None:
-        """Adopt what an earlier run left, or start afresh after a power loss."""
+    async def start(self, saved: DataplaneChanges | None = None) -> None:
+        """Adopt what an earlier run left, or start afresh after a power loss. DNS answers from that run's
+        `saved` records until the first `apply`."""
         await self._work.run(self._open)
         self._compose()
         work, shared = self._work, self._shared
         work.later(self._encrypted.tend())
         work.later(self._subnets.follow(lambda: self._cluster.tunnel is not None))
-        for record in await work.run(survivors, self._storage, self._kernel.host):
-            await self._lifecycle.adopt(record)
+        if saved is not None:
+            shared.names.use_saved(saved)
+        with shared.sandboxes.servers.deferred():  # each sandbox brings names that the others may ask for
+            for record in await work.run(survivors, self._storage, self._kernel.host):
+                await self._lifecycle.adopt(record)
         for part in self._local.unused_parts(shared.sandboxes.networks_in_use()):
             await work.run(self._local.remove, part.id)
         sandboxes = shared.sandboxes.records.values()

@@ -9,7 +9,7 @@ import socket
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
-from cluster.protocol.dataplane import EndpointRecord, PublishedPort
+from cluster.protocol.dataplane import DataplaneChanges, EndpointRecord, PublishedPort
 from cluster.values.addresses import ip_or_none
 from netplane.kernel import netns
 from netplane.model import Interface, SandboxRecord, Segment, default_interface, default_interface6
@@ -53,11 +53,11 @@ class Names:
         """
         self._outside_servers = outside_servers
         self._host_servers = host_servers
-        self._records = records
+        self._records = self._applied = records
         self._bridges = bridges
         self._warned: set[tuple[str, str]] = set()  # server, network
         self._sandboxes = sandboxes
-        self._network_name = network_name
+        self._name_of = network_name
         self._withdrawn = withdrawn
         self._zones: dict[str, Zone] = {}
         self._parts: defaultdict[str, dict[str, Zone]] = defaultdict(
@@ -68,6 +68,24 @@ class Names:
         self._own: dict[str, dict[str, tuple[Zone, Zone]]] = {}  # by network id and task id
         self.generation = 0
         """This version rises whenever an answer may have changed."""
+
+    def use_saved(self, saved: DataplaneChanges) -> None:
+        """Answer from the records of an earlier run, until `use_applied`. A restarted node applies them only
+        when its agent starts, and must not deny the cluster's names meanwhile."""
+        self._records = ClusterRecords()
+        touched = self._records.apply(saved)
+        self.forget(touched.networks, touched)
+
+    def use_applied(self) -> None:
+        """Answer from the records that the node applies, now that they are complete."""
+        if self._records is not self._applied:
+            self._records = self._applied
+            self._parts.clear()
+            self.forget({*self._zones, *self._own})
+
+    def _network_name(self, network_id: str) -> str:
+        saved = self._records.networks.get(network_id) if self._records is not self._applied else None
+        return self._name_of(network_id) if saved is None else saved.name
 
     def forget(self, networks: Iterable[str], touched: Touched | None = None) -> None:
         """Invalidate the zones of these networks; they are rebuilt on the next query.

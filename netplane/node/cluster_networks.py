@@ -118,6 +118,7 @@ class ClusterNetworks:
         """Remove the cluster's networks, now that the node has left it."""
         async with self._work.lock:
             self._touched.add(self._records.apply(DataplaneChanges(full=True)))
+            self.shared.names.use_applied()
             await self._settle()
             await self._work.run(self._balancers.connecting.leave)
             await self._prune()
@@ -232,6 +233,7 @@ class ClusterNetworks:
                 raise NetworkNotReady("this node is in no cluster: it can't take cluster networks")
             beginning = self._records.beginning(changes) if not changes.full else set()
             self._touched.add(self._records.apply(changes))
+            self.shared.names.use_applied()
             if beginning and self.spare:
                 self.fresh |= beginning
                 self._work.later(self._let_in(beginning))

@@ -13,6 +13,8 @@ _HOST_RESOLV = Path("/etc/resolv.conf")
 # Where systemd-resolved keeps the real servers when /etc/resolv.conf names only its own stub.
 _RESOLVED = Path("/run/systemd/resolve/resolv.conf")
 _FALLBACK = ("8.8.8.8", "8.8.4.4")
+# These are below glibc's defaults. They suit the host's servers, but not a restart of the embedded one.
+_IMPATIENT = frozenset(("attempts:1", *(f"timeout:{seconds}" for seconds in range(5))))
 
 _LOCALHOST = """127.0.0.1\tlocalhost
 ::1\tlocalhost ip6-localhost ip6-loopback
@@ -101,7 +103,7 @@ def resolv_conf(own: DNS, host: DNS, *, embedded: bool) -> str:
     """Return a container's resolv.conf, with the embedded DNS server or with servers that it can reach."""
     if embedded:
         servers: Sequence[str] = (NAME_SERVER,)
-        options = own.options or host.options
+        options = own.options or tuple(each for each in host.options if each not in _IMPATIENT)
         if not any(option.startswith("ndots:") for option in options):
             options = (*options, "ndots:0")
     else:

@@ -13,12 +13,14 @@ from cluster.seams import Clock, Random
 from cluster.system.state_files import make_folder, read_or_report, write_durably
 from cluster.telemetry.tracing import Tracer
 from netplane.plane import NetPlane
+from shoal.daemon.membership import MembershipStore
 from shoal.daemon.metrics.counts import CountedEvents, Counts
 from shoal.daemon.settings import userns_remap, values
 from shoal.daemon.settings.config import DaemonConfig, api_ports
 from shoal.daemon.settings.default_bridge import default_bridge
 from shoal.daemon.settings.defaults import container_defaults, network_defaults
 from shoal.daemon.settings.values import metrics_place
+from worker.agent.state import AgentState
 from worker.container_logs import ContainerLogs
 from worker.csi import CSIVolumes
 from worker.docker_root import DockerRoot
@@ -72,7 +74,7 @@ async def open_engine(
         bridge=default_bridge(config),
         defaults=network_defaults(config),
     )
-    await network.start()
+    await network.start(AgentState(MembershipStore(data / "swarm").worker).load_dataplane())
     stack.push_async_callback(network.stop)
     images = ImageStore(
         data / "images",

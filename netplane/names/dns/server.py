@@ -8,7 +8,8 @@ import asyncio
 import itertools
 import logging
 import socket
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
@@ -75,6 +76,7 @@ class NameServers:
         self._views: dict[str, View] = {}
         self._upstreams: WeakValueDictionary[tuple[str, ...], Upstreams] = WeakValueDictionary()
         self._turn = itertools.count()
+        self._deferring = False
         self.answered = 0
         """This counts the queries answered from the zones; `forwarded` counts those sent upstream."""
         self.forwarded = 0
@@ -82,9 +84,24 @@ class NameServers:
     def open(self, sandbox_id: str, udp: socket.socket, tcp: socket.socket, sight: ResolverConfig) -> None:
         """Start serving a sandbox; the server takes ownership of its sockets."""
         view = self._views[sandbox_id] = View(sandbox_id, udp, tcp, sight)
+        if not self._deferring:
+            self._read(view)
+
+    @contextmanager
+    def deferred(self) -> Iterator[None]:
+        """Serve the sandboxes that are opened in this block only after it. The kernel queues the queries."""
+        self._deferring = True
+        try:
+            yield
+        finally:
+            self._deferring = False
+        for view in self._views.values():
+            self._read(view)
+
+    def _read(self, view: View) -> None:
         loop = asyncio.get_running_loop()
-        loop.add_reader(udp, self._drain, view)
-        loop.add_reader(tcp, self._accept, view)
+        loop.add_reader(view.udp, self._drain, view)
+        loop.add_reader(view.tcp, self._accept, view)
 
     def close(self, sandbox_id: str) -> None:
         """Stop serving a sandbox and close its sockets, which would keep its namespace alive."""

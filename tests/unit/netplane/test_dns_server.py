@@ -14,6 +14,7 @@ import pytest
 from netplane.names.dns import connection, upstream
 from netplane.names.dns.server import NameServers, ResolverConfig
 from netplane.names.dns.zone import EMPTY, Zone
+from tests.fakes.clock import settle
 
 
 class Zones:
@@ -102,9 +103,9 @@ async def asked(data: bytes) -> bytes | None:
 class Served:
     """A name server on loopback, with a client."""
 
-    def __init__(self, zones: Zones) -> None:
+    def __init__(self, zones: Zones, server: NameServers | None = None) -> None:
         self.zones = zones
-        self.server = NameServers(zones)
+        self.server = server or NameServers(zones)
         udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         udp.bind(("127.0.0.1", 0))
         tcp = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
@@ -142,6 +143,19 @@ async def test_addresses_take_turns_and_no_answer_outlives_its_zone(served: Serv
     assert await served.addresses("web") == ["10.0.0.9"]
     served.server.reopen("box", ResolverConfig(("nowhere",), upstream.Servers, upstream.host_socket))
     assert await served.addresses("web") == []
+
+
+async def test_a_query_waits_until_all_sandboxes_are_adopted() -> None:
+    zones = Zones()
+    server = NameServers(zones)
+    with server.deferred():
+        served = Served(zones, server)
+        answer = asyncio.create_task(served.addresses("web"))
+        await settle()
+        zones.zones["one"] = _ZONES.zone("one")
+    with served.client:
+        assert await answer == ["10.0.0.1"]
+        await server.close_all()
 
 
 async def test_queries_over_one_connection_need_not_wait(served: Served) -> None:

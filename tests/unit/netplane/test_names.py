@@ -167,3 +167,12 @@ async def test_servers_in_networks_of_others_are_not_asked(caplog: pytest.LogCap
     assert "name server 172.18.0.9 of container box is not asked: it is in network local" in caplog.text
     for server in ("172.18.0.1", "192.0.2.53"):  # the host itself; the world
         (await make_socket(server, socket.AF_INET, socket.SOCK_DGRAM)).close()
+
+
+def test_saved_records_answer_until_the_node_applies_its_own() -> None:
+    names = Names(ClusterRecords(), {}, lambda _: "unknown", ())
+    service = ServiceRecord("app", "s1", "db", vip="10.0.0.5/16")
+    names.use_saved(DataplaneChanges(full=True, networks=full().networks, services=(service,)))
+    assert b"db.app" in names.zone("app").names
+    names.use_applied()
+    assert names.zone("app").names == {}

@@ -70,3 +70,16 @@ def test_the_hosts_remarks_may_be_in_any_encoding(tmp_path: Path, monkeypatch: p
     file.write_bytes("# Büro\nnameserver 192.0.2.53\n".encode("latin-1"))
     monkeypatch.setattr(resolv, "_HOST_RESOLV", file)
     assert resolv.host_dns().servers == resolv.own_dns().servers == ("192.0.2.53",)
+
+
+@pytest.mark.parametrize(
+    ("own", "host", "options"),
+    [
+        ((), ("timeout:1", "attempts:1", "edns0"), "edns0"),
+        ((), ("timeout:10", "attempts:5"), "timeout:10 attempts:5"),
+        (("timeout:1",), (), "timeout:1"),
+    ],
+)
+def test_only_the_user_shortens_the_wait_for_a_restart(own, host, options) -> None:
+    text = resolv.resolv_conf(DNS(options=own), DNS(options=host), embedded=True)
+    assert text.endswith(f"options {options} ndots:0\n")

@@ -57,6 +57,10 @@ def test_a_duration_is_claimed_only_by_a_reliable_clock(boot, moved, synchronize
     assert words in describe(LAST, back, "host1")[0]
 
 
+def test_the_shortest_power_cut_is_an_outage():
+    assert is_outage(LAST, replace(LAST, boot="b", wall=LAST.wall + SECOND))
+
+
 def test_a_jump_a_restart_and_a_downgrade_are_no_outages():
     stopped = replace(LAST, stopped=True)
     assert not is_outage(LAST, replace(LAST, wall=LAST.wall + DAY))
