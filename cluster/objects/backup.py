@@ -167,6 +167,8 @@ class Backups(Record, frozen=True):
     damage: str = ""
     volumes: tuple[VolumeBackup, ...] = ()
     restore_points: tuple[BackupRun, ...] = ()
+    dates: tuple[int, ...] = ()
+    """These are the newest backup's date, uncorrected, and any later ones of the backups before it."""
 
     def last(self, kind: str) -> BackupRun | None:
         """Return the latest run of a kind that is over."""

@@ -59,6 +59,7 @@ STACK_PATTERNS = "patterns of stacks"
 STOPPED_SERVICES = "stopping and starting services"
 STORED_STACKS = "stored stacks"
 RESTORES_INTO = "restores into another stack"
+CORRECTED_DATES = "corrections of wrong dates"
 FEATURES = {
     AUDIT_LOG: Format.SECOND,
     CLUSTER_VOLUMES: Format.SECOND,
@@ -83,6 +84,7 @@ FEATURES = {
     STACK_PATTERNS: Format.FOURTH,
     STORED_STACKS: Format.FIFTH,
     RESTORES_INTO: Format.FIFTH,
+    CORRECTED_DATES: Format.FIFTH,
 }
 """These features store what releases of an earlier format can't read, or give it another meaning."""
 

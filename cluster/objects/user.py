@@ -30,6 +30,8 @@ class User(Record, frozen=True):
     """The user has these of the rights that lead into tasks (`cluster.rbac.RIGHTS`)."""
     patterns: tuple[str, ...] = ()
     """These of `stacks` are patterns. They stand there, too, or an earlier release would see no limit."""
+    other_deadlines: tuple[int, ...] = ()
+    """`expires_at` had these values by other clocks, one of which may turn out to be the right one."""
 
     def expired(self, now: int) -> bool:
         """Return whether the user's token has expired."""

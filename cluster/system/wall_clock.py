@@ -2,12 +2,12 @@
 
 1. A wait for a wall-clock time ends when the clock is set: `sleep_until`, `StepDetector`.
 2. The stored time of a past event that lies in the future counts as the moment at which that was noticed.
-   A stored deadline is no further away than its own duration: `is_future`, `PastTimes`.
+   A stored deadline is no further away than its own duration: `is_future`, `PastTimes`, `fitting_deadline`.
 3. Nothing is deleted for an age that it may only seem to have: `AgeGuard`.
 """
 
 import logging
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 
 from cluster.seams import SECOND, Clock
 
@@ -62,6 +62,21 @@ def is_recent(at: int, now: int, duration: int) -> bool:
     return now - at < duration and not is_future(at, now)
 
 
+def dates_after(at: int, dates: Iterable[int]) -> tuple[int, ...]:
+    """Return those dates of earlier events that contradict an event's date."""
+    return tuple(sorted({each for each in dates if is_future(each, at)}))
+
+
+def is_doubtful(at: int, earlier: Iterable[int], now: int) -> bool:
+    """Return whether an event's date lies in the future, or before a credible date of an earlier event."""
+    return is_future(at, now) or any(not is_future(each, now) for each in dates_after(at, earlier))
+
+
+def fitting_deadline(deadlines: Iterable[int], duration: int, now: int) -> int:
+    """Return the latest of the deadlines that is no further away than its `duration`, or 0."""
+    return max((at for at in deadlines if not is_future(at - duration, now)), default=0)
+
+
 class PastTimes:
     """This corrects stored times that lie in the future, for an owner that does not rewrite them.
 
@@ -80,10 +95,6 @@ class PastTimes:
         if corrected != at:
             self._noticed[key] = at, corrected
         return corrected
-
-    def deadline(self, key: Hashable, at: int, duration: int, now: int) -> int:
-        """Return when a deadline comes that was set `duration` ahead."""
-        return self.past(key, at - duration, now) + duration
 
     def forget(self, key: Hashable) -> None:
         """Drop what is known of an event."""

@@ -17,6 +17,7 @@ from cluster.objects.backup import (
 from cluster.objects.formats import BACKUP_LIMITS
 from cluster.seams import SECOND
 from cluster.states import NodeState, Role
+from cluster.system.wall_clock import dates_after
 from cluster.validation.backup import schedule_of
 from manager.store import View
 from manager.store.format import allows
@@ -77,8 +78,13 @@ def claimed(view: View, backups: Backups, node_id: str, leads: bool, new_id: str
     return replace(backups, running=begun, asked=backups.asked[1:])
 
 
-def ended(backups: Backups, result: RunResult, now: int, *, with_causes: bool = False) -> Backups:
-    """Return the record after the running backup or check has ended. Causes need format 4."""
+def ended(
+    backups: Backups, result: RunResult, now: int, *, with_causes: bool = False, with_dates: bool = False
+) -> Backups:
+    """Return the record after the running backup or check has ended.
+
+    Causes need format 4, and dates format 5.
+    """
     assert backups.running is not None
     if backups.running.stack:
         return _restore_point_ended(backups, backups.running, result, now)
@@ -114,6 +120,7 @@ def ended(backups: Backups, result: RunResult, now: int, *, with_causes: bool = 
     return replace(
         backups,
         stored_at=run.started_at,
+        dates=(run.started_at, *dates_after(run.started_at, backups.dates)) if with_dates else (),
         complete_at=run.started_at if result.complete else backups.complete_at,
         volumes=tuple(volumes.values())[:MAX_VOLUMES],
     )

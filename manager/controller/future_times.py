@@ -1,7 +1,8 @@
 """The leader rewrites the stored times that lie in its future, so that what waits on them goes on.
 
 Its own clock may be the wrong one. So it rewrites only times that do no harm if they turn out too early, and
-leaves history, jobs' last runs and expiries alone. `cluster.system.wall_clock` has the rules.
+leaves history and jobs' last runs alone. A deadline keeps its former values, so that a correction can be
+taken back. `cluster.system.wall_clock` has the rules.
 """
 
 import logging
@@ -12,11 +13,15 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from cluster.objects import Cluster, ClusterImage, DataMove, Node, ReplicatedVolume, StoreObject, Task
+from cluster.objects.formats import CORRECTED_DATES
+from cluster.objects.user import User
 from cluster.seams import SECOND, Clock
 from cluster.states import NodeState
-from cluster.system.wall_clock import CHECK_INTERVAL, PastTimes, StepDetector, is_future
+from cluster.system.wall_clock import CHECK_INTERVAL, StepDetector, fitting_deadline, is_future
 from manager.controller.loop import PeriodicController
+from manager.stacks.records import all_expiries, read_stack, write_stack
 from manager.store import Store, Transaction, View
+from manager.store.format import allows
 
 log = logging.getLogger("shoal.clock")
 
@@ -98,6 +103,32 @@ def _rewrite(obj: StoreObject, corrections: Mapping[int, int], tx: Transaction) 
         tx.update(new)
 
 
+def _bring_expiry_forward(name: str, now: int, tx: Transaction) -> None:
+    """If this clock is behind, `manager.removals.expiry` returns to the former deadline once that fits."""
+    stack = read_stack(tx, name)
+    if (expiry := stack.expiry) is not None and is_future(expiry.at - expiry.after, now):
+        at = now + expiry.after
+        later = sorted({each for each in (expiry.at, *expiry.other_deadlines) if each > at})
+        write_stack(tx, replace(stack, expiry=replace(expiry, at=at, other_deadlines=tuple(later))))
+
+
+def _with_fitting_deadline(user: User, now: int) -> User:
+    """A token keeps one deadline for each clock, so that jumping to and fro does not renew it."""
+    if not user.lifetime or not user.expires_at:
+        return user
+    known = {user.expires_at, *user.other_deadlines}
+    at = fitting_deadline(known, user.lifetime, now) or now + user.lifetime
+    return replace(user, expires_at=at, other_deadlines=tuple(sorted(known - {at})))
+
+
+def _kept_expired(user: User, now: int) -> User:
+    """Drop a later deadline that has come to fit without a jump, as it would revive an expired token."""
+    at = fitting_deadline(user.other_deadlines, user.lifetime, now)
+    if at <= user.expires_at or not user.expired(now):
+        return user
+    return replace(user, other_deadlines=tuple(each for each in user.other_deadlines if each != at))
+
+
 class TimeCorrector(PeriodicController):
     """This controller reads the state once after its start, and once after each jump of the clock."""
 
@@ -105,7 +136,7 @@ class TimeCorrector(PeriodicController):
 
     def __init__(self, store: Store, clock: Clock) -> None:
         super().__init__(store, clock)
-        self._detector, self._tokens = StepDetector(clock), PastTimes()
+        self._detector = StepDetector(clock)
         self._due: int | None = clock.monotonic() + SETTLES_WITHIN
 
     async def start(self, view: View) -> None:
@@ -123,11 +154,13 @@ class TimeCorrector(PeriodicController):
             guard.watch_clock()
         if step := self._detector.step():
             log.warning("the leader's clock has jumped", extra={"seconds": round(step / SECOND)})
-            self._due, self._tokens = self.clock.monotonic() + SETTLES_WITHIN, PastTimes()
-        if self._due is not None and self.clock.monotonic() >= self._due:
+            self._due = self.clock.monotonic() + SETTLES_WITHIN
+        if self._due is None:
+            await self._change_users(_kept_expired)
+        elif self.clock.monotonic() >= self._due:
             await self._correct()
+            await self._correct_deadlines()
             self._due = None
-        await self._expire_tokens()
         next_check = self.clock.monotonic() + CHECK_INTERVAL
         return next_check if self._due is None else min(self._due, next_check)
 
@@ -147,20 +180,27 @@ class TimeCorrector(PeriodicController):
             self.retries.guarded((obj.id, partial(_rewrite, obj, corrections)) for obj, _ in found)
         )
 
-    async def _expire_tokens(self) -> None:
-        """End each token that is dated ahead once this leader has seen all of its lifetime pass."""
+    async def _correct_deadlines(self) -> None:
+        view, now = self.store.view(), self.clock.now()
+        if not allows(view, CORRECTED_DATES):
+            return
+        if ahead := [
+            name for name, each in all_expiries(view).items() if is_future(each.at - each.after, now)
+        ]:
+            log.warning("expiries are dated ahead, and count from now", extra={"stacks": len(ahead)})
+            await self.store.batch(
+                self.retries.guarded((name, partial(_bring_expiry_forward, name, now)) for name in ahead)
+            )
+        await self._change_users(_with_fitting_deadline)
+
+    async def _change_users(self, change: Callable[[User, int], User]) -> None:
         cluster, now = self.store.view().cluster(), self.clock.now()
-        over = [
-            user
-            for user in (cluster.users if cluster else ())
-            if user.lifetime
-            and self._tokens.deadline(user.name, user.expires_at, user.lifetime, now) <= now < user.expires_at
-        ]
+        users = cluster.users if cluster else ()
+        changed = {user: new for user in users if (new := change(user, now)) != user}
 
-        def expire(tx: Transaction) -> None:
+        def write(tx: Transaction) -> None:
             if (stored := tx.cluster()) is not None:
-                users = (replace(each, expires_at=now) if each in over else each for each in stored.users)
-                tx.update(replace(stored, users=tuple(users)))
+                tx.update(replace(stored, users=tuple(changed.get(each, each) for each in stored.users)))
 
-        if over:
-            await self.store.update_retrying(expire)
+        if changed:
+            await self.store.update_retrying(write)

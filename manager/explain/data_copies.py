@@ -7,6 +7,7 @@ from typing import NamedTuple
 from cluster.extensions.autoscaling import replicas
 from cluster.objects import Node, Service, Task
 from cluster.states import NodeState
+from cluster.system.wall_clock import is_doubtful
 from cluster.volumes.local_data import last_use, time_of_move
 from cluster.volumes.task_data import DataKind, data_of
 from manager.data.copies import last_backup_of
@@ -167,20 +168,25 @@ def _other_copies(view: View, lost: Location, now: int) -> Iterator[_Replacement
 
 
 def _moved_copies(view: View, lost: Location, successor: str, now: int) -> Iterator[_Replacement]:
-    """Yield the copies that moves of this volume have left behind."""
+    """Yield the copies that moves of this volume have left behind, ranked by generation before date."""
     source = lost.data.source
     is_up = lost.node is not None and lost.node.status.state is NodeState.READY
-    for node in _ready_nodes(view):
-        here = node_argument(view, node)
+    copies = [
+        (mark.generation if (mark := mark_on(node, name)) else time, time, name, node)
+        for node in _ready_nodes(view)
+        for name in node.description.local_volumes
+        if (time := time_of_move(source, name))
+    ]
+    rank = 0
+    for _, time, name, node in sorted(copies, key=lambda each: each[:2]):
+        here, rank = node_argument(view, node), max(time, rank + 1)
         target = f"--node {lost.hostname}" if is_up else f"--node {successor or here} --force"
-        for name in node.description.local_volumes:
-            if time := time_of_move(source, name):
-                yield _Replacement(
-                    time,
-                    f"A move left a copy on node {node.display_name} {span(now - time)} ago: to go on with "
-                    f"that, run `shoal volume export {name} --node {here} | shoal volume import {source} "
-                    f"{target}`.",
-                )
+        when = "at a doubtful date" if is_doubtful(time, [rank], now) else f"{span(now - time)} ago"
+        yield _Replacement(
+            rank,
+            f"A move left a copy on node {node.display_name} {when}: to go on with that, run "
+            f"`shoal volume export {name} --node {here} | shoal volume import {source} {target}`.",
+        )
 
 
 def _ready_nodes(view: View) -> list[Node]:

@@ -4,9 +4,10 @@ The lack of a claim proves nothing: managers that were restored have forgotten l
 """
 
 from cluster.objects import Node, Service
+from cluster.objects.data_claim import DataMark
 from cluster.states import NodeState
 from cluster.volumes.catalog import Standing
-from cluster.volumes.local_data import SET_ASIDE, creation_time, moved_from, time_of_move
+from cluster.volumes.local_data import SET_ASIDE, creation_time, moved_from
 from manager.data.later_mounts import later_mounts_of
 from manager.data.location import is_replicated, location_of
 from manager.data.marks import is_newest, known_copies, mark_on
@@ -78,15 +79,20 @@ def _is_newest_in_reach(view: View, node: Node, name: str) -> bool:
         return False
     if not _is_last_of_move(view, node, name) or _is_succeeded(view, node, name):
         return False
-    moved_at = time_of_move(origin, name)
-    later_marks = (
-        mark_on(other, volume)
+    return not any(
+        _is_of_later_move(volume, mark_on(other, volume), name, mark)
         for other in view.all(Node)
         if other.status.state is NodeState.READY
         for volume in other.description.local_volumes
-        if time_of_move(origin, volume) > moved_at
+        if moved_from(volume) == origin
     )
-    return not any(mark is None or later is None or later.identity == mark.identity for later in later_marks)
+
+
+def _is_of_later_move(name: str, mark: DataMark | None, than: str, than_mark: DataMark | None) -> bool:
+    """Compare two old copies of a volume. Generations rise whatever the clocks say, unlike names' dates."""
+    if mark is not None and than_mark is not None:
+        return mark.identity == than_mark.identity and (mark.generation, name) > (than_mark.generation, than)
+    return name > than
 
 
 def _is_succeeded(view: View, node: Node | None, name: str) -> bool:

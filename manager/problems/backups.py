@@ -10,6 +10,7 @@ from cluster.objects.notifications import Told
 from cluster.objects.restore import StepKind
 from cluster.seams import SECOND
 from cluster.states import NodeState
+from cluster.system.wall_clock import is_doubtful
 from cluster.values.problem import AFTER_NODE_DOWN, Area, Kind, Level, Problem
 from manager.backup.schedule import AFTER_FAILURE, can_run, next_time
 from manager.explain.formatting import host, sentence, span
@@ -158,15 +159,18 @@ def backup_problems(view: View, now: int) -> Iterator[Problem]:
         yield _of_error(_problem("check", UNCHECKED, text), backups, check)
 
 
+def _age_of_newest(backups: Backups, now: int) -> str:
+    if not backups.stored_at:
+        return "None was stored since setup."
+    if is_doubtful(backups.stored_at, backups.dates, now):
+        return "The age of the newest is doubtful, as a clock was wrong."
+    return f"The newest is {span(now - backups.stored_at)} old."
+
+
 def _of_last_backup(view: View, backups: Backups, last: BackupRun, now: int) -> Iterator[Problem]:
     failed, again = partial(_problem, "failed", FAILED), "Run `shoal backup now`."
     if last.error:
-        newest = (
-            f"The newest is {span(now - backups.stored_at)} old."
-            if backups.stored_at
-            else "None was stored since setup."
-        )
-        text = f"The last backup {ended_by(last.error).rstrip('.')}. {newest}"
+        text = f"The last backup {ended_by(last.error).rstrip('.')}. {_age_of_newest(backups, now)}"
         yield _of_error(failed(text, FAILED.cure if last.failures else again), backups, last)._replace(
             severity=1
         )
@@ -221,7 +225,10 @@ def _not_running(view: View, backups: Backups, now: int) -> Iterator[Problem]:
         free = max(run.ended_at if run else 0 for run in runs)
         if (delay := now - max(free, next_time(backups, BACKUP))) > LATE:
             where = host(view, pinned) if pinned else "the leader"
-            yield late(f"A backup is overdue by {span(delay)}.", f"See the log of shoald on {where}.")
+            text = f"A backup is overdue by {span(delay)}."
+            if is_doubtful(backups.stored_at, backups.dates, now):
+                text = f"A backup is due. {_age_of_newest(backups, now)}"
+            yield late(text, f"See the log of shoald on {where}.")
 
 
 def _hides(snapshot: Snapshot, told: Told) -> bool:

@@ -1,7 +1,8 @@
 """A stack is removed when its expiry has come by the wall clock and by the time that the leader has counted.
 
-Where the two disagree, as after a jump of the clock, the count holds. A leader that finds an expiry long
+Where the two disagree, as after a jump of the clock, the later one holds. A leader that finds an expiry long
 past, as after an outage, gives the stack more time. A restored cluster counts from the start.
+Only `manager.controller.future_times` brings an expiry forward.
 """
 
 from collections.abc import Callable
@@ -14,7 +15,7 @@ from cluster.objects import Deployment, Service
 from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.rbac import caller_in
 from cluster.seams import SECOND, Clock, Random
-from cluster.system.wall_clock import is_future
+from cluster.system.wall_clock import fitting_deadline
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.deployments.releases import newest
@@ -27,9 +28,6 @@ TOLERANCE = 300 * SECOND
 """The wall clock may differ so much from the count, or an election delay a removal."""
 GRACE = 24 * 3600 * SECOND
 """An expiry that has passed unseen is postponed so long, or by its own duration if that is shorter."""
-STEADY_AFTER = 3600 * SECOND
-"""A clock that shows a time before the last release must run so long before it brings a stored expiry
-forward. If that clock is behind, the next leader would take the expiry for past."""
 _LOOK = 60 * SECOND
 _BUSY = 5 * SECOND
 
@@ -84,9 +82,14 @@ class Expire(_OfExpiry):
         start.begin(tx, removal, caller, self.rng)
 
 
+def _deadline(expiry: ScheduledExpiry, now: int) -> int:
+    """Return the expiry's time, or the one that it had before a clock that was behind brought it forward."""
+    return max(expiry.at, fitting_deadline(expiry.other_deadlines, expiry.after, now))
+
+
 def time_left(expiry: ScheduledExpiry, now: int) -> int:
     """Return the ns that a leader begins to count down when it first sees an expiry."""
-    left = expiry.at - now
+    left = _deadline(expiry, now) - now
     return min(expiry.after, GRACE if left < -TOLERANCE else max(left, 0))
 
 
@@ -99,15 +102,12 @@ def decide(
     generation: int,
     leased: bool,
     rng: Random,
-    is_steady: bool = True,
 ) -> Plan:
     """Decide about an expiry of which so many ns are `left`. `leased`: a `shoal deploy` has the stack."""
     plan, last = Plan(), newest(view, stack)
     services = view.of_stack(Service, stack)
     deploying = last is not None and last.status.active
     known = max(expiry.index, last.version if last else 0)
-    origin = last or view.cluster()
-    may_be_behind = not is_steady and origin is not None and is_future(origin.created_at, now)
     if services and not deploying and all(each.created_version > known for each in services):
         plan.do(End(stack, expiry))  # docker's client has removed the stack, and made another of its name
     elif expiry.generation < generation:
@@ -116,9 +116,7 @@ def decide(
         plan.do(Postpone(stack, expiry, now + min(expiry.after, GRACE), expiry.generation))
     elif left <= 0 and leased:
         plan.wake(now + _BUSY, _BUSY)
-    elif (
-        left > 0 and abs(now + left - expiry.at) > TOLERANCE and (now + left > expiry.at or not may_be_behind)
-    ):
+    elif left > 0 and now + left - expiry.at > TOLERANCE:
         plan.do(Postpone(stack, expiry, now + left, expiry.generation))
     elif left > 0:
         plan.wake(now + min(left, _LOOK), _LOOK)
@@ -142,25 +140,14 @@ class Expirer(Controller):
         self._rng, self._generation = rng, generation
         self._due: dict[str, tuple[ScheduledExpiry, int]] = {}
         """Each stack's expiry comes at this monotonic time. Only another expiry restarts the count."""
-        self._inherited: dict[str, ScheduledExpiry] = {}
-        """These were found at the start, so their counts rest on what the wall clock said then."""
-        self._steady_since = clock.monotonic()
-
-    async def start(self, view: View) -> None:
-        """Queue the stacks that expire."""
-        await super().start(view)
-        for stack in all_expiries(view):
-            if stack not in self._due and (expiry := read_expiry(view, stack)):
-                self._inherited[stack] = expiry
 
     def clock_was_set(self) -> None:
         """Give stacks back the time that they lost if this leader has started with its clock ahead."""
         super().clock_was_set()
         now, monotonic = self.clock.now(), self.clock.monotonic()
-        self._steady_since = monotonic
         for stack, (counted, due) in self._due.items():
-            if (found := self._inherited.get(stack)) and found.at - now <= counted.after:
-                self._due[stack] = counted, max(due, monotonic + found.at - now)
+            left = min(counted.after, _deadline(counted, now) - now)
+            self._due[stack] = counted, max(due, monotonic + left)
 
     def subjects(self, view: View) -> set[str]:
         """Return the stacks that expire."""
@@ -175,16 +162,12 @@ class Expirer(Controller):
         """Decide about one stack's expiry."""
         counted, due = self._due.pop(subject, (None, 0))
         if (expiry := read_expiry(view, subject)) is None:
-            self._inherited.pop(subject, None)
             return Plan()
         now, monotonic = self.clock.now(), self.clock.monotonic()
         if counted != expiry:
             due = monotonic + time_left(expiry, now)
-            if now - expiry.at > TOLERANCE:
+            if now - _deadline(expiry, now) > TOLERANCE:
                 self.log.warning("an expiry has passed unseen, and is put off", extra={"stack": subject})
         self._due[subject] = expiry, due
         leased = self.board.leases.is_held(subject, monotonic)
-        is_steady = monotonic - self._steady_since >= STEADY_AFTER
-        return decide(
-            view, subject, expiry, now, due - monotonic, self._generation(), leased, self._rng, is_steady
-        )
+        return decide(view, subject, expiry, now, due - monotonic, self._generation(), leased, self._rng)

@@ -35,6 +35,7 @@ class Entry(msgspec.Struct, frozen=True):
     failed: tuple[Missing, ...] = ()
     left_out: tuple[Missing, ...] = ()
     stack: str = ""
+    later_dates: tuple[int, ...] = ()
 
     def has(self, key: str) -> bool:
         """Return whether the backup has the part with this key."""
@@ -98,4 +99,5 @@ def _summary(manifest: Manifest) -> Entry:
         manifest.failed,
         manifest.left_out,
         manifest.stack,
+        manifest.later_dates,
     )

@@ -12,6 +12,7 @@ import msgspec
 
 from cluster.errors import NotFound
 from cluster.seams import SECOND
+from cluster.system.wall_clock import dates_after, is_future
 from shoal.backup.restic import Repository, Snapshot, Stored
 from shoal.backup.restic_process import ResticError
 
@@ -130,6 +131,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     failed: tuple[Missing, ...] = ()
     left_out: tuple[Missing, ...] = ()
     stack: str = ""
+    later_dates: tuple[int, ...] = ()
+    """Backups that were stored before this one have these later dates, so a clock was wrong."""
 
     @property
     def parts(self) -> list[Stored]:
@@ -176,8 +179,14 @@ async def write_manifest(repository: Repository, manifest: Manifest) -> Stored:
         yield msgspec.json.format(msgspec.json.encode(manifest))
 
     marks = [*tags(manifest.cluster_id, manifest.id), RESTORE_POINT_TAG if manifest.stack else MANIFEST_TAG]
-    earlier = filter(is_manifest, await repository.snapshots([TAG]))
+    earlier = sorted(filter(is_manifest, await repository.snapshots([TAG])), key=order_of)
     order = max([manifest.time, *(order_of(each) + 1 for each in earlier)])
+    own = [each for each in earlier if tag_of(each, "cluster") == manifest.cluster_id]
+    if own and is_future(order, manifest.time):
+        with contextlib.suppress(ResticError):  # a damaged backup must not prevent the next one
+            if previous := await read_manifest(repository, own[-1].id):
+                dates = dates_after(manifest.time, (previous.time, *previous.later_dates))
+                manifest = msgspec.structs.replace(manifest, later_dates=dates)
     return await repository.store(MANIFEST_FILE, content(), [*marks, f"order={order}"])
 
 

@@ -17,3 +17,5 @@ class ScheduledExpiry(Record, frozen=True):
     """The cluster had been forced anew or restored so often when `at` was set."""
     index: int = 0
     """`at` was set at this Raft index. The stack's version can't tell that, as every write changes it."""
+    other_deadlines: tuple[int, ...] = ()
+    """`at` was brought forward from these times, by a clock that may turn out to have been behind."""

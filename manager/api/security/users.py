@@ -143,7 +143,8 @@ async def renew_token(request: web.Request) -> web.Response:
 
 def _with_token(user: User, token: str, lifetime: int, now: int) -> User:
     expires_at = now + lifetime if lifetime else 0
-    return replace(user, token=digest(token) if token else "", lifetime=lifetime, expires_at=expires_at)
+    hashed = digest(token) if token else ""
+    return replace(user, token=hashed, lifetime=lifetime, expires_at=expires_at, other_deadlines=())
 
 
 @documented(status=204)

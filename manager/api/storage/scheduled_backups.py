@@ -24,7 +24,7 @@ from cluster.objects.backup import (
     BackupSettings,
     PartLimits,
 )
-from cluster.objects.formats import BACKUP_LIMITS, BACKUPS, STORED_STACKS
+from cluster.objects.formats import BACKUP_LIMITS, BACKUPS, CORRECTED_DATES, STORED_STACKS
 from cluster.rbac import UserRole
 from cluster.validation.backup import check_settings
 from cluster.values.timestamps import rfc3339
@@ -192,7 +192,8 @@ async def end_run(request: web.Request) -> web.Response:
 
     def end(view: View, backups: Backups | None) -> Backups | None:
         if backups and backups.running and backups.running.id == request.match_info["id"]:
-            return ended(backups, result, now, with_causes=allows(view, BACKUP_LIMITS))
+            causes, dates = allows(view, BACKUP_LIMITS), allows(view, CORRECTED_DATES)
+            return ended(backups, result, now, with_causes=causes, with_dates=dates)
         return backups
 
     await _change(request, end)

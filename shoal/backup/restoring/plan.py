@@ -14,6 +14,7 @@ from cluster.objects import ClusterImage, Node, Service
 from cluster.objects.cluster_image import images_of
 from cluster.objects.data_claim import slot_name
 from cluster.objects.restore import NO_FILES, Restore, RestoreStep, StepKind
+from cluster.system.wall_clock import is_doubtful, is_future
 from cluster.values.cluster_images import short
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.backup import ClaimedData, VolumeSource
@@ -210,12 +211,29 @@ def origin(step: RestoreStep, chosen: str, manifest: Manifest, now: int) -> str:
     if step.source:
         what = f"the data for {step.name}"
     earlier = f": backup {chosen} lacks it, so it comes from the earlier backup {step.backup}"
-    return f"{what} is {age(time or manifest.time, now)}{earlier if step.backup != chosen else ''}"
+    return f"{what} is {backup_age(manifest, now, time)}{earlier if step.backup != chosen else ''}"
+
+
+def backup_age(backup: Manifest, now: int, part_time: int = 0) -> str:
+    """Say how old a backup or one of its parts is, unless a wrong clock may have dated it."""
+    time = part_time or backup.time
+    if not is_doubtful(backup.time, backup.later_dates, now):
+        return age(time, now)
+    why = (
+        "in the future"
+        if is_future(backup.time, now)
+        else f"but stored after a backup of {_date(backup.later_dates[0])}"
+    )
+    return f"of doubtful age (dated {_date(time)}, {why})"
+
+
+def _date(time: int) -> str:
+    return f"{rfc3339(time)[:19].replace('T', ' ')} UTC"
 
 
 def age(time: int, now: int) -> str:
     """Say how old data of a time is."""
-    return f"{span(now - time)} old ({rfc3339(time)[:19].replace('T', ' ')} UTC)"
+    return f"{span(now - time)} old ({_date(time)})"
 
 
 def _plan(subject: str, backups: Sequence[Manifest], state: View, steps: list[RestoreStep]) -> Restore:

@@ -105,7 +105,7 @@ class Source:
                 break
         chosen = manifests[0]
         self._newer_points = points[: points.index(chosen)] if chosen in points else points
-        self._report(f"restoring from backup {chosen.id}, {restore_plan.age(chosen.time, time.time_ns())}")
+        self._report(f"restoring from backup {chosen.id}, {_age(chosen)}")
         state = await self.state(chosen) if stack else None
 
         def matters(missing: Missing) -> bool:
@@ -146,7 +146,7 @@ class Source:
     def newer_points(self, advice: Callable[[Manifest], str]) -> list[str]:
         """Return a warning for each stack's last restore point that is newer than the chosen backup."""
         return [
-            f"restore point {point.id} of stack {point.stack}, {restore_plan.age(point.time, time.time_ns())}"
+            f"restore point {point.id} of stack {point.stack}, {_age(point)}"
             f", has newer data than this backup, perhaps written by later images. {advice(point)}"
             for point in {each.stack: each for each in reversed(self._newer_points)}.values()
         ]
@@ -260,4 +260,8 @@ def with_other_backup(error: NotFound, other: Manifest | None) -> NotFound:
 
 
 def _has_it(backup: Manifest) -> str:
-    return f"Backup {backup.id}, {restore_plan.age(backup.time, time.time_ns())}, has it"
+    return f"Backup {backup.id}, {_age(backup)}, has it"
+
+
+def _age(backup: Manifest) -> str:
+    return restore_plan.backup_age(backup, time.time_ns())

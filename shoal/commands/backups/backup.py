@@ -156,6 +156,8 @@ def list_backups(
     listing = _slowly(session, "/shoal/backup/list", {"Store": store_request(repository, **files)})
     if id is None:
         show_list(form, _BACKUPS, [_row(each) for each in listing], listing)
+        if any(each.get("TimeDoubtful") for each in listing):
+            eprint("A clock was wrong. The first backup in this list is the newest, whatever its date.")
         return
     if (one_backup := next((each for each in listing if each["ID"] == id), None)) is None:
         raise NotFound(f"the repository has no backup {id}: `shoal backup ls` lists them")
@@ -245,7 +247,7 @@ def _row(entry: Json) -> Record:
     kinds = [part["Kind"] for part in entry["Parts"]]
     cells = (
         entry["ID"],
-        _time(entry["Time"]),
+        _time(entry["Time"]) + (" (doubtful)" if entry.get("TimeDoubtful") else ""),
         entry["ClusterID"][:12],
         str(sum(kind not in ("state", "image", "dump") for kind in kinds)),
         str(kinds.count("image")),

@@ -1,6 +1,7 @@
 """Serves the routes of backups that need the repository, which only a manager's shoald opens."""
 
 import logging
+import time
 from contextlib import aclosing
 from typing import TYPE_CHECKING
 
@@ -12,6 +13,7 @@ from cluster.api.request import body
 from cluster.api.rules import ADMIN
 from cluster.engine_json import Json
 from cluster.errors import ShoalError
+from cluster.system.wall_clock import is_doubtful
 from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
 from shoal.daemon.swarm.parts import SwarmParts
@@ -93,6 +95,7 @@ def _shown(entry: "Entry") -> Json:
         "ID": entry.id,
         "ClusterID": entry.cluster_id,
         "Time": rfc3339(entry.time),
+        "TimeDoubtful": is_doubtful(entry.time, entry.later_dates, time.time_ns()),
         "Stack": entry.stack,
         "Parts": [
             {

@@ -275,6 +275,8 @@ def test_only_data_that_is_known_to_be_spare_is_unused_or_pruned() -> None:
     later = moved.replace("0102", "0103")
     assert standing(moved, node(1, moved, later)) == ("set aside", False)
     assert standing(later, node(1, moved, later)) == ("newest", False)
+    misdated = described(node(1, moved, later), data_marks={moved: replace(mark, generation=10), later: mark})
+    assert [standing(each, misdated) for each in (moved, later)] == [("newest", False), ("set aside", False)]
     assert standing(moved, node(1, moved, state=NodeState.DOWN)) == ("set aside", False)
     imported = described(rival, local_volumes={NAME: 99})
     assert standing(moved, described(node(1, moved), data_marks={moved: mark}), imported) == (

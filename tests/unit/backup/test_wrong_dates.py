@@ -3,12 +3,24 @@
 from datetime import UTC, datetime
 
 import pytest
+from msgspec.structs import replace
 
-from cluster.objects.backup import BackupSettings, Retention
+from cluster.api.backup import RunResult
+from cluster.objects.backup import BackupRun, Backups, BackupSettings, Retention
 from cluster.seams import SECOND
+from cluster.system.wall_clock import is_doubtful
+from manager.backup.schedule import ended
 from shoal.backup.catalog import Entry
-from shoal.backup.manifest import MANIFEST_TAG, Manifest, manifest_snapshots, tag_of, write_manifest
+from shoal.backup.manifest import (
+    MANIFEST_TAG,
+    Manifest,
+    find_manifest,
+    manifest_snapshots,
+    tag_of,
+    write_manifest,
+)
 from shoal.backup.restic import Snapshot, Stored
+from shoal.backup.restoring.plan import backup_age
 from shoal.backup.retention import retained
 from tests.unit.backup.runs import DAY, HOUR
 
@@ -40,21 +52,43 @@ def test_a_jump_expires_no_restore_point(point, following):
     assert "shop" in retained([on(1), on(point, "shop"), on(following)], SETTINGS)
 
 
-async def test_the_backup_that_was_stored_last_is_the_newest():
-    def snapshot(day, tags):
-        return Snapshot("s", datetime.fromtimestamp(on(day).time // SECOND, UTC), tags=tuple(tags))
+def snapshot(day, tags):
+    return Snapshot(str(day), datetime.fromtimestamp(on(day).time // SECOND, UTC), tags=tuple(tags))
 
-    listed = [snapshot(365, [MANIFEST_TAG, "backup=of 0.3.0"])]
 
-    class Repository:
-        async def snapshots(self, tags):
-            return sorted(listed, key=lambda each: each.time)
+class Repository:
+    def __init__(self, *listed):
+        self.listed, self.contents, self.day = list(listed), {}, 0
 
-        async def store(self, name, chunks, tags):
-            listed.append(snapshot(day, tags))
+    async def snapshots(self, tags):
+        return sorted(self.listed, key=lambda each: each.time)
 
-    for day in (2, -365):
+    async def store(self, name, chunks, tags):
+        self.listed.append(snapshot(self.day, tags))
+        self.contents[str(self.day)] = b"".join([each async for each in chunks])
+
+    async def read(self, id, name):
+        yield self.contents[id]
+
+    async def back_up(self, day):
+        self.day = day
         manifest = Manifest(id=str(day), cluster_id="c", time=on(day).time, state=Stored("", 0, ""))
-        await write_manifest(Repository(), manifest)
-    order = [tag_of(each, "backup") for each in await manifest_snapshots(Repository())]
+        await write_manifest(self, manifest)
+
+
+async def test_the_backup_that_was_stored_last_is_the_newest():
+    repository = Repository(snapshot(365, [MANIFEST_TAG, "backup=of 0.3.0"]))
+    for day in (2, -365):
+        await repository.back_up(day)
+    order = [tag_of(each, "backup") for each in await manifest_snapshots(repository)]
     assert order == ["of 0.3.0", "2", "-365"]
+
+
+async def test_only_wrong_dates_are_doubtful():
+    repository, record, now = Repository(), Backups(), on(4).time
+    for day in (1, 365, 2, -400, -399, 3):
+        await repository.back_up(day)
+        running = replace(record, running=BackupRun(started_at=on(day).time))
+        record = ended(running, RunResult(), on(day).time, with_dates=True)
+        assert ("doubtful" in backup_age(await find_manifest(repository), now)) == (abs(day) > 3)
+        assert is_doubtful(record.stored_at, record.dates, now) == (abs(day) > 3)

@@ -104,7 +104,6 @@ async def test_backups_and_tokens_from_the_future_count_from_now():
         await leader.after(31)
         cluster = leader.store.view().cluster()
         assert NOW < next_time(cluster.backups, BACKUP) < NOW + DAY
-        assert cluster.users == users
         await leader.after(70)
         assert leader.store.view().cluster().users[0].expired(leader.clock.now())
 
@@ -123,14 +122,59 @@ async def test_a_jump_ages_out_neither_images_nor_tasks(change):
 
 
 @pytest.mark.parametrize("correction", [jump, reboot])
-@pytest.mark.parametrize("by", [365 * DAY, 9 * DAY, -365 * DAY])
+@pytest.mark.parametrize("by", [365 * DAY, 9 * DAY, -6 * DAY, -365 * DAY])
 async def test_a_boot_with_a_wrong_clock_takes_no_time_from_a_preview(by, correction):
     expiry = ScheduledExpiry(at=NOW + 10 * DAY, after=14 * DAY)
     async with leading(Stack(id="preview", expiry=expiry)) as leader:
         await reboot(leader, by)
+        await leader.after(31)
         await correction(leader, -by)
         await leader.after(61)
         assert expiry.at <= read_expiry(leader.store.view(), "preview").at < NOW + 15 * DAY
+
+
+@pytest.mark.parametrize("correction", [jump, reboot])
+async def test_an_expiry_that_is_dated_ahead_is_corrected_once(correction):
+    async with leading() as leader:
+        await reboot(leader, 365 * DAY)
+        await leader.put(Stack(id="preview", expiry=ScheduledExpiry(at=NOW + 372 * DAY, after=7 * DAY)))
+        await correction(leader, -365 * DAY)
+        await leader.after(31)
+        await reboot(leader, DAY)
+        await leader.after(31)
+        assert 0 < read_expiry(leader.store.view(), "preview").at - NOW - 7 * DAY < 60 * SECOND
+
+
+async def issue_token(leader, at, lifetime):
+    users = (User(name="ci", lifetime=lifetime, expires_at=at + lifetime),)
+    await leader.store.update(lambda tx: tx.update(replace(tx.cluster(), users=users)))
+    await leader.after(31)
+
+
+def token_deadline(leader):
+    return leader.store.view().cluster().users[0].expires_at
+
+
+@pytest.mark.parametrize("change", [jump, reboot])
+@pytest.mark.parametrize("issued", [NOW, NOW + 365 * DAY])
+async def test_wrong_clocks_neither_shorten_nor_renew_a_token(change, issued):
+    async with leading() as leader:
+        await issue_token(leader, issued, HOUR)
+        deadline = token_deadline(leader)
+        assert 0 <= deadline - NOW - HOUR < 60 * SECOND
+        for days in (-400, 400, 365, -365):
+            await change(leader, days * DAY)
+            await leader.after(31)
+        assert token_deadline(leader) == deadline
+
+
+async def test_an_expired_token_stays_so_when_its_wrong_date_comes():
+    async with leading() as leader:
+        await issue_token(leader, NOW + 180 * SECOND, 60 * SECOND)
+        await leader.after(120)
+        await reboot(leader, 0)
+        await leader.after(31)
+        assert token_deadline(leader) < leader.clock.now()
 
 
 async def test_logs_outlast_a_jump_by_the_grace_period(tmp_path):
