@@ -168,7 +168,7 @@ class Backups(Record, frozen=True):
     volumes: tuple[VolumeBackup, ...] = ()
     restore_points: tuple[BackupRun, ...] = ()
     dates: tuple[int, ...] = ()
-    """These are the newest backup's date, uncorrected, and any later ones of the backups before it."""
+    """These are the last backups' dates, never corrected. They show whether `stored_at` is doubtful."""
 
     def last(self, kind: str) -> BackupRun | None:
         """Return the latest run of a kind that is over."""

@@ -17,7 +17,6 @@ from cluster.objects.backup import (
 from cluster.objects.formats import BACKUP_LIMITS
 from cluster.seams import SECOND
 from cluster.states import NodeState, Role
-from cluster.system.wall_clock import dates_after
 from cluster.validation.backup import schedule_of
 from manager.store import View
 from manager.store.format import allows
@@ -28,6 +27,7 @@ PARTIAL_RETRIES = 2
 """A backup with warnings is tried again only so often: each attempt is stored, and displaces an older one."""
 MAX_LINE_LENGTH = 800
 MAX_VOLUMES = 2000
+_DATES_KEPT = 16
 _RESULTS_KEPT = 5
 """So many results of restore points stay in the record. A deployment reads its own at once."""
 BROKEN_OFF = "it broke off, because its manager was stopped or lost"
@@ -120,7 +120,7 @@ def ended(
     return replace(
         backups,
         stored_at=run.started_at,
-        dates=(run.started_at, *dates_after(run.started_at, backups.dates)) if with_dates else (),
+        dates=(*backups.dates, run.started_at)[-_DATES_KEPT:] if with_dates else (),
         complete_at=run.started_at if result.complete else backups.complete_at,
         volumes=tuple(volumes.values())[:MAX_VOLUMES],
     )

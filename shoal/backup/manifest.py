@@ -185,7 +185,9 @@ async def write_manifest(repository: Repository, manifest: Manifest) -> Stored:
     if own and is_future(order, manifest.time):
         with contextlib.suppress(ResticError):  # a damaged backup must not prevent the next one
             if previous := await read_manifest(repository, own[-1].id):
-                dates = dates_after(manifest.time, (previous.time, *previous.later_dates))
+                dates = dates_after(
+                    manifest.time, (previous.time, *previous.later_dates, *map(order_of, own))
+                )
                 manifest = msgspec.structs.replace(manifest, later_dates=dates)
     return await repository.store(MANIFEST_FILE, content(), [*marks, f"order={order}"])
 

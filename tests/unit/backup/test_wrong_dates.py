@@ -86,7 +86,7 @@ async def test_the_backup_that_was_stored_last_is_the_newest():
 
 async def test_only_wrong_dates_are_doubtful():
     repository, record, now = Repository(), Backups(), on(4).time
-    for day in (1, 365, 2, -400, -399, 3):
+    for day in (1, 365, -401, 2, -400, -399, 3):
         await repository.back_up(day)
         running = replace(record, running=BackupRun(started_at=on(day).time))
         record = ended(running, RunResult(), on(day).time, with_dates=True)
