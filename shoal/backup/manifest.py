@@ -179,7 +179,9 @@ async def write_manifest(repository: Repository, manifest: Manifest) -> Stored:
         yield msgspec.json.format(msgspec.json.encode(manifest))
 
     marks = [*tags(manifest.cluster_id, manifest.id), RESTORE_POINT_TAG if manifest.stack else MANIFEST_TAG]
-    earlier = sorted(filter(is_manifest, await repository.snapshots([TAG])), key=order_of)
+    earlier: list[Snapshot] = []
+    with contextlib.suppress(ResticError):  # a damaged repository still gets the backup, ordered by its date
+        earlier = sorted(filter(is_manifest, await repository.snapshots([TAG])), key=order_of)
     order = max([manifest.time, *(order_of(each) + 1 for each in earlier)])
     own = [each for each in earlier if tag_of(each, "cluster") == manifest.cluster_id]
     if own and is_future(order, manifest.time):

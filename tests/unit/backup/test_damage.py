@@ -52,8 +52,9 @@ def test_a_failed_backup_is_worse_than_one_that_was_stored_with_warnings():
         assert failed.severity > problems(stored)["backup/failed"].severity
 
 
-async def test_a_backup_into_a_damaged_repository_warns_and_expires_nothing():
-    repository = SimpleNamespace(store=Sink().store)  # it can neither list nor forget
+async def test_a_backup_into_a_damaged_repository_warns_and_expires_nothing(restic):
+    unlistable = restic("*) exit 1").snapshots
+    repository = SimpleNamespace(store=Sink().store, snapshots=unlistable)  # it can neither list nor forget
     result = await run_on(repository, damaged=True).back_up(Contents())
     assert (result.warnings, result.complete) == ((MAY_BE_DAMAGED,), False)
     with pytest.raises(Unavailable):
