@@ -10,7 +10,13 @@ of the module, adds the one that it lies in.
 import importlib.util
 import os
 import runpy
+import signal
 import sys
+
+
+def ending_of(status: int) -> str:
+    """Describe a child's return code."""
+    return f"exit code {status}" if status >= 0 else f"signal {-status} ({signal.strsignal(-status)})"
 
 
 def python(module: str, *arguments: str) -> tuple[str, ...]:

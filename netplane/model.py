@@ -322,12 +322,21 @@ class Routed:
         return dict(enumerate(self.more, 5 if self.route.port > 6 else 7))
 
 
+BEGUN, ABANDONED = "begun", "abandoned"
+"""In place of a status class, these count the requests that have arrived, and those whose client has left."""
+
+
 class Requested(NamedTuple):
     """This key counts HTTP requests by service and status class."""
 
     service_id: str
     service: str
     code: str  # 2xx, 5xx and so on
+
+    @property
+    def is_status(self) -> bool:
+        """Return whether `code` is a status class."""
+        return self.code not in (BEGUN, ABANDONED)
 
 
 PortKey = tuple[Protocol, int]

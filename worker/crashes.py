@@ -5,7 +5,6 @@ The count lies in the run directory and goes by the monotonic clock, so it outla
 
 import asyncio
 import logging
-import signal
 from collections.abc import Callable
 from pathlib import Path
 
@@ -34,11 +33,6 @@ class _Saved(msgspec.Struct):
     """shoald has started, and was not asked to stop."""
     times: dict[str, list[int]] = {}
     endings: dict[str, str] = {}
-
-
-def ending_of(status: int) -> str:
-    """Describe a child's return code."""
-    return f"exit code {status}" if status >= 0 else f"signal {-status} ({signal.strsignal(-status)})"
 
 
 class CrashLog:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from cluster.protocol.usage import NodeUsage, RequestUsage, TaskUsage
 from cluster.seams import Clock
-from netplane.model import Requested
+from netplane.model import ABANDONED, BEGUN, Requested
 from worker.containers.inspection import stats
 from worker.containers.inspection.stats import open_connections
 from worker.engine import Engine
@@ -39,8 +39,12 @@ def by_service(requests: Mapping[Requested, int]) -> dict[str, RequestUsage]:
     totals: dict[str, RequestUsage] = {}
     for each, count in requests.items():
         known = totals.get(each.service_id, RequestUsage())
-        failed = known.failed + (count if each.code == "5xx" else 0)
-        totals[each.service_id] = RequestUsage(known.requests + count, failed)
+        totals[each.service_id] = RequestUsage(
+            known.requests + (count if each.is_status else 0),
+            known.failed + (count if each.code == "5xx" else 0),
+            known.begun + (count if each.code == BEGUN else 0),
+            known.abandoned + (count if each.code == ABANDONED else 0),
+        )
     return totals
 
 

@@ -34,6 +34,10 @@ class RequestUsage(msgspec.Struct, frozen=True, omit_defaults=True):
 
     requests: int = 0
     failed: int = 0
+    begun: int = 0
+    """So many requests have arrived, while `requests` has those that are over. Older nodes don't tell."""
+    abandoned: int = 0
+    """The clients of so many have left early. The proxy may count these among `requests`, as 4xx."""
 
 
 class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -73,6 +77,8 @@ class ProbeResult(msgspec.Struct, frozen=True):
 
     status: int
     sent_at: int
+    timed_out: bool = False
+    """The task has neither answered nor closed the connection."""
 
 
 class OomKill(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -170,7 +176,8 @@ def requests_between(before: NodeUsage, now: NodeUsage, service_id: str) -> Requ
     old, new = (each.requests.get(service_id, RequestUsage()) for each in (before, now))
     if new.requests < old.requests or new.failed < old.failed:
         return RequestUsage()
-    return RequestUsage(new.requests - old.requests, new.failed - old.failed)
+    begun, abandoned = max(0, new.begun - old.begun), max(0, new.abandoned - old.abandoned)
+    return RequestUsage(new.requests - old.requests, new.failed - old.failed, begun, abandoned)
 
 
 def busy(before: NodeUsage | None, now: NodeUsage) -> float | None:

@@ -12,17 +12,16 @@ from cluster.system.wall_clock import is_recent
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.admission.safe_defaults import takes_traffic
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
-from manager.deployments.judging.routes import MIN_ERRORS, suspects
+from manager.deployments.judging.failing_routes import route_failure
+from manager.deployments.judging.routes import suspects
 from manager.deployments.judging.way_out import rollback_risk, way_out
 from manager.deployments.kinds.services import interference
 from manager.deployments.members import runs_once
 from manager.deployments.releases import history, in_force, last_good, newest
 from manager.deployments.report import serving
-from manager.dispatcher.queries.answers import Answers
 from manager.explain.formatting import many
 from manager.orchestrator.jobs.job import is_job, is_undone
 from manager.orchestrator.snapshot import group
-from manager.orchestrator.updates.request_errors import mostly_fail
 from manager.problems.backups import restore_goes_on
 from manager.problems.services import SETBACK_SHOWN, of_service, service_kind, tasks_key
 from manager.problems.snapshot import Detector, Snapshot
@@ -58,9 +57,9 @@ UNDONE = _kind(
 ANSWERS_ERRORS = service_kind(
     "route-errors",
     level=Level.CRITICAL,
-    meaning="A service's tasks run, and most requests to its routes get a server error (5xx).",
+    meaning="A service's tasks run, and its routes hang or mostly answer with a server error (5xx).",
     cure=f"`shoal service logs NAME` may say why. {_WAY_BACK}",
-    ended="The routes of service {subject} no longer answer mostly with server errors.",
+    ended="The routes of service {subject} no longer answer mostly with server errors, or hang.",
     hold=30 * SECOND,
     explained=False,
 )
@@ -73,7 +72,6 @@ JOB_UNDONE = service_kind(
     hold=0,
     explained=False,
 )
-_LATEST_REQUESTS, _MIN_ERRORS = 20, 5
 
 
 def _detect(snapshot: Snapshot) -> Iterator[Problem]:
@@ -104,15 +102,6 @@ def _of_undone_job(job: Service) -> Problem:
     return of_service(job, JOB_UNDONE, "undone", text, advice)
 
 
-def _fails_probes(answers: Answers) -> bool:
-    """Return whether a restore's last probes got server errors, and no visitor was served since."""
-    probes = answers.probes[-MIN_ERRORS:]
-    if len(probes) < MIN_ERRORS or any(status < 500 for _, status in probes):
-        return False
-    visits = answers.latest(_LATEST_REQUESTS, heard_after=probes[0][0])
-    return visits.failed == visits.requests
-
-
 def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     service, stack = standing.service, stack_of(standing.service)
     releases = history(snapshot.view, stack)
@@ -125,12 +114,10 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     started_at = max(_running_since(snapshot.view, each) for each in needed)
     answers = snapshot.observed.answers[service.id].since(started_at)
     released_at = releases[0].ended_at if releases else 0
-    requests = answers.latest(_LATEST_REQUESTS, heard_after=released_at)
-    fails_visitors = requests.failed >= _MIN_ERRORS and mostly_fail(requests)
-    if not fails_visitors and not _fails_probes(answers.since(released_at)):
+    if not (failure := route_failure(answers, released_at, snapshot.now)):
         return None
     name = service.spec.name
-    text = f"Service {name} answers most requests with a server error (5xx)."
+    text = f"Service {name} {failure}."
     advice = f"`shoal service logs {name}` may say why."
     if is_deploying:
         text += f" Release {releases[0].number} of stack {stack} is being deployed."

@@ -5,16 +5,18 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
+from netplane.model import ABANDONED, BEGUN
 from netplane.relays.http_backends import ONCE, TRIAL_SERVER, server_address
 from netplane.relays.http_layout import Layout
 
 COMMAND = "show stat -1 2 -1"
 """This command requests the statistics of all backends (management guide, 9.3)."""
 CODES = {f"hrsp_{number}xx": f"{number}xx" for number in range(1, 6)}
+_COUNTED = CODES | {"stot": BEGUN, "cli_abrt": ABANDONED}
 _OUTCOMES = ("stot", "scur", "eresp", "econ", "wretr", "wredis", "cli_abrt", "srv_abrt")
 
 Counts = Counter[tuple[str, str]]
-"""Requests are counted by the service's id and the status class: 2xx, 5xx and so on."""
+"""Requests are counted by the service's id and the status class: 2xx, 5xx and so on, BEGUN or ABANDONED."""
 _ANSWERED = ("hrsp_1xx", "hrsp_2xx", "hrsp_4xx")  # the proxy's own redirects and 503 count as 3xx and 5xx
 _MAX_REPORTED = 100
 
@@ -33,7 +35,7 @@ def counts(text: str, owners: Mapping[str, str] | None = None) -> Counts:
     for row in rows(text):
         name = row["pxname"].partition(".")[0]
         service_id = name if owners is None else owners.get(name)
-        for column, code in CODES.items():
+        for column, code in _COUNTED.items():
             if service_id and (number := (row.get(column) or "").strip()):
                 totals[service_id, code] += int(number)
     return totals

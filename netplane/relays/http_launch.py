@@ -2,6 +2,7 @@
 its configuration and the keys are never on disk."""
 
 import contextlib
+import logging
 import os
 import shutil
 import socket
@@ -10,10 +11,12 @@ import threading
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from cluster.children import python
+from cluster.children import ending_of, python
 from cluster.errors import Unavailable
 from cluster.system.programs import require
 from netplane.errors import NetworkError
+
+log = logging.getLogger("shoal.netplane")
 
 PROGRAM = "haproxy"
 MISSING = f"there is no program {PROGRAM}: install the package of that name"
@@ -63,8 +66,13 @@ def start(path: str, mark: str, handed: Mapping[str, int], files: Iterable[str])
         stderr=handed["SAID"],
         start_new_session=True,
     )
-    threading.Thread(target=child.wait, name="reaper", daemon=True).start()
+    threading.Thread(target=_reap, args=(child,), name="reaper", daemon=True).start()
     return child.pid
+
+
+def _reap(child: subprocess.Popen[bytes]) -> None:
+    if status := child.wait():
+        log.warning("HAProxy has ended with %s", ending_of(status), extra={"pid": child.pid})
 
 
 def complaint(said: int) -> str:

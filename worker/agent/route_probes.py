@@ -32,13 +32,13 @@ class Prober:
     def __init__(self, clock: Clock, send: Callable[[Probe], Awaitable[int]]) -> None:
         self._clock, self._send = clock, send
         self._running: dict[str, asyncio.Task[ProbeResult]] = {}
-        self._open_requests: dict[Probe, asyncio.Task[int]] = {}
+        self._open_requests: dict[tuple[str, Probe], asyncio.Task[int]] = {}
 
     async def results(self, probes: Mapping[str, Probe]) -> dict[str, ProbeResult]:
         """Begin these probes, and return the results that are new since the last call, by service id."""
         results = self._take_results()
         idle = probes.keys() - self._running.keys()
-        if begun := {id: asyncio.create_task(self._run(probes[id]), name="route probe") for id in idle}:
+        if begun := {id: asyncio.create_task(self._run(id, probes[id]), name="route probe") for id in idle}:
             self._running |= begun
             await asyncio.wait(begun.values(), timeout=_SAMPLE_DELAY_SECONDS)
         return results | self._take_results()
@@ -48,21 +48,25 @@ class Prober:
         running, self._running = self._running, {}
         await cancel_and_wait(*running.values(), *self._open_requests.values())
 
-    async def _run(self, probe: Probe) -> ProbeResult:
+    async def _run(self, id: str, probe: Probe) -> ProbeResult:
         """A server works on even if its client leaves, so further requests would pile up on a slow page.
         While an overdue request is open, a probe therefore only waits for that one."""
-        sent_at, is_overdue = self._clock.monotonic(), probe in self._open_requests
+        sent_at, is_overdue = self._clock.monotonic(), (id, probe) in self._open_requests
         if not is_overdue:
-            self._open_requests[probe] = asyncio.create_task(self._request(probe), name="route request")
-        request = self._open_requests[probe]
+            self._open_requests[id, probe] = asyncio.create_task(
+                self._request(id, probe), name="route request"
+            )
+        request = self._open_requests[id, probe]
         await asyncio.wait([request], timeout=_TIMEOUT_SECONDS)
-        return ProbeResult(request.result() if request.done() and not is_overdue else NO_ANSWER, sent_at)
+        if request.done() and not is_overdue:
+            return ProbeResult(request.result(), sent_at)
+        return ProbeResult(NO_ANSWER, sent_at, timed_out=not request.done() or request.result() == NO_ANSWER)
 
-    async def _request(self, probe: Probe) -> int:
+    async def _request(self, id: str, probe: Probe) -> int:
         try:
             return await self._send(probe)
         finally:
-            del self._open_requests[probe]
+            del self._open_requests[id, probe]
 
     def _take_results(self) -> dict[str, ProbeResult]:
         ended = [id for id, task in self._running.items() if task.done()]

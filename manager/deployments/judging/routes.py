@@ -13,7 +13,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.api.deployments import Progress
-from cluster.extensions.http import HTTP1, http_routes
+from cluster.extensions.http import http_routes
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState, Stage, StepKind, StepState
 from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, RequestUsage
@@ -29,7 +29,7 @@ from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey
 from manager.deployments.releases import history, services_of
 from manager.dispatcher.queries.answers import Answers, Heard
-from manager.failover.awaited import on_down_node
+from manager.dispatcher.queries.route_probes import newest_serving, probe_of
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.updates.request_errors import mostly_fail, proxies
 from manager.store import View
@@ -225,23 +225,6 @@ class RouteWatch:
             self._traffic.probes[step.object_id] = probe
 
 
-def probe_of(view: View, service_id: str) -> Probe | None:
-    """Return a probe of a service's first route that takes plain HTTP requests, if a task serves."""
-    service, task = view.get(Service, service_id), _newest_serving(view, service_id)
-    routes = http_routes(service.spec) if service else ()
-    route = next((e for e in routes if e.hosts and e.protocol == HTTP1 and not e.redirect), None)
-    if route is None or task is None:
-        return None
-    return Probe(
-        node_id=task.node_id,
-        task_id=task.id,
-        port=route.port,
-        host=route.hosts[0].replace("*", "www"),
-        path="/" if route.strip_prefix else route.path,
-        scheme="https" if route.tls else "http",
-    )
-
-
 def has_to_work(view: View, deployment: Deployment, step: DeploymentStep) -> bool:
     """Return whether a step's route worked before, unless a rollback stops services again."""
     undone = (each for each in view.steps_of(deployment.id) if each.state is StepState.UNDONE)
@@ -251,13 +234,7 @@ def has_to_work(view: View, deployment: Deployment, step: DeploymentStep) -> boo
 
 def serving_task(view: View, step: DeploymentStep) -> Task | None:
     """Return the newest task of a step's service that takes traffic."""
-    return _newest_serving(view, step.object_id)
-
-
-def _newest_serving(view: View, service_id: str) -> Task | None:
-    tasks = view.tasks_of_service(service_id)
-    serving = (task for task in tasks if task.running and task.status.fit and not on_down_node(view, task))
-    return max(serving, key=lambda task: task.created_version, default=None)
+    return newest_serving(view, step.object_id)
 
 
 def _is_watched(step: DeploymentStep) -> bool:

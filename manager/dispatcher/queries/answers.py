@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from cluster.protocol.usage import NodeUsage, RequestUsage, requests_between
 from cluster.seams import SECOND
+from manager.dispatcher.queries.stalls import STALL_PROBE, Stall
 
 REMEMBERED = 300 * SECOND
 _SAME_ROUND = 2 * SECOND
@@ -30,12 +31,14 @@ class Answers(NamedTuple):
 
     counts: tuple[Count, ...] = ()
     probes: tuple[tuple[int, int], ...] = ()
+    stall: Stall = Stall()
 
     def since(self, time: int) -> "Answers":
         """Return the answers that were certainly given after a time."""
         return Answers(
             tuple(count for count in self.counts if count.began >= time),
             tuple(probe for probe in self.probes if probe[0] >= time),
+            self.stall if self.stall.visited_at >= time else Stall(),
         )
 
     def latest(self, requests: int, heard_after: int = 0) -> RequestUsage:
@@ -49,6 +52,7 @@ class Answers(NamedTuple):
         return RequestUsage(total, failed)
 
 
+_NO_ANSWERS = Answers()
 Spans = tuple[tuple[int, int], ...]
 """A node's latest counts have begun and ended at these times, whether they had requests or not."""
 
@@ -81,14 +85,19 @@ class AnswerLog:
         self._trim(now)
         began, probed = now - (usage.at - (before or usage).at), usage.probed or {}
         self._spans[node_id] = (*self._spans.get(node_id, ()), (began, now))[-_MAX_SPANS:]
-        for service_id in usage.requests.keys() | probed.keys():
-            counts, probes = self._answers.get(service_id, Answers())
-            if before is not None and (routed := requests_between(before, usage, service_id)).requests:
+        for service_id in usage.requests.keys() | {key.removesuffix(STALL_PROBE) for key in probed}:
+            counts, probes, stall = self._answers.get(service_id, _NO_ANSWERS)
+            routed = requests_between(before or usage, usage, service_id)
+            if routed.requests:
                 counts += (Count(began, now, routed),)
+            if result := probed.get(service_id + STALL_PROBE):
+                stall = stall.after_probe(now - (usage.at - result.sent_at), timed_out=result.timed_out)
+            if routed.requests or routed.begun:
+                stall = stall.after_requests(routed, now)
             if result := probed.get(service_id):
                 probes += ((now - (usage.at - result.sent_at), result.status),)
-            if counts or probes:
-                self._answers[service_id] = Answers(counts[-_MAX_ENTRIES:], probes[-_MAX_ENTRIES:])
+            if counts or probes or stall.visited_at:
+                self._answers[service_id] = Answers(counts[-_MAX_ENTRIES:], probes[-_MAX_ENTRIES:], stall)
 
     def recent(self, now: int) -> Mapping[str, Answers]:
         """Return the answers of the last minutes."""
@@ -105,6 +114,6 @@ class AnswerLog:
         elif now < self._trimmed_at + _TRIM_INTERVAL:
             return
         kept = ((id, answers.since(now - REMEMBERED)) for id, answers in self._answers.items())
-        self._answers = {id: answers for id, answers in kept if answers.counts or answers.probes}
+        self._answers = {id: answers for id, answers in kept if answers != _NO_ANSWERS}
         self._spans = {id: spans for id, spans in self._spans.items() if spans[-1][1] > now - REMEMBERED}
         self._trimmed_at = now

@@ -23,7 +23,9 @@ from manager.dispatcher.queries.diagnoses import Diagnoses
 from manager.dispatcher.queries.down_nodes import DownNodes
 from manager.dispatcher.queries.logs import LogBroker
 from manager.dispatcher.queries.observed import Certificate, Observed, Refusals
+from manager.dispatcher.queries.route_probes import probe_of
 from manager.dispatcher.queries.skews import Skews
+from manager.dispatcher.queries.stalls import STALL_PROBE
 from manager.dispatcher.queries.usages import Usages, Used
 from manager.dispatcher.queries.users import Users
 from manager.dispatcher.session import Session
@@ -83,6 +85,7 @@ class Inquiries:
         sessions = self._sessions
         reached = self._lost.look(self._store.view(), sessions)  # first, as probes would hold it up
         lost = self._paths.look(self._store, sessions)
+        self._probe_stalled()
         return Observed(
             connected=sessions.keys(),
             left=left,
@@ -116,7 +119,13 @@ class Inquiries:
 
     def counters(self) -> Mapping[str, NodeUsage]:
         """Return all nodes' recent usage counters, and ask them for updates."""
+        self._probe_stalled()
         return {id: used.usage for id, used in self._usages.look(self._sessions).items()}
+
+    def _probe_stalled(self) -> None:
+        for service_id in self._usages.stalled():
+            if probe := probe_of(self._store.view(), service_id):
+                self._usages.probe(service_id + STALL_PROBE, probe)
 
     def requests(self, node_ids: Collection[str], trials: Mapping[str, Trial]) -> Mapping[str, Used]:
         """Return these nodes' usage as `usage` does, for their HTTP requests and without tasks. From now on,

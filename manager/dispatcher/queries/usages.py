@@ -72,6 +72,11 @@ class Usages:
         """Return how the routes have answered lately, by service id."""
         return self._answers.recent(self._clock.now())
 
+    def stalled(self) -> list[str]:
+        """Return the ids of the services that need a probe to tell whether they hang."""
+        now = self._clock.now()
+        return [id for id, answers in self.answers().items() if answers.stall.needs_probe(now)]
+
     def heard(self, sessions: Mapping[str, Session]) -> Heard:
         """Return the routes' answers, and which times the nodes of these sessions have counted."""
         return self._answers.heard([id for id, each in sessions.items() if each.usage], self._clock.now())

@@ -97,7 +97,9 @@ def names_metrics(asked: Mapping[str, int]) -> Iterator[Metric]:
 
 def http_metrics(requests: Mapping[Requested, int]) -> Iterator[Metric]:
     """Yield the counts of HTTP ingress requests by service, if the node takes any."""
-    answered = [((each.service, each.code), count) for each, count in sorted(requests.items())]
+    answered = [
+        ((each.service, each.code), count) for each, count in sorted(requests.items()) if each.is_status
+    ]
     if answered:
         text = "HTTP requests that this node routed to services, by status class: 2xx, 5xx and so on"
         yield counter("shoal_http_requests_total", text, answered, ("service", "code"))

@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from cluster.children import ending_of
 from cluster.errors import ShoalError
 from cluster.objects import ClusterImage
 from cluster.objects.user import team_stacks
@@ -31,7 +32,7 @@ from shoal.daemon.swarm.node import SwarmNode
 from worker.agent.state import JOURNAL
 from worker.api.caller import ASKS
 from worker.api.image.images import image_users
-from worker.crashes import MANAGER, ending_of
+from worker.crashes import MANAGER
 from worker.engine import Engine
 from worker.floating.addresses import FloatingAddresses
 from worker.replicated_volumes.live_migration import LiveMigrations

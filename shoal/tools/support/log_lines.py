@@ -21,10 +21,10 @@ _PLAIN = _NAMES | {
     *("address", "manager", "port", "from", "to", "was", "is", "term", "index", "generation", "controller"),
     *("kind", "status", "health", "method", "release", "restores", "backup", "outcome", "data_root"),
     *("count", "tasks", "bytes", "seconds", "milliseconds", "after_seconds", "silent_seconds", "delay_ms"),
-    *("connections", "offset", "steps_left"),
+    *("connections", "offset", "steps_left", "exit_code"),
 }
 """These fields are kept if they are one word, an address or a time."""
-_TEXTS = _PLAIN | {"msg", "error", "reason", "why", "subject", "step"}
+_TEXTS = _PLAIN | {"msg", "error", "reason", "why", "subject", "step", "contents"}
 """These are reduced to Shoal's own words. Of any other field, only the name is kept."""
 _WORD = re.compile(r"[\w.,/+-]{0,2000}(:\d+)?|[\da-fT.:+\[\]-]{1,50}")
 _FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|[^ "]*)(?: |$)')

@@ -30,6 +30,8 @@ _FIGURE = re.compile(
     r"-?\d{1,3}(\.\d{1,3}){0,3}(%|ms|[smhd]|[kKMGT]i?B)?|\d{1,5}/(tcp|udp)|(\d{1,3}\.){3}\d{1,3}[:/]\d{1,5}"
     r"|\d\d:\d\d(:\d\d)?|\d{4}-\d\d-\d\d|[kKMGT]i?B|(/etc/shoal|/var/lib/shoal/swarm|/proc/sys)/[\w./-]+"
 )
+_TERMS = ("shoald", "HAProxy", "volumes")
+"""Shoal puts these single words into its messages as values."""
 _OF_LIBRARIES = (
     *("Cannot connect to host", "Connect call failed", "Server disconnected", "certificate verify failed"),
     *("certificate has expired", "certificate is not yet valid", "Name or service not known", " Errno "),
@@ -56,6 +58,8 @@ def _strings(constant: object) -> Iterator[str]:
 
 def _known_texts() -> Iterator[str]:
     yield from _OF_LIBRARIES
+    yield from (f" {term} " for term in _TERMS)
+    yield from (f" {signal.strsignal(each)} " for each in signal.Signals)
     yield from map(os.strerror, errno.errorcode)
     yield from (f" {status.phrase} " for status in HTTPStatus)
     yield from (f" {each.name} " for each in signal.Signals)

@@ -17,6 +17,7 @@ TOLD = (
 def test_requests_by_service_and_answer() -> None:
     found = counts(TOLD)
     assert {key: number for key, number in found.items() if number} == {
+        ("s1", "begun"): 12,
         ("s1", "2xx"): 9,
         ("s1", "4xx"): 1,
         ("s1", "5xx"): 2,

@@ -29,6 +29,20 @@ def test_a_text_keeps_only_shoals_wording(secret):
     assert own_words(f"the manager can't run: {secret}", ["web"]) == "the manager can't run: […]"
 
 
+@pytest.mark.parametrize(
+    "fields",
+    [
+        'msg="HAProxy has ended unexpectedly at least 3 times within an hour"',
+        'msg="shoald has ended unexpectedly at least 3 times within an hour"',
+        'msg="HAProxy has ended with signal 9 (Killed)"',
+        'msg="the disk is too full for new tasks" contents="2.6 GiB volumes, 1 MiB images and build steps"',
+    ],
+)
+def test_shoals_own_terms_are_kept(fields):
+    line = f"time=1 level=warn logger=shoal {fields}"
+    assert list(shareable([line])) == [line]
+
+
 def test_names_and_system_errors_are_kept():
     text = "volume db is not stopped: [Errno 28] No space left on device"
     assert own_words(text, ["db"]) == text

@@ -61,8 +61,12 @@ class OomKills:
             return before._replace(counts=counts) if counts.kills == before.counts.kills else before
         by_node = counts.at_limit == before.counts.at_limit
         cause = "the node is out of memory" if by_node else "its container has reached its memory limit"
-        log.warning("the kernel killed a process: %s", cause, extra={"container": config.name or config.id})
-        if not config.build_step:  # a build tells its own client
+        if config.build_step:  # a build tells its own client
+            log.warning("the kernel killed a step of a build: %s", cause)
+        else:
+            log.warning(
+                "the kernel killed a process: %s", cause, extra={"container": config.name or config.id}
+            )
             kill = OomKill(
                 at=self._clock.monotonic(),
                 container=config.name or config.id,

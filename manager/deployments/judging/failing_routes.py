@@ -1,0 +1,43 @@
+"""A route fails while its recent requests fail, and until it serves some again. Pure."""
+
+from itertools import takewhile
+
+from cluster.seams import SECOND
+from manager.deployments.judging.routes import MIN_ERRORS
+from manager.dispatcher.queries.answers import Answers
+from manager.orchestrator.updates.request_errors import mostly_fail
+
+_LATEST_REQUESTS, _MIN_ERRORS = 20, 5
+_IN_A_ROW = 3
+"""So many successes end a failure. So many errors begin one, unless they are a single burst."""
+_BURST = 20 * SECOND
+
+
+def route_failure(answers: Answers, released_at: int, now: int) -> str:
+    """Return how a service's routes fail since its last release, as a predicate; "" if they work."""
+    if _fails_visitors(answers, released_at) or _fails_probes(answers.since(released_at)):
+        return "answers most requests with a server error (5xx)"
+    if answers.stall.hangs(now, released_at):
+        return "hangs: it answers neither its visitors nor Shoal's own GET requests"
+    return ""
+
+
+def _fails_visitors(answers: Answers, released_at: int) -> bool:
+    if not answers.latest(_IN_A_ROW, heard_after=released_at).failed:
+        return False
+    requests = answers.latest(_LATEST_REQUESTS, heard_after=released_at)
+    if requests.failed >= _MIN_ERRORS and mostly_fail(requests):
+        return True
+    newest_first = (count for count in reversed(answers.counts) if count.ended > released_at)
+    streak = list(takewhile(lambda count: count.usage.failed == count.usage.requests, newest_first))
+    errors = sum(count.usage.failed for count in streak)
+    return errors >= _IN_A_ROW and streak[0].ended - streak[-1].began >= _BURST
+
+
+def _fails_probes(answers: Answers) -> bool:
+    """Return whether a restore's last probes got server errors, and no visitor was served since."""
+    probes = answers.probes[-MIN_ERRORS:]
+    if len(probes) < MIN_ERRORS or any(status < 500 for _, status in probes):
+        return False
+    visits = answers.latest(_LATEST_REQUESTS, heard_after=probes[0][0])
+    return visits.failed == visits.requests
