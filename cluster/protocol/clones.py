@@ -12,6 +12,9 @@ class Claim(msgspec.Struct, frozen=True):
     address: str
     refused: bool = False
     """It was refused earlier, and only reports that it still exists."""
+    choice: int = 0
+    watched_for: int = 0
+    """A manager that asks at a former address tells its `Membership.choice`, and how long (ns) it has run."""
 
 
 class Verdict(msgspec.Struct, frozen=True):
@@ -19,11 +22,16 @@ class Verdict(msgspec.Struct, frozen=True):
 
     holder: str = ""
     managers: tuple[ManagerAddress, ...] = ()
+    choice: int = 0
+    """This is the `Membership.choice` of the connected machine."""
+    followed: bool = False
+    """Other nodes are connected to this leader."""
 
 
 def clone_advice(where: str, holder: str) -> str:
     """Return what to do on a refused machine. `where` names that machine, and `holder` is the other's IP."""
     return (
-        f"To make it a new node, run `shoal swarm leave` {where}, give it its own hostname, and join it "
-        f"again. If the machine at {holder} is gone for good, run `shoal swarm reclaim` {where} instead."
+        f"If the machine at {holder} is the clone, or is gone for good, see that it is off and run "
+        f"`shoal swarm reclaim` {where}. Otherwise run `shoal swarm leave` {where}, give it its own "
+        "hostname, and join it as a new node."
     )

@@ -6,6 +6,8 @@ from cluster.defaults import DATA_PATH_PORT
 from cluster.protocol.messages import ManagerAddress
 from cluster.states import Role
 
+MAX_WATCHED = 4
+
 
 class Membership(msgspec.Struct, frozen=True, kw_only=True):
     """A membership says what a node knows of its cluster. Addresses are "ip:port" unless noted."""
@@ -21,8 +23,14 @@ class Membership(msgspec.Struct, frozen=True, kw_only=True):
     data_path_port: int = DATA_PATH_PORT
     managers: tuple[ManagerAddress, ...] = ()
     former_managers: tuple[str, ...] = ()
+    left_managers: tuple[str, ...] = ()
+    """A person has led this worker away from these addresses, so it does not look for managers there."""
     former_address: str = ""
-    """The node advertised this before it moved. If it is a clone, the original may still be there."""
+    """The node has moved from here, and nothing has confirmed that yet: it may be a clone."""
+    watched: tuple[str, ...] = ()
+    """A manager looks for another machine with its identity at these addresses, the latest first."""
+    choice: int = 0
+    """This rises whenever a machine is chosen to be the node, so the one that was chosen last has most."""
     clone_of: str = ""
     """This machine is refused, because the one at this IP has the same identity."""
 
@@ -30,6 +38,12 @@ class Membership(msgspec.Struct, frozen=True, kw_only=True):
     def address(self) -> str:
         """Return the node's own IP address, as other nodes reach it."""
         return self.advertise_address.rpartition(":")[0].strip("[]")
+
+    def watching(self, *addresses: str) -> "Membership":
+        """Return the membership with these addresses among the watched ones, if it is a manager's."""
+        others = dict.fromkeys(each for each in (*addresses, *self.watched) if each != self.advertise_address)
+        watched = tuple(others)[:MAX_WATCHED] if self.role is Role.MANAGER else ()
+        return msgspec.structs.replace(self, watched=watched)
 
     def nearest(self, address: str) -> str:
         """Return where this node dials the manager at an address; its own manager is reached locally.

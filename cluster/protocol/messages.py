@@ -54,6 +54,7 @@ class Hello(Message, frozen=True, tag="hello"):
     peer_sums: bytes = b""  # which peers it knows (peer_digests.py); empty: it is to be told of all
     users: bool = False  # it takes UsersChanged
     instance: str = ""  # random for each start of shoald; with it, the agent knows Ping and IdentityTaken
+    choice: int = 0  # Membership.choice
 
 
 class Heartbeat(Message, frozen=True, tag="heartbeat"):
@@ -359,9 +360,10 @@ class Ping(Message, frozen=True, tag="ping"):
 
 
 class IdentityTaken(Message, frozen=True, tag="identity_taken"):
-    """The hello is refused, because the machine at the IP `holder` is connected as this node."""
+    """The agent is refused, because the machine at the IP `holder` runs as this node."""
 
     holder: str
+    choice: int = 0  # the holder's Membership.choice
 
 
 AgentMessage = (

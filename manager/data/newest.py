@@ -93,9 +93,16 @@ def _rejoined(view: View, claim: DataClaim) -> Node | None:
     for node in view.all(Node):
         is_same = claim.hostname == node.display_name or claim.address == node.status.address != ""
         is_up = node.status.state is NodeState.READY
-        if is_same and is_up and any(has_data_of(node, each) for each in view.claims_at(claim.node_id)):
+        if is_same and is_up and any(_has_same_copy(node, each) for each in view.claims_at(claim.node_id)):
             return node
     return None
+
+
+def _has_same_copy(node: Node, claim: DataClaim) -> bool:
+    """A clone that has joined anew may have the hostname too, but its copy is older."""
+    mark = mark_on(node, claim.source)
+    is_older = claim.used and mark and claim.mark and mark.generation < claim.mark.generation
+    return has_data_of(node, claim) and not is_older
 
 
 def has_data_of(node: Node, claim: DataClaim) -> bool:

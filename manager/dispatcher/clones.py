@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Mapping
 
 from cluster.protocol.clones import Claim
-from cluster.protocol.messages import Ping
+from cluster.protocol.messages import IdentityTaken, Ping
 from cluster.seams import MILLISECOND, SECOND, Clock
 from manager.dispatcher.session import Session
 from manager.dispatcher.sessions import Sessions
@@ -25,6 +25,8 @@ REPORTED_FOR = 20 * SECOND
 """A clone is reported for this long after it was last heard."""
 MAX_REPORTED = 16
 """At most this many clones of one node are reported."""
+SENIORITY = 24 * 3600 * SECOND
+"""If nobody has chosen, a moved manager stays only if it has run this much longer than the other one."""
 
 
 class Clones:
@@ -35,7 +37,17 @@ class Clones:
         self._sessions = sessions
         self._clock = clock
         self._alive = alive
+        self._began = clock.monotonic()
         self._heard: dict[str, dict[str, int]] = {}
+
+    def give_way(self, node_id: str, claim: Claim) -> None:
+        """Refuse this only manager's own machine, if the claim is of one that has replaced it."""
+        session = self._sessions.get(node_id)
+        if session is None or session.instance == claim.instance:
+            return
+        led_for = self._clock.monotonic() - self._began
+        if (claim.choice, claim.watched_for) > (session.choice, led_for + SENIORITY):
+            session.close(IdentityTaken(holder=claim.address, choice=claim.choice))
 
     async def is_taken(self, node_id: str, claim: Claim) -> bool:
         """Return whether another machine is connected as this node. Its session is closed if it is dead."""

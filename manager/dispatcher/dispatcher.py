@@ -292,10 +292,14 @@ class Dispatcher(ControlLoop):
         """Say whether another machine is connected as this node. Raises Unavailable on a follower."""
         if (term := self._term) is None:
             raise Unavailable("this manager does not lead; ask again")
+        managers = manager_addresses(self.store.view())
         if claim.refused:
             term.clones.note(node_id, claim.address)
+        elif [each.node_id for each in managers] == [node_id]:
+            term.clones.give_way(node_id, claim)
         holder = "" if claim.refused else await term.holder(node_id, claim)
-        return Verdict(holder, manager_addresses(self.store.view()))
+        choice = session.choice if (session := term.sessions.get(node_id)) else 0
+        return Verdict(holder, managers, choice, followed=any(id != node_id for id in term.sessions))
 
     async def _refuse_clone(self, term: Term, peer: PeerIdentity, hello: Hello, channel: Channel) -> bool:
         """Refuse a hello if another machine is connected as its node; return whether it was refused."""

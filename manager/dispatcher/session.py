@@ -32,6 +32,7 @@ class Session:
         self.users = hello.users
         self.peer = peer
         self.instance = hello.instance
+        self.choice = hello.choice
         self.address = advertised_address(peer, hello)
         self.messages = 0
         """This counts the messages from the agent."""

@@ -143,8 +143,9 @@ class Agent:
     set_passwords: Callable[[Mapping[str, Mapping[str, str]]], None] | None = None
     instance: str = ""
     """This tells the daemon from that of a clone."""
-    identity_taken: Callable[[str], None] = lambda _: None
-    """This callback gets the IP of another machine that is connected as this node."""
+    choice: int = 0
+    identity_taken: Callable[[IdentityTaken], None] = lambda _: None
+    """This callback learns that another machine runs as this node."""
 
     def __post_init__(self) -> None:
         self._drivers: dict[str, TaskDriver] = {}
@@ -267,6 +268,7 @@ class Agent:
             usage=self._metering.possible,
             stays=True,
             instance=self.instance,
+            choice=self.choice,
             users=self.users is not None,
             peer_sums=peer_digests.sums(self._records.peers) if self._peers_sure else b"",
         )
@@ -337,8 +339,8 @@ class Agent:
                 self.users.told(message)
             case Ping():
                 await self._channel.send(Heartbeat())
-            case IdentityTaken(holder=holder):
-                self.identity_taken(holder)
+            case IdentityTaken():
+                self.identity_taken(message)
             case RoleChanged(role=role):
                 self.events.role_changed(role)
             case Removed(message=text):

@@ -102,6 +102,7 @@ class Session:
         self._managers = tuple(managers)
         self._clock = clock
         self._rng = rng
+        self._left: Sequence[str] = ()
         self.leader = ""
         self.error = ""
         self._channel: Channel | None = None
@@ -133,6 +134,10 @@ class Session:
         if self._channel is not None:
             self._seeker.close_soon(self._channel)
             self._channel = None  # from now on there is none
+
+    def follow(self, managers: Sequence[ManagerAddress], left: Sequence[str]) -> None:
+        """Know only these managers, and never guess at the `left` addresses: a stale one may return there."""
+        self._managers, self._left = tuple(managers), left
 
     async def connected_within(self, timeout: int) -> None:
         """Return when a session is open, or after the timeout (ns), because there may be no leader."""
@@ -195,6 +200,7 @@ class Session:
         known = [manager.address for manager in self._managers]
         leader, self.leader = self.leader, ""
         others = self._handler.other_places({address.rpartition(":")[2] for address in known})
+        others = [address for address in others if address not in self._left]
         if len(others) > FORMER_MANAGERS + MAX_GUESSES:
             others = [*others[:FORMER_MANAGERS], *self._turned(others[FORMER_MANAGERS:])[:MAX_GUESSES]]
         return [*filter(None, (leader,)), *self._turned(known)], self._turned(others)

@@ -234,6 +234,22 @@ def install(store: VolumeStore, place: Place, folder: Path, mark: DataMark | Non
     _write(store, place, folder, (mark,) if mark else ())
 
 
+def outdate_all(store: VolumeStore) -> None:
+    """Make this machine's copies older than those of the one with the same identity. Raises OSError.
+
+    Both machines may mount the same bound path or device, so these only lose this machine's record.
+    """
+    for path in (store.root / _HOST_RECORDS).glob("*.json"):
+        record = _read(path)
+        path.unlink()
+        if record is not None:
+            store.marks_changed.add(record.source)
+    for place in map(_place_of, store.all()):
+        if not place.of_host and (mark := present_mark(store, place, place.path)):
+            before = mark.generation - 1
+            install(store, place, place.path, replace(mark, generation=before, used_at=before))
+
+
 def _write(store: VolumeStore, place: Place, folder: Path, marks: tuple[DataMark, ...]) -> None:
     needs_mark = bool(marks) and _is_lasting_folder(folder)
     attached = needs_mark and mark_attributes.attach(folder, marks[-1])

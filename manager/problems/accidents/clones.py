@@ -13,8 +13,8 @@ from manager.store import View
 CLONED = node_kind(
     "node-cloned",
     meaning="A second machine has a node's identity, as after a disk was cloned. It is refused.",
-    cure="On the refused machine, `shoal swarm leave` gives the identity up, and `shoal swarm reclaim` "
-    "replaces an original that is gone.",
+    cure="To go on with the refused machine, switch the other off and run `shoal swarm reclaim` on it. "
+    "Otherwise run `shoal swarm leave` on it.",
     ended="Node {subject} no longer has a clone.",
 )
 
@@ -25,10 +25,10 @@ def clone_problems(view: View, observed: Observed) -> Iterator[Problem]:
         if (node := view.get(Node, node_id)) is not None:
             holder, clones = node.status.address, " and at ".join(addresses)
             text = (
-                f"Node {node.display_name} ({holder}) has a clone at {clones}: a machine with the same "
-                "identity, which is refused and gets no tasks."
+                f"Node {node.display_name} ({holder}) shares its identity with a machine at {clones}, which "
+                "is refused and gets no tasks. Either may be the clone."
             )
-            yield of_node(node, CLONED, "clone", text, clone_advice("on the clone", holder))
+            yield of_node(node, CLONED, "clone", text, clone_advice("on the refused machine", holder))
 
 
 DETECTOR = Detector((CLONED,), lambda at: clone_problems(at.view, at.observed))

@@ -13,7 +13,7 @@ from cluster.ids import new_id
 from cluster.objects import NodeDescription, NodeSubnet, Task, TaskStatus
 from cluster.objects.replicated_volume import SYNC_VOLUMES
 from cluster.protocol.dataplane import NetworkRecord
-from cluster.protocol.messages import ManagerAddress, TunnelWanted, UsageRequest
+from cluster.protocol.messages import IdentityTaken, ManagerAddress, TunnelWanted, UsageRequest
 from cluster.protocol.usage import NodeUsage
 from cluster.rbac import STACK
 from cluster.seams import Clock, Random
@@ -56,6 +56,7 @@ from worker.volumes.inventory import (
     without_content,
 )
 from worker.volumes.mark_reports import MarkReports
+from worker.volumes.marks import outdate_all
 
 log = logging.getLogger("shoal.daemon.agent")
 
@@ -113,10 +114,10 @@ class AgentRunner:
         """This callback calls `tell_disk_full` before the node first describes itself, if it has to."""
         self.instance = new_id(rng)
         """This tells the daemon from that of a clone."""
-        self.holder = ""
-        """The leader has refused the agent, because the machine at this IP is connected as its node."""
+        self.refusal: IdentityTaken | None = None
+        """The leader has refused the agent, because another machine runs as its node."""
         self.turned_away = asyncio.Event()
-        """This event is set with `holder`."""
+        """This event is set with `refusal`."""
         self._keeps_sync = False
         self._agent: Agent | None = None
         self._session: Session | None = None
@@ -201,6 +202,7 @@ class AgentRunner:
             images_changed=self.images_changed,
             tunnel=lambda wanted: self.tunnel(wanted),
             instance=self.instance,
+            choice=membership.choice,
             identity_taken=self._identity_taken,
         )
         self._agent = agent
@@ -214,6 +216,7 @@ class AgentRunner:
         self._session = Session(
             connector, agent, membership.managers, clock, self._rng, self._log_limit.set, advice
         )
+        self._session.follow(membership.managers, membership.left_managers)
         self._tasks = [
             asyncio.create_task(agent.run(), name="agent"),
             asyncio.create_task(self._session.run(), name="session"),
@@ -224,8 +227,8 @@ class AgentRunner:
         for task in self._tasks:
             task.add_done_callback(self._ended)
 
-    def _identity_taken(self, holder: str) -> None:
-        self.holder = holder
+    def _identity_taken(self, refusal: IdentityTaken) -> None:
+        self.refusal = refusal
         self.turned_away.set()
 
     async def _tell_changes(self, agent: Agent) -> None:
@@ -296,6 +299,13 @@ class AgentRunner:
         if self._session is not None:
             self._session.reconnect(managers)
 
+    def follow(self, membership: Membership) -> None:
+        """Reopen the session after a person has chosen this machine, or its managers."""
+        if self._agent is not None and self._session is not None:
+            self._agent.choice = membership.choice
+            self._session.follow(membership.managers, membership.left_managers)
+            self._session.reconnect()
+
     async def halt(self) -> None:
         """Stop all tasks, because the machine stops.
 
@@ -323,7 +333,7 @@ class AgentRunner:
         await self.one_offs.close()
         self._tasks = []
         self._agent = self._session = None
-        self.holder = ""
+        self.refusal = None
         await self._prober.stop()
 
     async def stand_down(self) -> None:
@@ -333,6 +343,13 @@ class AgentRunner:
         await self._for_remains(self._executor().stop)
         await self._network.leave()
         self._volumes.changed()
+
+    async def retire_data(self) -> None:
+        """Keep all volumes of a refused machine that leaves, but as copies on which no task starts."""
+        for task_id in self._executor().remains():
+            self._engine.volumes.keep(container_id(task_id))
+            self._engine.volumes.release(container_id(task_id), remove_own=False)
+        await asyncio.to_thread(outdate_all, self._engine.volumes)
 
     async def _for_remains(self, act: Callable[[Task], Awaitable[object]]) -> None:
         """Act on each task that has a container here, while no agent runs."""

@@ -136,7 +136,7 @@ class Moving:
         if now.advertise_address != membership.advertise_address:
             old, new = membership.advertise_address, now.advertise_address
             log.warning("this node has another address", extra={"was": old, "is": new})
-            now = replace(now, former_address=membership.former_address or old)
+            now = replace(now, former_address=old).watching(old)
         if now != membership:
             self._member.store.save(now)
         return now

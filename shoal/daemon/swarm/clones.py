@@ -2,14 +2,14 @@
 
 A machine that starts at a new address asks before it runs anything. Otherwise the leader refuses its agent's
 session (`manager.dispatcher.clones`). The clone of an only manager is its own leader, so it looks for the
-original at its former address. A refused machine keeps its files, and to the rest of shoald it is in no
-cluster.
+original at its former addresses, for good: of two that meet, the one that a person chose last stays. A
+refused machine keeps its files, and to the rest of shoald it is in no cluster.
 """
 
 import asyncio
 import logging
 from collections.abc import Sequence
-from contextlib import suppress
+from itertools import compress
 
 from msgspec.structs import replace
 
@@ -17,9 +17,9 @@ from cluster.cancellation import race
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.pki import tls_files
 from cluster.protocol.clones import Claim, Verdict, clone_advice
-from cluster.protocol.messages import ManagerAddress
+from cluster.protocol.messages import IdentityTaken, ManagerAddress
 from cluster.seams import SECOND, Clock
-from cluster.states import NodeState, Role
+from cluster.states import Role
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.membership import Membership
 from shoal.daemon.swarm.member import Member
@@ -28,10 +28,8 @@ log = logging.getLogger("shoal.daemon.swarm")
 
 INTERVAL = 5 * SECOND
 """A refused machine reports this often, and an only manager that moved asks at its former address."""
-WATCH_FOR = 24 * 3600 * SECOND
-"""An only manager that has run this long at a new address is the original."""
-NODES_KNOWN_AFTER = 120 * SECOND
-"""After this long, a node that the moved manager lists as ready has followed it."""
+SLOW_AFTER, SLOW_INTERVAL = 3600 * SECOND, 30 * SECOND
+"""After an hour, the manager asks less often."""
 ASK_SECONDS = 8.0
 HANDSHAKE_SECONDS = 1.5
 
@@ -48,8 +46,10 @@ class CloneGuard:
     async def admits(self, membership: Membership) -> bool:
         """Return whether a starting node may run its manager and its agent; refuse it otherwise."""
         if holder := membership.clone_of or await self._holder(membership):
-            await self._refuse(membership, holder)
-        return not holder
+            await self._refuse(membership, IdentityTaken(holder=holder))
+        elif not membership.former_address and (refusal := await self._meet(membership)):
+            await self._refuse(membership, refusal)
+        return self._member.refused is None
 
     async def reclaim(self) -> Membership:
         """Lift the refusal, and return the membership. Raises Conflict while the other machine runs."""
@@ -60,7 +60,7 @@ class CloneGuard:
                 f"the machine at {holder} still runs as this node: switch it off first, or run "
                 "`shoal swarm leave` here and join as a new node"
             )
-        membership = replace(refused, clone_of="", former_address="")
+        membership = _chosen(refused).watching(*_own_places(refused))
         self._member.store.save(membership)
         self._member.refused, self._member.error, self._managers = None, "", ()
         log.warning("this machine replaces the node's former one", extra={"was": refused.clone_of})
@@ -79,12 +79,14 @@ class CloneGuard:
         if self._member.refused is not None:
             raise Unavailable(self._member.error)
 
-    def stop_watching(self) -> None:
-        """Take this machine for the original, whatever answers at its former address later."""
-        self._watched = 0
-        if (membership := self._member.membership) is not None and membership.former_address:
-            self._member.membership = replace(membership, former_address="")
-            self._save(self._member.membership)
+    def confirm(self) -> None:
+        """Take this moved machine for the node, whatever answers at its former addresses later."""
+        member = self._member
+        if member.membership is not None and member.membership.former_address:
+            member.membership = _chosen(member.membership)
+            self._save(member.membership)
+            if not member.other_managers:  # its own manager judges by the agent's hello
+                member.agents.follow(member.membership)
 
     async def run(self) -> None:
         """Act on the leader's refusal, report it, and watch the former address, until cancelled."""
@@ -93,24 +95,24 @@ class CloneGuard:
             membership = member.membership
             if member.refused is not None:
                 await self._report(member.refused)
-            elif membership is not None and (holder := agents.holder or await self._watch(membership)):
+            elif membership is not None and (refusal := agents.refusal or await self._watch(membership)):
                 async with member.lock:
                     if member.membership is membership:
-                        await self._refuse(membership, holder)
+                        await self._refuse(membership, refusal)
                 continue
             await race(self._clock.sleep(INTERVAL), agents.turned_away.wait())
             agents.turned_away.clear()
 
-    async def _refuse(self, membership: Membership, holder: str) -> None:
-        member = self._member
-        member.membership, member.refused = None, replace(membership, clone_of=holder)
+    async def _refuse(self, membership: Membership, refusal: IdentityTaken) -> None:
+        member, holder, choice = self._member, refusal.holder, max(membership.choice, refusal.choice)
+        member.membership, member.refused = None, replace(membership, clone_of=holder, choice=choice)
         member.error = (
             f"This machine ({membership.address}) is refused as a clone: the one at {holder} has the same "
             f"identity, node {membership.node_id}. This one runs no tasks, and keeps its data. "
             f"{clone_advice('here', holder)}"
         )
         log.error(member.error)
-        self._managers = ()
+        self._managers, self._watched = (), 0
         self._save(member.refused)
         await member.stop_manager(member.error)
         await member.agents.stand_down()
@@ -145,45 +147,67 @@ class CloneGuard:
         writer.transport.abort()
         return True
 
-    async def _watch(self, membership: Membership) -> str:
-        """Return the original's IP if this only manager finds it: it may have been off or out of reach."""
-        if not membership.former_address or not self._member.agents.has_session:
-            return ""
-        alone = membership.role is Role.MANAGER and not self._member.other_managers
+    async def _watch(self, membership: Membership) -> IdentityTaken | None:
+        """Confirm a move that other nodes have followed, and look for a machine that was off or cut off."""
+        if not (membership.former_address or membership.watched) or not self._member.agents.has_session:
+            return None
         self._watched += INTERVAL
-        if alone and self._watched < WATCH_FOR and not await self._is_followed():
-            former = ManagerAddress(membership.node_id, membership.former_address)
-            return (await self._ask(membership, [former])).holder
-        async with self._member.lock:
-            self.stop_watching()
-        return ""
+        if self._watched > SLOW_AFTER and self._watched % SLOW_INTERVAL:
+            return None
+        if membership.former_address and await self._is_followed(membership):
+            async with self._member.lock:
+                self.confirm()
+            return None
+        return await self._meet(membership)
 
-    async def _is_followed(self) -> bool:
-        if self._watched % NODES_KNOWN_AFTER == 0:
-            with suppress(ShoalError):
-                nodes = await self._member.proxy.call("GET", "/nodes", timeout=ASK_SECONDS)
-                return sum(node["Status"]["State"] == NodeState.READY for node in nodes) > 1
-        return False
+    async def _is_followed(self, membership: Membership) -> bool:
+        own = ManagerAddress(membership.node_id, membership.nearest(membership.advertise_address))
+        return bool(self._member.other_managers) or (await self._ask(membership, [own])).followed
+
+    async def _meet(self, membership: Membership) -> IdentityTaken | None:
+        """Have each manager with this identity at a watched address give way, or return its refusal."""
+        node_id = membership.node_id
+        answers = await asyncio.gather(*(self._answers_as(node_id, each) for each in membership.watched))
+        for address in compress(membership.watched, answers):
+            verdict = await self._ask(membership, [ManagerAddress(node_id, address)], contests=True)
+            if verdict.holder:
+                return IdentityTaken(holder=verdict.holder, choice=verdict.choice)
+        return None
 
     async def _report(self, refused: Membership) -> None:
         own = [ManagerAddress(refused.node_id, address) for address in _own_places(refused)]
         verdict = await self._ask(refused, [*self._managers, *refused.managers, *own], refused=True)
         self._managers = verdict.managers or self._managers
+        async with self._member.lock:
+            if verdict.choice > refused.choice and self._member.refused is refused:
+                self._member.refused = replace(refused, choice=verdict.choice)  # a reclaim must outrank it
+                self._save(self._member.refused)
 
     async def _ask(
-        self, membership: Membership, managers: Sequence[ManagerAddress], *, refused: bool = False
+        self,
+        membership: Membership,
+        managers: Sequence[ManagerAddress],
+        *,
+        refused: bool = False,
+        contests: bool = False,
     ) -> Verdict:
         """Return the leader's verdict; an empty one if there is none, which must not keep a node down."""
         if self._member.store.locked:
             return Verdict()
         asked = replace(membership, managers=tuple(dict.fromkeys(managers)))
         claim = Claim(self._member.agents.instance, membership.address, refused)
+        if contests:
+            claim = replace(claim, choice=membership.choice, watched_for=self._watched)
         try:
             async with asyncio.timeout(ASK_SECONDS):
                 return await Managers(self._member.store, lambda: asked).ask("machines", "", claim, Verdict)
         except (ShoalError, OSError) as error:
             log.debug("no leader says who has this node's identity", extra={"reason": str(error)})
             return Verdict()
+
+
+def _chosen(membership: Membership) -> Membership:
+    return replace(membership, clone_of="", former_address="", choice=membership.choice + 1)
 
 
 def _own_places(membership: Membership) -> list[str]:

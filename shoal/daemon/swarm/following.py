@@ -5,6 +5,8 @@ It needs no token: its own root authenticates the manager, and its certificate t
 
 import logging
 
+from msgspec.structs import replace
+
 from cluster.errors import ShoalError, Unavailable
 from cluster.pki.identity import ca_digest, parse_join_token
 from cluster.seams import SECOND, Clock
@@ -47,7 +49,11 @@ async def follow_managers(member: Member, request: JoinRequest, clock: Clock) ->
             f"This node is already part of a swarm, whose managers still advertise {', '.join(advertised)}. "
             "If a manager's address has changed, restart its shoald with the new --advertise-addr first."
         )
-    member.agents.reconnect(answer.managers)
+    left = tuple(sorted(known.union(membership.left_managers).difference(advertised)))
+    followed = replace(membership, managers=answer.managers, left_managers=left)
+    member.store.save(followed)
+    member.membership = followed
+    member.agents.follow(followed)
     log.info("the managers have another address", extra={"was": sorted(known), "is": advertised})
     await member.agents.connected(SESSION_TIMEOUT)
     if not member.agents.has_session:

@@ -181,7 +181,7 @@ class SwarmNode:
         async with self._member.lock:
             if request.force_new_cluster and self._member.membership is not None:  # a fresh node founds one
                 node_id = await self._recovery.force_new_cluster(request)
-                self._clones.stop_watching()
+                self._clones.confirm()
                 return node_id
             self._must_be_outside()
             request.check()
@@ -346,6 +346,7 @@ class SwarmNode:
         async with self._member.lock:
             if self._member.refused is not None:  # it tells nobody: the node lives on at the other machine
                 await self._clones.check_leaving(self._member.refused, force=force)
+                await self._member.agents.retire_data()
                 await self._member.undo()
                 return
             if self._member.membership is None:

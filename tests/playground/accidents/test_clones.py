@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -61,9 +62,9 @@ def is_refused(cluster: Cluster, original: str, clone: str) -> None:
     assert (data(cluster, clone) / "volumes/rows/_data/row").read_text() == "kept"
 
 
-def is_reported(cluster: Cluster, original: str, clone: str) -> None:
-    text = f"({cluster.address(original)}) has a clone at {cluster.address(clone)}"
-    eventually("health names both", lambda: text in shoal(cluster, "host1", "cluster", "health"), 60)
+def is_reported(cluster: Cluster, original: str, clone: str, manager: str = "host1") -> None:
+    text = f"({cluster.address(original)}) shares its identity with a machine at {cluster.address(clone)}"
+    eventually("health names both", lambda: text in shoal(cluster, manager, "cluster", "health"), 60)
 
 
 def test_a_workers_clone_replaces_it_or_becomes_a_new_node(archive: Path) -> None:
@@ -129,3 +130,71 @@ def test_the_clone_of_the_only_manager_stops_when_it_finds_the_original(archive:
         assert "erases this copy" in shoal(cluster, "host2", "swarm", "leave")
         assert "is now node" in shoal(cluster, "host2", "swarm", "reclaim")
         runs(cluster, "host2")
+
+
+@pytest.mark.parametrize("reclaims", [True, False], ids=["reclaimed", "followed"])
+def test_a_replaced_manager_is_refused_when_it_returns(archive: Path, reclaims: bool) -> None:
+    with playground(**shape(hosts=3, managers=1, calm=True)) as cluster:
+        prepare(cluster, archive, "host1", "host3")
+        copy(cluster, "host1", "host3")
+        if reclaims:
+            cluster.playground.start("host3")
+            cluster.playground.kill("host1")
+            assert "is now node" in shoal(cluster, "host3", "swarm", "reclaim")
+        else:
+            cluster.playground.kill("host1")
+            cluster.playground.start("host3")
+        runs(cluster, "host3")
+        new = f"{cluster.address('host3')}:2377"
+        eventually(
+            "it follows", lambda: "joined" in shoal(cluster, "host2", "swarm", "join", "--no-check", new), 60
+        )
+        if reclaims:  # the worker has only the stale manager in reach
+            cluster.playground.kill("host3")
+            cluster.playground.start("host1")
+            runs(cluster, "host1")
+            time.sleep(20)
+            assert [each["Addr"] for each in swarm(cluster, "host2")["RemoteManagers"]] == [new]
+        cluster.playground.start("host3" if reclaims else "host1")
+        is_refused(cluster, "host3", "host1")
+        is_reported(cluster, "host3", "host1", manager="host3")
+        runs(cluster, "host3")
+
+        cluster.playground.kill("host3")  # the later choice holds
+        assert "is now node" in shoal(cluster, "host1", "swarm", "reclaim")
+        cluster.playground.start("host3")
+        is_refused(cluster, "host1", "host3")
+        runs(cluster, "host1")
+
+
+def test_a_refused_original_keeps_its_data_and_no_task_starts_on_it(archive: Path) -> None:
+    with playground(**shape(hosts=3, managers=1, calm=True)) as cluster:
+        prepare(cluster, archive, "host2", "host3")
+        on_worker = "--constraint", "node.role==worker"
+        cluster.run("plain", *on_worker, "--mount", "target=/own")
+        cluster.run(
+            "safe", *on_worker, "--label", "shoal.data.guard=true", "--mount", "source=files,target=/f"
+        )
+        (data(cluster, "host2") / "volumes/files/_data/file").write_text("kept")
+        copy(cluster, "host2", "host3")
+        cluster.playground.kill("host2")
+        cluster.playground.start("host3")  # the clone comes first
+        eventually("the clone runs all", lambda: len(containers(cluster, "host3")) == 3, 90)
+        cluster.playground.start("host2")
+        is_refused(cluster, "host3", "host2")
+        is_reported(cluster, "host3", "host2")
+        volumes = cluster.docker("volume", "ls", "-q", host="host2").split()
+        assert len(volumes) > 2
+        assert "Node left" in shoal(cluster, "host2", "swarm", "leave")
+        assert cluster.docker("volume", "ls", "-q", host="host2").split() == volumes
+
+        token = cluster.docker("swarm", "join-token", "-q", "worker")
+        cluster.docker("swarm", "join", "--token", token, cluster.address("host1"), host="host2")
+        assert "newest" not in shoal(cluster, "host1", "volume", "ls")
+        assert "given up" in shoal(cluster, "host1", "volume", "ls")
+        cluster.playground.kill("host3")
+        runs(cluster, "host2")  # the task without the guard
+        time.sleep(10)
+        assert "safe" not in cluster.docker("ps", "-a", host="host2")
+        cluster.playground.start("host3")
+        eventually("it runs on the live copy", lambda: "safe" in cluster.docker("ps", host="host3"), 90)

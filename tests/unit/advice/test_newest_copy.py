@@ -207,6 +207,15 @@ async def test_a_rejoined_machine_gets_all_its_claims(shoal: Shell) -> None:
     await shoal.live.api.ok("DELETE", "/nodes/host1")
 
 
+async def test_a_clone_with_the_same_hostname_gets_no_claim(shoal: Shell) -> None:
+    await deployed(shoal, DB)
+    mark = claimed_marks(shoal)["shop_data"]
+    await set_state(shoal, "host1", NodeState.DOWN)
+    await add_node(shoal, "anew")
+    await connect(shoal, "host1", {"shop_data": replace(mark, generation=mark.generation - 1)}, "anew")
+    assert [claim.node_id for claim in shoal.live.view.all(DataClaim)] == ["host1"]
+
+
 async def test_a_copy_that_a_move_has_left(shoal: Shell) -> None:
     await deployed(shoal, DB)
     await fill(shoal, "host2", "shop_data-moved-20200101-000000-0000")

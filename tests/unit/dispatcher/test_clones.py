@@ -6,7 +6,7 @@ from cluster.objects import Node, NodeDescription
 from cluster.protocol.clones import Claim
 from cluster.protocol.messages import Heartbeat, Hello, IdentityTaken, Leaving, Ping, Welcome
 from cluster.seams import SECOND
-from manager.dispatcher.clones import ANSWER_WITHIN, MAX_REPORTED, POLL, REPORTED_FOR
+from manager.dispatcher.clones import ANSWER_WITHIN, MAX_REPORTED, POLL, REPORTED_FOR, SENIORITY
 from tests.fakes.agent import FakeAgent
 from tests.fakes.clock import settle
 from tests.fakes.dispatching import Cluster, running
@@ -77,3 +77,22 @@ async def test_clones_are_listed_while_they_report(cluster: Cluster) -> None:
         assert len(cluster.dispatcher.observed().clones["n1"]) == MAX_REPORTED
         await cluster.clock.advance(REPORTED_FOR)
         assert cluster.dispatcher.observed().clones == {}
+
+
+@pytest.mark.parametrize(
+    ("claim", "gives_way"),
+    [
+        (Claim("b", THERE), False),
+        (Claim("b", THERE, choice=1), True),
+        (Claim("a", HERE, choice=1), False),
+        (Claim("b", THERE, watched_for=SENIORITY), False),
+        (Claim("b", THERE, watched_for=2 * SENIORITY), True),
+    ],
+)
+async def test_a_manager_gives_way_to_its_successor(cluster: Cluster, claim: Claim, gives_way: bool) -> None:
+    await cluster.nodes("n1")
+    async with running(cluster):
+        own = await machine(cluster, "a", HERE)
+        cluster.dispatcher._term.clones.give_way("n1", claim)
+        await settle()
+        assert (IdentityTaken(holder=claim.address, choice=claim.choice) in own.listen()) == gives_way
