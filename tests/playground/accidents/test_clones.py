@@ -139,6 +139,7 @@ def test_a_replaced_manager_is_refused_when_it_returns(archive: Path, reclaims: 
         copy(cluster, "host1", "host3")
         if reclaims:
             cluster.playground.start("host3")
+            is_refused(cluster, "host1", "host3")
             cluster.playground.kill("host1")
             assert "is now node" in shoal(cluster, "host3", "swarm", "reclaim")
         else:
