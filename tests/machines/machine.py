@@ -66,13 +66,16 @@ class Machine:
         """Whether its kernel runs."""
         return self._process is not None and self._process.poll() is None
 
-    def start(self) -> None:
-        """Give it power. It answers `run` when it has booted, and loses power when this thread ends."""
+    def start(self, *parameters: str) -> None:
+        """Give it power. It answers `run` when it has booted, and loses power when this thread ends.
+
+        `parameters` are added to the command line of user-mode Linux, for this boot.
+        """
         memory = self._directory if os.statvfs(MEMORY_FOLDER).f_flag & os.ST_NOEXEC else MEMORY_FOLDER
         ours, its = socket.socketpair()
         with its, self.console.open("ab") as console:
             self._process = subprocess.Popen(
-                self._command(console.fileno(), its.fileno()),
+                [*self._command(console.fileno(), its.fileno()), *parameters],
                 stdin=subprocess.DEVNULL,
                 stdout=console,
                 stderr=console,

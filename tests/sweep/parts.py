@@ -71,6 +71,7 @@ def _machines(debian: str) -> list[Part]:
     return [
         part("systemd", "test_machines.py"),
         part("cloud", "test_cloud.py", "test_shutdown.py"),
+        part("accidents", "test_accidents.py"),
         part("ansible", *_manual("test_ansible_makes_and_changes_a_cluster")),
         part(
             "install",

@@ -42,6 +42,16 @@ def version_of(answer: Answer) -> int | None:
     return int(found[1]) if found and answer.status == 200 else None
 
 
+def check_out(application: Application, folder: Path, host_name: str, *edits: Edit) -> None:
+    """Fill a folder with an application's files and a `.env` for this host name, and apply the edits."""
+    if folder.exists():
+        shutil.rmtree(folder)
+    shutil.copytree(application.source, folder)
+    variables = f"SITE_HOST={host_name}\nDB_PASSWORD={PASSWORD}\nSECRET_KEY={PASSWORD}\n"
+    for edit in (Edit(".env", "", variables), *edits):
+        edit.apply(folder)
+
+
 class Project:
     """A working copy of an application. Its commands and requests come from the playground's client."""
 
@@ -56,12 +66,7 @@ class Project:
 
     def check_out(self, *edits: Edit) -> None:
         """Fill the folder with the application's files, changed by these edits alone."""
-        if self.folder.exists():
-            shutil.rmtree(self.folder)
-        shutil.copytree(self.application.source, self.folder)
-        variables = f"SITE_HOST={self.host_name}\nDB_PASSWORD={PASSWORD}\nSECRET_KEY={PASSWORD}\n"
-        for edit in (Edit(".env", "", variables), *edits):
-            edit.apply(self.folder)
+        check_out(self.application, self.folder, self.host_name, *edits)
 
     def attempt(self, command: str, reader: Callable[[str], None] = lambda line: None) -> Result:
         """Type a command in the folder. The reader gets each line as soon as it is printed."""
