@@ -11,6 +11,7 @@ from manager.explain.formatting import host, place
 from manager.problems.nodes import node_kind, of_node
 from manager.problems.services import of_service, tasks_key
 from manager.problems.snapshot import Detector, Snapshot
+from manager.store.tables import stack_of
 
 _LATELY = f"in the last {OOM_KILLS_KEPT // (60 * SECOND)} minutes"
 _MAX_NAMED = 5
@@ -75,14 +76,20 @@ def _problem(at: Snapshot, service: Service, kills: Mapping[str, OomKill], by_no
     text = f"The kernel killed {processes} of service {name} on {_some([host(at.view, id) for id in kills])}"
     if not by_node:
         raised = f"`shoal service update --limit-memory {2 * limit >> 20}M {name}`"
-        advice = f"Give it more memory ({raised}), or find out why it takes so much."
+        advice = f"Give it more memory ({raised}), or find out why it takes so much.{_in_file(service)}"
         return of_service(
             service, AT_LIMIT, "oom-limit", f"{text}: it reached its limit of {amount(limit)}.", advice
         )
     own = f"was below its own limit of {amount(limit)}" if limit else "has no limit"
     text += f": the node ran out of memory. The service {own}{_largest(at, next(iter(kills)))}."
-    advice = f"`shoal service stats` shows what takes the memory. {BY_NODE.cure}"
+    advice = f"`shoal service stats` shows what takes the memory. {BY_NODE.cure}{_in_file(service)}"
     return of_service(service, BY_NODE, "oom-node", text, advice)
+
+
+def _in_file(service: Service) -> str:
+    if not stack_of(service):
+        return ""
+    return " Put the limit in the stack's Compose file too, or the next deployment undoes it."
 
 
 def _largest(at: Snapshot, node_id: str) -> str:
