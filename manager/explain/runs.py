@@ -8,6 +8,7 @@ from cluster.objects import Task
 from cluster.quotas.task_limits import task_limits
 from cluster.seams import SECOND
 from cluster.states import TaskReason, TaskState
+from cluster.system.wall_clock import is_future, is_recent
 from cluster.values.quantities import amount
 from manager.explain.formatting import host
 from manager.orchestrator.restart import ENDED_BY_ITSELF
@@ -50,6 +51,10 @@ def ended_before(view: View, task: Task, now: int) -> Task | None:
     if not ended:
         return None
     if task.running and task.running_at:
+        if ended[-1].status.reason == TaskReason.LOST:  # it went with its machine, which is no crash
+            return None
+        if is_future(ended[-1].updated_at, now):  # its age and the length of its run are unknown
+            return ended[-1] if is_recent(task.running_at, now, MIN_STEADY) else None
         longest = max(
             each.status.timestamp - each.running_at if each.running_at else 0 for each in ended[-3:]
         )

@@ -8,7 +8,7 @@ from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.objects.notifications import Told
 from cluster.seams import SECOND
-from cluster.system.wall_clock import is_recent
+from cluster.system.wall_clock import is_future, is_recent
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.admission.safe_defaults import takes_traffic
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
@@ -113,7 +113,7 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     needed = _with_dependencies(snapshot.view, service)
     started_at = max(_running_since(snapshot.view, each) for each in needed)
     answers = snapshot.observed.answers[service.id].since(started_at)
-    released_at = releases[0].ended_at if releases else 0
+    released_at = next((each.ended_at for each in releases if not is_future(each.ended_at, snapshot.now)), 0)
     if not (failure := route_failure(answers, released_at, snapshot.now)):
         return None
     name = service.spec.name
