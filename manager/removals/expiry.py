@@ -125,6 +125,20 @@ def decide(
     return plan
 
 
+@dataclass
+class _Countdown:
+    """The leader has counted an expiry down since `began`, and it comes at `due`. Both are monotonic."""
+
+    expiry: ScheduledExpiry
+    began: int
+    due: int
+
+    def counts(self, expiry: ScheduledExpiry) -> bool:
+        """Return whether this is the same expiry, with at most its date corrected."""
+        is_corrected = expiry.index == self.expiry.index and self.expiry.at in expiry.other_deadlines
+        return expiry == self.expiry or is_corrected
+
+
 class Expirer(Controller):
     """This controller counts down each stack's expiry on the monotonic clock."""
 
@@ -138,16 +152,15 @@ class Expirer(Controller):
         """`generation`: how many times a new cluster was forced or restored, by Raft's log."""
         super().__init__(store, clock)
         self._rng, self._generation = rng, generation
-        self._due: dict[str, tuple[ScheduledExpiry, int]] = {}
-        """Each stack's expiry comes at this monotonic time. Only another expiry restarts the count."""
+        self._countdowns: dict[str, _Countdown] = {}
 
     def clock_was_set(self) -> None:
         """Give stacks back the time that they lost if this leader has started with its clock ahead."""
         super().clock_was_set()
         now, monotonic = self.clock.now(), self.clock.monotonic()
-        for stack, (counted, due) in self._due.items():
-            left = min(counted.after, _deadline(counted, now) - now)
-            self._due[stack] = counted, max(due, monotonic + left)
+        for each in self._countdowns.values():
+            by_this_clock = monotonic + _deadline(each.expiry, now) - now
+            each.due = max(each.due, min(by_this_clock, each.began + each.expiry.after))
 
     def subjects(self, view: View) -> set[str]:
         """Return the stacks that expire."""
@@ -156,18 +169,20 @@ class Expirer(Controller):
     def touched(self, view: View, event: Event) -> set[str]:
         """Return the stack of a changed object, if it expires or did."""
         stack = stack_of(event.object)
-        return {stack} if stack in self._due or read_expiry(view, stack) else set()
+        return {stack} if stack in self._countdowns or read_expiry(view, stack) else set()
 
     def decide(self, view: View, subject: str) -> Plan:
         """Decide about one stack's expiry."""
-        counted, due = self._due.pop(subject, (None, 0))
+        countdown = self._countdowns.pop(subject, None)
         if (expiry := read_expiry(view, subject)) is None:
             return Plan()
         now, monotonic = self.clock.now(), self.clock.monotonic()
-        if counted != expiry:
-            due = monotonic + time_left(expiry, now)
+        if countdown is None or not countdown.counts(expiry):
+            countdown = _Countdown(expiry, monotonic, monotonic + time_left(expiry, now))
             if now - _deadline(expiry, now) > TOLERANCE:
                 self.log.warning("an expiry has passed unseen, and is put off", extra={"stack": subject})
-        self._due[subject] = expiry, due
+        countdown.expiry = expiry
+        self._countdowns[subject] = countdown
+        left = countdown.due - monotonic
         leased = self.board.leases.is_held(subject, monotonic)
-        return decide(view, subject, expiry, now, due - monotonic, self._generation(), leased, self._rng)
+        return decide(view, subject, expiry, now, left, self._generation(), leased, self._rng)
