@@ -1,6 +1,7 @@
 """`shoal swarm ca` shows or rotates the root CA."""
 
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -53,15 +54,18 @@ def ca(
     if ca_cert is None and ca_key is None:
         config["ForceRotate"] = config.get("ForceRotate", 0) + 1
     session.engine.post("/swarm/update", spec, version=current["Version"]["Index"])
-    if (
-        config.get("SigningCACert")
-        and (end := end_of(config["SigningCACert"].encode())) < time.time_ns() + ROOT_NOTICE
-    ):
-        eprint(f"Warning: this root CA expires at {utc(end)}. Rotate again by then, or no node can connect.")
-    if fault := root_fault(current["TLSInfo"]["TrustRoot"].encode(), time.time_ns()):
-        eprint(f"Warning: {fault}. On each worker, run what `docker swarm join-token worker` prints now.")
+    with suppress(InvalidArgument):  # the rotation has begun, whatever this client can read
+        _warn_of_dates(current["TLSInfo"]["TrustRoot"], config.get("SigningCACert", ""))
     if not detach:
         print_data(_wait(session.engine, quiet)["TLSInfo"]["TrustRoot"])
+
+
+def _warn_of_dates(old_root: str, given_root: str) -> None:
+    now = time.time_ns()
+    if given_root and (end := end_of(given_root.encode())) < now + ROOT_NOTICE:
+        eprint(f"Warning: this root CA expires at {utc(end)}. Rotate again by then, or no node can connect.")
+    if fault := root_fault(old_root.encode(), now):
+        eprint(f"Warning: {fault}. On each worker, run what `docker swarm join-token worker` prints now.")
 
 
 def _wait(engine: Engine, quiet: bool) -> Json:
