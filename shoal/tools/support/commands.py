@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from cluster.errors import InvalidArgument
+from cluster.errors import InvalidArgument, Unavailable
 from cluster.values.version import VERSION
 from shoal.cli import systems
 from shoal.cli.archive_files import archive_target
@@ -35,7 +35,7 @@ def support_bundle(
     """Write an archive for a bug report: versions, settings, problems, recent log and doctor's findings.
 
     It has no secrets, values of variables or output of tasks, and is sent nowhere. On a node, this also works
-    while shoald is down. What can't be collected is listed with the reason, and does not fail the command.
+    while shoald is down. What can't be collected is listed with the reason.
     """
     host = session.endpoint.hosts[0]
     socket = Path(host.removeprefix("unix://")) if host.startswith("unix://") and systems.is_linux() else None
@@ -64,6 +64,8 @@ def _collect(session: Session, socket: Path | None, log: Path | None, config: Pa
         answers.add_version()
         answered = True
         answers.add_cluster()
+    if socket is None and not answered:
+        raise Unavailable(f"{bundle.missing[_CLUSTER]}. Run `sudo shoal support-bundle` on the node")
     if answered and not (log or config):
         with bundle.collecting(_NODE):
             told = session.engine.request("GET", "/shoal/node/support", timeout=_NODE_SECONDS)

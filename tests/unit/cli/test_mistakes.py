@@ -15,8 +15,8 @@ from shoal.cli.main import main, shoal
 from shoal.client.engine.requests import Engine, Unreachable
 from shoal.daemon.main import main as shoald
 
-_OWN_WAYS = {"system", "completion", "demo", "doctor", "install", "playground", "uninstall"}
-"""These speak to no engine, or pass on whatever answers."""
+_OWN_WAYS = {"system", "completion", "demo", "doctor", "install", "playground", "support-bundle", "uninstall"}
+"""These need no engine, or pass on whatever answers."""
 
 
 def leaves(command: click.Command, *path: str) -> Iterator[tuple[str, ...]]:
@@ -102,6 +102,14 @@ def test_no_command_ends_with_a_traceback(
         assert ended.value.code in (1, 2), command
         said += words in capsys.readouterr().err
     assert said > len(COMMANDS) * 0.8  # the others miss something else first
+
+
+def test_no_bundle_is_made_of_a_remote_host_that_gives_nothing(stranger, tmp_path, capsys) -> None:
+    with pytest.raises(SystemExit) as ended:
+        main(["--host", stranger, "support-bundle", "--output", str(tmp_path / "bundle")])
+    assert ended.value.code == 1
+    assert "on the node" in capsys.readouterr().err
+    assert not (tmp_path / "bundle").exists()
 
 
 def test_an_answer_that_breaks_off_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
