@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from tests.fakes.clock import ManualClock, settle
 from worker.model.container import ContainerConfig, ContainerState, ContainerStatus, ProcessIdentity
 from worker.runtime.exit_watch import UNKNOWN_EXIT_CODE, BeforeExit, ExitWatcher
+from worker.runtime.resources.cgroups import OomCounts
 from worker.runtime.table import ContainerTable
 
 FIRST, SECOND = (ProcessIdentity(pid=pid, start_time=pid, boot_id="b") for pid in (1, 2))
@@ -27,7 +28,10 @@ class World:
         self.table, self.clock = ContainerTable(), ManualClock()
         self.entry = self.table.add(ContainerConfig(id="c", args=("run",), layers=()), running(FIRST))
         layout = SimpleNamespace(of=lambda id: SimpleNamespace(exit_file=directory / id))
-        launcher = cast("Any", SimpleNamespace(layout=layout, out_of_memory=lambda _: False))
+        cgroups = SimpleNamespace(oom_counts=lambda _: OomCounts())
+        launcher = cast(
+            "Any", SimpleNamespace(layout=layout, cgroups=cgroups, cgroup=str, out_of_memory=lambda _: False)
+        )
         self.ends = ExitWatcher(self.table, launcher, self.clock, self.table.update, self.clear, before_exit)
         reader, self.writer = os.pipe()
         self.ends.hold("c", reader)
