@@ -29,7 +29,7 @@ from manager.orchestrator.successors.relief import can_serve_on, relieved_by, st
 from manager.orchestrator.task_move import SETTLES_WITHIN, begin, follow, turned_away
 
 STABLE_AFTER = 30 * SECOND
-"""A run this long ends a streak of crashes."""
+"""A run this long ends a streak of crashes, whatever ends the run."""
 TIMEOUT = 5
 """Crashes in a row that are restarted at the plain delay; later ones wait twice as long each."""
 MAX_BACKOFF = 60 * SECOND
@@ -53,18 +53,20 @@ class Verdict:
 def judge(task: Task, now: int, rng: Random, lost: str = "", service: Service | None = None) -> Verdict:
     """Decide about a task that ended by itself, or that was `lost` with its node (and why). Its `service` may
     have lost tasks replaced whatever their policy."""
+    ended_at = task.updated_at if task.status.state.terminal else now
+    was_stable = bool(task.running_at) and ended_at - task.running_at >= STABLE_AFTER
+    history = structs.replace(task.restarts, streak=0) if was_stable else task.restarts
     if service is not None and RESTARTS_LOST.get(service.spec.labels):
         if task.status.reason == TaskReason.LOST:
-            return Verdict(True, f"task {task.id} went with its node ({task.status.error})", 0, task.restarts)
+            return Verdict(True, f"task {task.id} went with its node ({task.status.error})", 0, history)
         if lost and task.status.state not in ENDED_BY_ITSELF:
-            return Verdict(True, lost, 0, task.restarts)
+            return Verdict(True, lost, 0, history)
     policy = task.spec.restart_policy or RestartPolicy()
     condition = policy.condition or RestartCondition.ANY
     if condition == RestartCondition.NONE:
         return Verdict(False, "its restart condition is none")
     if condition == RestartCondition.ON_FAILURE and task.status.state == TaskState.COMPLETE:
         return Verdict(False, "it completed and its restart condition is on-failure")
-    history = task.restarts
     if lost and task.status.state not in ENDED_BY_ITSELF:
         return Verdict(True, lost, 0, history)
 
@@ -76,8 +78,7 @@ def judge(task: Task, now: int, rng: Random, lost: str = "", service: Service | 
         within = f" within {window / SECOND:g} s" if window else ""
         return Verdict(False, f"it was restarted {attempts} times{within}, the most its policy allows")
 
-    lasted = task.updated_at - task.running_at if task.running_at else 0
-    streak = 0 if lasted >= STABLE_AFTER else history.streak + 1
+    streak = 0 if was_stable else history.streak + 1
     plain = restart_delay(policy)
     delay = _with_backoff(plain, streak, rng)
     times = (*recent, now)[-min(limit or 1, _REMEMBERED_TIMES) :] if window else ()

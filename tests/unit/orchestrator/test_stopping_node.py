@@ -4,9 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.extensions.min_running import LABEL
+from cluster.extensions.task_ends import RESTART_LOST
 from cluster.objects import Node, RestartHistory, Task
 from cluster.spec import GlobalMode, Mount, Placement, RestartPolicy, ServiceMode, ServiceSpec, UpdateConfig
-from cluster.states import TaskState
+from cluster.states import TaskReason, TaskState
 from manager.scheduler.decide import decide
 from manager.scheduler.table import NodeTable
 from tests.fakes.world import World
@@ -78,6 +79,27 @@ def test_the_only_node_runs_the_task_again_after_the_boot() -> None:
     world.put(stopping(world.view.get(Node, "a"), False))
     world.work()
     assert [(each.node_id, each.restarts.count) for each in world.running()] == [("a", 0)]
+
+
+@pytest.mark.parametrize(("seconds", "streak"), [(29, 4), (30, 0)])
+@pytest.mark.parametrize(("lost", "has_booted"), [("policy", False), ("always", False), ("always", True)])
+def test_a_stable_run_that_its_node_ends_has_ended_the_streak_of_crashes(
+    lost: str, has_booted: bool, seconds: int, streak: int
+) -> None:
+    world = World()
+    world.node("a")
+    world.service(replace(WEB, labels={RESTART_LOST: lost}))
+    world.work()
+    world.put(replace(world.running()[0], restarts=RestartHistory(count=4, streak=4)))
+    world.advance(seconds)
+    (old,) = world.running()
+    if has_booted:
+        world.put(replace(old, status=replace(old.status, state=TaskState.FAILED, reason=TaskReason.LOST)))
+    else:
+        world.put(stopping(world.view.get(Node, "a")))
+    world.settle()
+    (new,) = (each for each in world.tasks() if each.id != old.id)
+    assert new.restarts == RestartHistory(count=4, streak=streak)
 
 
 def test_a_new_task_goes_elsewhere_or_waits_for_its_data() -> None:
