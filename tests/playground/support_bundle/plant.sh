@@ -33,6 +33,20 @@ shoal ingress address add 192.0.2.200 --command 'echo hushfloating; false'
 fails docker login -u user -p hushlogin 127.0.0.1:1
 echo "{\"auths\": {\"127.0.0.1:1\": {\"auth\": \"$(printf user:hushregistry | base64)\"}}}" >config.json
 DOCKER_CONFIG=. service pull --with-registry-auth 127.0.0.1:1/app:hushtag
+cat >helper <<'END'
+#!/bin/sh
+mkdir "$0.ran" 2>/dev/null || { echo hushhelpererror >&2; exit 1; }
+echo '{"Username": "hushhelperuser", "Secret": "hushhelpersecret"}'
+END
+chmod +x helper
+fails docker pull 127.0.0.1:2375/app  # with the helper's login
+test -d helper.ran
+fails docker pull 127.0.0.1:2375/app  # the helper fails
+
+# Cluster volumes: the driver accepts the first password, and refuses the second
+printf hushcsisecret | docker secret create disk -
+docker volume create -d disk --type mount --secret password=disk -o secret=hushcsisecret accepted
+docker volume create -d disk --type mount --secret password=disk -o secret=hushcsioption refused
 
 # Services and containers
 cat certificate made/key | docker secret create tls -
@@ -55,6 +69,7 @@ service unhealthy --health-cmd 'echo hushhealth; false' --health-interval 100ms 
 service unready -l 'shoal.ready.cmd=echo hushready; false' busybox sleep 1000
 service hook -l 'shoal.container.post-start=sh -c "echo hushpoststart >&2; false"' busybox sleep 1000
 service share --mount 'src=share,dst=/d,volume-opt=type=tmpfs,volume-opt=device=hushdevice,volume-opt=o=password=hushmount' busybox true
+service disk --mount type=cluster,src=accepted,dst=/d busybox false
 service bind --mount type=bind,src=/hushbind,dst=/d busybox true
 service waiting --constraint node.labels.key==hushconstraint busybox true
 fails docker run --pull never -e KEY=hushrunvariable -u hushuser busybox hushruncommand
@@ -90,5 +105,8 @@ cd ..
 fails wait $!
 
 fails docker swarm update --external-ca protocol=cfssl,url=https://127.0.0.1:1/hushexternalca
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=root -days 3650 -keyout made/root-key -out root
+fails docker swarm ca --rotate -d --ca-cert root --ca-key made/key
+docker swarm ca --rotate -q --ca-cert root --ca-key made/root-key
 docker swarm update --autolock
 docker swarm unlock-key -q >made/unlock-key

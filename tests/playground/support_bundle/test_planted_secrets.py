@@ -4,18 +4,23 @@ import base64
 import json
 import re
 import shlex
+import subprocess
+import sys
 import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.manual.blocks import block
-from tests.support.cluster import eventually, playground
+from tests.support.cluster import Cluster, eventually, playground
 from tests.support.shapes import ONE_HOST
 
 pytestmark = pytest.mark.playground
 
 PLANT = Path(__file__).with_name("plant.sh")
+CSI_SOCKET = "/run/disk.sock"
 SETTINGS = {
     "hosts": ["tcp://127.0.0.1:2375"],
     "require-token": True,
@@ -25,6 +30,7 @@ SETTINGS = {
     "registry-mirrors": ["http://127.0.0.1:1/hushmirror"],
     "traces": "http://user:hushtraces@127.0.0.1:1",
     "prometheus": "http://user:hushprometheus@127.0.0.1:1",
+    "csi-drivers": [f"disk={CSI_SOCKET}"],
     "log-opts": {"tag": "hushlogoption"},
 }
 FLAG = "--https-proxy=http://user:hushflag@127.0.0.1:1"
@@ -41,6 +47,8 @@ NEVER_LOGGED = (
         "hushloki@",
         "hushfloating",
         "hushdump",
+        "hushhelpersecret",
+        "hushcsisecret",
     ),
 )
 """Not even the node's own log may have these, except in the field `quote`."""
@@ -67,9 +75,25 @@ def leaks(files: dict[str, str], secrets: set[str]) -> list[str]:
     return list(filter(pattern.search, lines))
 
 
+@contextmanager
+def csi_driver(cluster: Cluster, storage: Path) -> Iterator[None]:
+    storage.mkdir()
+    command = [sys.executable, "-m", "tests.support.csi_driver", CSI_SOCKET, str(storage), "host1"]
+    with cluster.playground.popen("host1", command, stdout=subprocess.PIPE, cwd=PLANT.parents[3]) as driver:
+        try:
+            assert driver.stdout.readline().startswith("ready")
+            yield
+        finally:
+            driver.terminate()
+
+
 def test_no_planted_secret_is_in_the_bundle(archive: Path, tmp_path: Path) -> None:
-    (settings := tmp_path / "daemon.json").write_text(json.dumps(SETTINGS))
-    with playground(**ONE_HOST, daemon_args=(f"--config-file={settings}", FLAG)) as cluster:
+    helpers = {"credential-helpers": {"127.0.0.1:2375": str(tmp_path / "helper")}}
+    (settings := tmp_path / "daemon.json").write_text(json.dumps(SETTINGS | helpers))
+    with (
+        playground(**ONE_HOST, daemon_args=(f"--config-file={settings}", FLAG)) as cluster,
+        csi_driver(cluster, tmp_path / "disks"),
+    ):
 
         def run(script: str) -> None:
             start = f'cd {shlex.quote(str(tmp_path))}; export HOME=$PWD; sudo() {{ "$@"; }}\n'
@@ -79,8 +103,12 @@ def test_no_planted_secret_is_in_the_bundle(archive: Path, tmp_path: Path) -> No
         host = cluster.playground.host("host1")
         cluster.load(archive)
         run(PLANT.read_text())
-        for service in FAILING:
+        for service in (*FAILING, "disk"):
             cluster.complaint(service)
+        calls = tmp_path / "disks" / "calls"
+        eventually(
+            "the driver refuses a secret", lambda: calls.exists() and "wrong password" in calls.read_text()
+        )
         eventually(
             "a problem quotes a task",
             lambda: "hushoutput" in str(cluster.curl("host1", "GET", "/shoal/problems")),
