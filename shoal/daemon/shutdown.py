@@ -1,7 +1,8 @@
 """Stops a node's containers in order when its machine stops, while there still is a network.
 
-All at once, each as at any other stop: out of traffic, pre-stop hook, stop signal, grace period. Then the
-volumes that depend on other machines are unmounted. Nothing starts any more.
+Each as at any other stop: out of traffic, pre-stop hook, stop signal, grace period. Only tasks that others
+depend on wait (worker.agent.halt_order). Then the volumes that depend on other machines are unmounted.
+Nothing starts any more.
 """
 
 import asyncio
@@ -13,6 +14,7 @@ from cluster.seams import SECOND
 from cluster.spec.effective import stop_grace_period
 from shoal.daemon.swarm.parts import SwarmParts
 from worker import syscalls
+from worker.agent.halt_order import longest_wait
 from worker.containers.containers import Containers
 from worker.model.task_ids import container_id
 
@@ -36,7 +38,9 @@ async def shut_down(swarm: SwarmParts, standalone: Containers) -> None:
     swarm.floating.hand_over()
     swarm.volumes.stop_with_daemon()
     periods = [config.stop_grace_ns for config, state in engine.runtime.list() if state.running]
-    periods += [stop_grace_period(spec) for task in tasks if (spec := task.spec.container_spec)]
+    periods += [
+        longest_wait(task) + stop_grace_period(spec) for task in tasks if (spec := task.spec.container_spec)
+    ]
     try:
         async with asyncio.timeout(time_limit(periods)):
             await asyncio.gather(

@@ -219,6 +219,8 @@ class Agent:
         """Wait after `halt` until no task runs; with `writers`, only until none has traffic or writes to a
         volume or path."""
         if writers and self._drivers:
+            for driver in list(self._drivers.values()):
+                await driver.turn_to_halt()
             await self.clock.sleep(UNHEALTHY_GRACE)
         for driver in list(self._drivers.values()):
             if driver.writes or not writers:

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from cluster.cancellation import race
 from cluster.errors import MissingBindSource, ShoalError
 from cluster.extensions.depends_on import NEVER_HEALTHY
 from cluster.extensions.readiness import has_standbys
@@ -36,6 +37,7 @@ from worker.agent.executor import (
     TaskFailed,
     TaskRejected,
 )
+from worker.agent.halt_order import longest_wait, needs
 from worker.agent.task_machine import Action, ended_state, next_action
 
 log = logging.getLogger("shoal.agent")
@@ -85,6 +87,7 @@ class TaskDriver:
         self._first_since: int | None = None  # when it started, if no other replica had its data then
         self._last_answer: Obstacle | None = None  # of the readiness check that took it out of traffic
         self._halting = False
+        self._halt_by = 0  # monotonic
         self._halted = asyncio.Event()
         if status.state.terminal:
             self._halted.set()
@@ -102,7 +105,16 @@ class TaskDriver:
     def halt(self) -> None:
         """Stop the task's container, or start none, because the machine stops."""
         self._halting = True
+        self._halt_by = self._clock.monotonic() + longest_wait(self.task)
         self._changed.set()
+
+    async def turn_to_halt(self) -> None:
+        """Wait after `halt` until the tasks that depend on this one have stopped, or have had their time."""
+        if self.status.state is not TaskState.RUNNING:
+            return
+        for dependent in [each for each in self._others if needs(each.task, self.task)]:
+            if (left := self._halt_by - self._clock.monotonic()) > 0:
+                await race(dependent.halted(), self._clock.sleep(left))
 
     async def halted(self) -> None:
         """Wait after `halt` until the task's container does not run."""
@@ -557,6 +569,7 @@ class TaskDriver:
     async def _halt(self) -> None:
         """The task's state stays: the managers would place its successor on this node, or away from its data.
         The next daemon knows by the reason why the container has ended."""
+        await self.turn_to_halt()
         if await self._executor.find(self.task) is ContainerPresence.RUNNING:
             self.status = replace(self.status, ready=False)
             self._set(self.status.state, MACHINE_STOPS, TaskReason.MACHINE_STOPS)

@@ -12,6 +12,7 @@ from cluster.extensions.depends_on import NEVER_HEALTHY
 from cluster.extensions.storage.data import GUARD, SHARED
 from cluster.objects import ContainerStatus, OneOff, Task, TaskStatus
 from cluster.objects.task import MACHINE_STOPS
+from cluster.rbac import STACK
 from cluster.seams import SECOND, SystemClock
 from cluster.spec import ContainerSpec, Mount, TaskSpec
 from cluster.states import TaskReason, TaskState
@@ -138,6 +139,32 @@ async def test_a_machine_that_stops_takes_the_task_out_of_traffic_and_keeps_its_
     assert story.executor.calls == ["prepare t", "start t", "stop t"]
     last = story.reports[-1]
     assert (last.state, last.fit, last.message) == (TaskState.RUNNING, False, MACHINE_STOPS)
+
+
+@pytest.mark.parametrize(
+    ("stack", "worker_seconds", "grace", "waited"),
+    [("shop", 5, 10, 5), ("shop", 300, 10, 20), ("other", 5, 10, 0), ("shop", 5, 1800, 0)],
+)
+async def test_a_machine_that_stops_keeps_a_task_briefly_for_its_dependents(
+    story: Story, stack: str, worker_seconds: int, grace: int, waited: int
+) -> None:
+    clock, running = ManualClock(), TaskStatus(state=TaskState.RUNNING)
+    dependent = Task(id="w", service_labels={STACK: stack, "shoal.depends-on": "db"})
+    worker = TaskDriver(dependent, running, story.executor, clock, lambda *_: None)
+    spec = TaskSpec(container_spec=ContainerSpec(stop_grace_period=grace * SECOND))
+    database = replace(story.task, service_name="shop_db", spec=spec)
+    story.driver = TaskDriver(database, running, story.executor, clock, story._report, [worker])
+    story.executor.found["t"] = ContainerPresence.RUNNING
+    story.driver.halt()
+    story.begin()
+    for second in range(waited + 1):
+        if second == worker_seconds:
+            worker._set(TaskState.SHUTDOWN, "shutdown")
+        await settle()
+        assert story.driver.status.fit is (second < waited)
+        assert story.executor.calls == []
+        await clock.advance(SECOND)
+    assert story.executor.calls == ["stop t"]
 
 
 async def test_a_machine_that_stops_starts_nothing(story: Story) -> None:
