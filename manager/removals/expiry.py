@@ -2,7 +2,10 @@
 
 Where the two disagree, as after a jump of the clock, the later one holds. A leader that finds an expiry long
 past, as after an outage, gives the stack more time. A restored cluster counts from the start.
-Only `manager.controller.future_times` brings an expiry forward.
+Only `manager.controller.future_times` brings such an expiry forward.
+
+An expiry that deletes volumes ignores the wall clock. It comes when leaders have counted its whole duration.
+They store their count now and then, and keep its date in line with that.
 """
 
 from collections.abc import Callable
@@ -12,22 +15,26 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import WantedRemoval
 from cluster.objects import Deployment, Service
+from cluster.objects.formats import CORRECTED_DATES
 from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.rbac import caller_in
 from cluster.seams import SECOND, Clock, Random
-from cluster.system.wall_clock import fitting_deadline
+from cluster.system.wall_clock import MIN_STEP, fitting_deadline
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.deployments.releases import newest
 from manager.removals import start
 from manager.stacks.records import KINDS_WITH_EXPIRY, all_expiries, read_expiry, read_stack, write_stack
 from manager.store import Event, Store, Transaction, View
+from manager.store.format import allows
 from manager.store.tables import stack_of
 
 TOLERANCE = 300 * SECOND
 """The wall clock may differ so much from the count, or an election delay a removal."""
 GRACE = 24 * 3600 * SECOND
 """An expiry that has passed unseen is postponed so long, or by its own duration if that is shorter."""
+MAX_UNSTORED = 3600 * SECOND
+"""A leader stores its count at least so often."""
 _LOOK = 60 * SECOND
 _BUSY = 5 * SECOND
 
@@ -46,15 +53,31 @@ class _OfExpiry(Change):
 
 @dataclass(frozen=True)
 class Postpone(_OfExpiry):
-    """This change gives an expiry another time."""
+    """This change gives an expiry another time, so many ns from `now`."""
 
-    at: int
+    now: int
+    left: int
     generation: int
 
     def apply(self, tx: Transaction) -> None:
         """Write the change."""
-        postponed = replace(self.expiry, at=self.at, generation=self.generation, index=tx.index)
+        postponed = replace(self.expiry, at=self.now + self.left, generation=self.generation, index=tx.index)
+        if _goes_by_count(tx, postponed):
+            postponed = replace(postponed, counted=postponed.after - self.left)
         write_stack(tx, replace(read_stack(tx, self.stack), expiry=postponed))
+
+
+@dataclass(frozen=True)
+class StoreCount(_OfExpiry):
+    """This change stores the leader's count, and the date that follows from it."""
+
+    now: int
+    left: int
+
+    def apply(self, tx: Transaction) -> None:
+        """Write the change."""
+        expiry = replace(self.expiry, at=self.now + self.left, counted=self.expiry.after - self.left)
+        write_stack(tx, replace(read_stack(tx, self.stack), expiry=expiry))
 
 
 @dataclass(frozen=True)
@@ -82,6 +105,16 @@ class Expire(_OfExpiry):
         start.begin(tx, removal, caller, self.rng)
 
 
+def _goes_by_count(view: View, expiry: ScheduledExpiry) -> bool:
+    return expiry.volumes and allows(view, CORRECTED_DATES)
+
+
+def _is_count_outdated(expiry: ScheduledExpiry, now: int, left: int, elapsed: int) -> bool:
+    """The intervals double from a minute on, so that leaders which last only minutes still make progress."""
+    unstored = expiry.after - left - expiry.counted
+    return unstored >= min(max(elapsed // 2, _LOOK), MAX_UNSTORED) or abs(now + left - expiry.at) > MIN_STEP
+
+
 def _deadline(expiry: ScheduledExpiry, now: int) -> int:
     """Return the expiry's time, or the one that it had before a clock that was behind brought it forward."""
     return max(expiry.at, fitting_deadline(expiry.other_deadlines, expiry.after, now))
@@ -99,11 +132,15 @@ def decide(
     expiry: ScheduledExpiry,
     now: int,
     left: int,
+    elapsed: int,
     generation: int,
     leased: bool,
     rng: Random,
 ) -> Plan:
-    """Decide about an expiry of which so many ns are `left`. `leased`: a `shoal deploy` has the stack."""
+    """Decide about an expiry of which so many ns are `left`, after this leader has counted `elapsed`.
+
+    `leased`: a `shoal deploy` has the stack.
+    """
     plan, last = Plan(), newest(view, stack)
     services = view.of_stack(Service, stack)
     deploying = last is not None and last.status.active
@@ -111,13 +148,15 @@ def decide(
     if services and not deploying and all(each.created_version > known for each in services):
         plan.do(End(stack, expiry))  # docker's client has removed the stack, and made another of its name
     elif expiry.generation < generation:
-        plan.do(Postpone(stack, expiry, now + expiry.after, generation))
+        plan.do(Postpone(stack, expiry, now, expiry.after, generation))
     elif left <= 0 and deploying:
-        plan.do(Postpone(stack, expiry, now + min(expiry.after, GRACE), expiry.generation))
+        plan.do(Postpone(stack, expiry, now, min(expiry.after, GRACE), expiry.generation))
     elif left <= 0 and leased:
         plan.wake(now + _BUSY, _BUSY)
+    elif left > 0 and _goes_by_count(view, expiry) and _is_count_outdated(expiry, now, left, elapsed):
+        plan.do(StoreCount(stack, expiry, now, left))
     elif left > 0 and now + left - expiry.at > TOLERANCE:
-        plan.do(Postpone(stack, expiry, now + left, expiry.generation))
+        plan.do(Postpone(stack, expiry, now, left, expiry.generation))
     elif left > 0:
         plan.wake(now + min(left, _LOOK), _LOOK)
     else:
@@ -133,8 +172,10 @@ class _Countdown:
     began: int
     due: int
 
-    def counts(self, expiry: ScheduledExpiry) -> bool:
-        """Return whether this is the same expiry, with at most its date corrected."""
+    def counts(self, view: View, expiry: ScheduledExpiry) -> bool:
+        """Return whether this is the same expiry, with at most its date corrected or its count stored."""
+        if _goes_by_count(view, expiry):
+            return expiry.index == self.expiry.index
         is_corrected = expiry.index == self.expiry.index and self.expiry.at in expiry.other_deadlines
         return expiry == self.expiry or is_corrected
 
@@ -159,6 +200,8 @@ class Expirer(Controller):
         super().clock_was_set()
         now, monotonic = self.clock.now(), self.clock.monotonic()
         for each in self._countdowns.values():
+            if _goes_by_count(self.store.view(), each.expiry):
+                continue
             by_this_clock = monotonic + _deadline(each.expiry, now) - now
             each.due = max(each.due, min(by_this_clock, each.began + each.expiry.after))
 
@@ -177,12 +220,13 @@ class Expirer(Controller):
         if (expiry := read_expiry(view, subject)) is None:
             return Plan()
         now, monotonic = self.clock.now(), self.clock.monotonic()
-        if countdown is None or not countdown.counts(expiry):
-            countdown = _Countdown(expiry, monotonic, monotonic + time_left(expiry, now))
+        if countdown is None or not countdown.counts(view, expiry):
+            left = expiry.after - expiry.counted if _goes_by_count(view, expiry) else time_left(expiry, now)
+            countdown = _Countdown(expiry, monotonic, monotonic + left)
             if now - _deadline(expiry, now) > TOLERANCE:
                 self.log.warning("an expiry has passed unseen, and is put off", extra={"stack": subject})
         countdown.expiry = expiry
         self._countdowns[subject] = countdown
-        left = countdown.due - monotonic
+        left, elapsed = countdown.due - monotonic, monotonic - countdown.began
         leased = self.board.leases.is_held(subject, monotonic)
-        return decide(view, subject, expiry, now, left, self._generation(), leased, self._rng)
+        return decide(view, subject, expiry, now, left, elapsed, self._generation(), leased, self._rng)

@@ -19,3 +19,5 @@ class ScheduledExpiry(Record, frozen=True):
     """`at` was set at this Raft index. The stack's version can't tell that, as every write changes it."""
     other_deadlines: tuple[int, ...] = ()
     """`at` was brought forward from these times, by a clock that may turn out to have been behind."""
+    counted: int = 0
+    """Leaders have counted at least so many ns of `after`. It is stored only for an expiry with `volumes`."""

@@ -142,6 +142,50 @@ async def test_an_outage_or_a_restore_gives_more_time(
     assert abs((expiry.at - live.clock.now()) / SECOND - (left - 120)) < 5
 
 
+def seconds_shown(live: Live) -> float:
+    return (all_expiries(live.view)["shop"].at - live.clock.now()) / SECOND
+
+
+@pytest.mark.parametrize("jump", [300, 500, 400 * DAY, -400 * DAY])
+@pytest.mark.parametrize("corrected", [False, True])
+async def test_volumes_expire_by_the_count_and_when_it_is_shown(
+    live: Live, jump: int, corrected: bool
+) -> None:
+    await live.deploy(service("web"), Expires={"After": 600, "Volumes": True})
+    await later(live, 70)
+    await live.depose()
+    live.clock.jump(jump * SECOND)
+    await live.elect()
+    await later(live, 30)
+    live.clock.jump(-jump * SECOND * corrected)
+    await later(live, 70)
+    assert 410 < seconds_shown(live) < 450
+    await later(live, int(seconds_shown(live)) - 5)
+    assert lives(live)
+    await later(live, 5)
+    assert not lives(live)
+
+
+async def test_outages_do_not_keep_volumes_for_ever(live: Live) -> None:
+    await live.deploy(service("web"), Expires={"After": 300, "Volumes": True})
+    for _ in range(5):
+        await live.depose()
+        live.clock.jump(DAY * SECOND)
+        await live.elect()
+        await later(live, 70)
+    assert not lives(live)
+
+
+@pytest.mark.parametrize(("volumes", "versions"), [(False, 1), (True, 4)])
+async def test_the_count_is_stored_ever_more_rarely(live: Live, volumes: bool, versions: int) -> None:
+    await live.deploy(service("web"), Expires={"After": DAY, "Volumes": volumes})
+    seen = set()
+    for _ in range(25):
+        seen.add(all_expiries(live.view)["shop"])
+        await later(live, 30)
+    assert len(seen) == versions
+
+
 async def test_a_deployment_and_its_build_are_not_cut(live: Live) -> None:
     await live.elect(board := Board())
     release = await live.deploy(service("web", "slow", port=8080), Expires={"After": 10})
