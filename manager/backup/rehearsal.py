@@ -17,10 +17,12 @@ from cluster.seams import SECOND
 from cluster.spec import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec
 from cluster.spec.payload import payload_bytes
 from cluster.states import NodeState
+from cluster.system.wall_clock import is_doubtful
 from cluster.validation.handover import claims
 from manager.admission.networks import add_network
 from manager.admission.payloads import add_payload
 from manager.backup.holds import follow_claims
+from manager.data.marks import mark_on
 from manager.store import Transaction, View
 from manager.store.tables import stack_of
 
@@ -57,6 +59,8 @@ class VolumeCopy(msgspec.Struct, frozen=True):
     used_at: int
     kept_as: str = ""
     """A move has left the copy behind under this name."""
+    doubtful: bool = False
+    """A wrong clock may have given `used_at`."""
 
 
 class Findings(msgspec.Struct, kw_only=True):
@@ -182,6 +186,12 @@ def changed_settings(view: View, saved: dict[str, dict[str, str]]) -> dict[str, 
     return changed
 
 
+def _copy_on(node: Node, volume: str, used_at: int, now: int, kept_as: str = "") -> VolumeCopy:
+    mark = mark_on(node, kept_as or volume)
+    earlier = [mark.generation, mark.used_at] if mark and kept_as else []
+    return VolumeCopy(volume, node.display_name, used_at, kept_as, is_doubtful(used_at, earlier, now))
+
+
 def copies_of(view: View, restore: Restore, now: int) -> list[VolumeCopy]:
     """Return the copies of the local volumes that a restore replaces. A claimed one counts as in use now."""
     names = {step.name for step in restore.steps if step.kind is StepKind.VOLUME and not step.target}
@@ -190,11 +200,11 @@ def copies_of(view: View, restore: Restore, now: int) -> list[VolumeCopy]:
         for name in sorted(names & node.description.local_volumes.keys()):
             is_claimed = any(claim.node_id == node.id for claim in view.claims_on(name))
             used_at = now if is_claimed else node.description.used_volumes.get(name, 0)
-            copies.append(VolumeCopy(name, node.display_name, used_at))
+            copies.append(_copy_on(node, name, used_at, now))
         for kept_as in node.description.local_volumes:
             if (moved := _MOVED.fullmatch(kept_as)) and moved["volume"] in names:
                 with suppress(ValueError):  # a user's own name, with no real date
                     left_at = datetime.strptime(moved["time"], "%Y%m%d-%H%M%S").replace(tzinfo=UTC)
                     used_at = (int(left_at.timestamp()) + 1) * SECOND
-                    copies.append(VolumeCopy(moved["volume"], node.display_name, used_at, kept_as))
+                    copies.append(_copy_on(node, moved["volume"], used_at, now, kept_as))
     return copies

@@ -17,6 +17,7 @@ from cluster.objects.backup import (
 from cluster.objects.formats import BACKUP_LIMITS
 from cluster.seams import SECOND
 from cluster.states import NodeState, Role
+from cluster.system.wall_clock import is_doubtful
 from cluster.validation.backup import schedule_of
 from manager.store import View
 from manager.store.format import allows
@@ -161,6 +162,14 @@ def before_restore(backups: Backups | None, now: int) -> Backups | None:
 
 def _given_up(backups: Backups, why: str, now: int) -> Backups:
     return replace(ended(backups, RunResult(error=why), now), broken_off_at=now)
+
+
+def is_last_date_doubtful(backups: Backups, now: int) -> bool:
+    """Return whether a wrong clock has dated the last run of a backup, even if that date was corrected."""
+    if (run := backups.last_backup) is None:
+        return False
+    date = backups.dates[-1] if backups.dates and not run.error else run.started_at
+    return is_doubtful(date, backups.dates, now)
 
 
 def last_backed_up(backups: Backups | None, name: str, hostname: str = "") -> int | None:

@@ -1,5 +1,6 @@
 """Users may mount, fill, replace and remove a replicated volume beside its service. Pure."""
 
+import heapq
 import shlex
 from collections.abc import Iterator
 
@@ -115,7 +116,10 @@ def _with_set_aside(volume: ReplicatedVolume, folder: Folder, node_id: str) -> R
     own = [replace(each, node_id=node_id) for each in folder.set_aside[-MAX_SET_ASIDE:]]
     ids = {(each.id, each.at) for each in own}
     others = (each for each in volume.set_aside if each.node_id != node_id and (each.id, each.at) not in ids)
-    listed = sorted((*others, *own), key=lambda each: (each.at, each.id))
+    # A node's new data goes after its known data, as a wrong clock may have dated either.
+    places = {(each.id, each.at): place for place, each in enumerate(volume.set_aside)}
+    own.sort(key=lambda each: (places.get((each.id, each.at), len(places)), each.at, each.id))
+    listed = heapq.merge(others, own, key=lambda each: (each.at, each.id))
     return replace(decide.with_folder(volume, node_id), set_aside=tuple(listed))
 
 

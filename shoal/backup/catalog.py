@@ -8,7 +8,7 @@ import msgspec
 
 from cluster.system.state_files import json_of, read_or_report, write_durably
 from cluster.values.cluster_images import short
-from shoal.backup.manifest import Manifest, Missing, is_manifest, order_of, read_manifest
+from shoal.backup.manifest import Manifest, Missing, is_manifest, order_of, read_manifest, skipped_before
 from shoal.backup.restic import Repository, Snapshot, Stored
 
 
@@ -36,6 +36,8 @@ class Entry(msgspec.Struct, frozen=True):
     left_out: tuple[Missing, ...] = ()
     stack: str = ""
     later_dates: tuple[int, ...] = ()
+    skipped: int = 0
+    """`time` less this runs on evenly, whatever the clock did. See `skipped_before`."""
 
     def has(self, key: str) -> bool:
         """Return whether the backup has the part with this key."""
@@ -57,8 +59,12 @@ class Entry(msgspec.Struct, frozen=True):
 
 async def list_backups(repository: Repository, snapshots: Sequence[Snapshot], cache: Path) -> list[Entry]:
     """Return the backups among these snapshots, oldest first. `cache` is a folder for this repository."""
-    manifests = [each.id for each in sorted(snapshots, key=order_of) if is_manifest(each)]
-    entries = [entry for id in manifests if (entry := await _entry(repository, id, cache / id))]
+    manifests = {each.id: each for each in sorted(snapshots, key=order_of) if is_manifest(each)}
+    entries = [
+        msgspec.structs.replace(entry, skipped=skipped_before(snapshot))
+        for id, snapshot in manifests.items()
+        if (entry := await _entry(repository, id, cache / id))
+    ]
     with contextlib.suppress(OSError):
         for file in cache.iterdir():
             if file.name not in manifests:

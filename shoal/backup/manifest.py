@@ -4,7 +4,7 @@ Without a manifest a backup does not count. Times are Unix time in ns.
 """
 
 import contextlib
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from itertools import takewhile
 from typing import Protocol, TypeVar
 
@@ -12,7 +12,7 @@ import msgspec
 
 from cluster.errors import NotFound
 from cluster.seams import SECOND
-from cluster.system.wall_clock import dates_after, is_future
+from cluster.system.wall_clock import MAX_GAP, dates_after, is_future
 from shoal.backup.restic import Repository, Snapshot, Stored
 from shoal.backup.restic_process import ResticError
 
@@ -154,7 +154,7 @@ def tags(cluster_id: str, backup_id: str) -> list[str]:
 
 
 def tag_of(snapshot: Snapshot, name: str) -> str:
-    """Return the value of a snapshot's tag `cluster`, `backup` or `order`, or ""."""
+    """Return the value of a snapshot's tag `cluster`, `backup`, `order` or `skipped`, or ""."""
     return next((tag.partition("=")[2] for tag in snapshot.tags or () if tag.startswith(f"{name}=")), "")
 
 
@@ -172,8 +172,25 @@ def order_of(snapshot: Snapshot) -> int:
     return int(tag) if tag.isdecimal() else int(snapshot.time.timestamp() * SECOND)
 
 
-async def write_manifest(repository: Repository, manifest: Manifest) -> Stored:
-    """Store the manifest, which makes the backup count."""
+def skipped_before(snapshot: Snapshot) -> int:
+    """Return the sum in ns of the gaps in the schedule up to a manifest. Each may be a jump of the clock."""
+    tag = tag_of(snapshot, "skipped")
+    return int(tag) if tag.removeprefix("-").isdecimal() else 0
+
+
+def _gap(previous: Snapshot, time: int, following: Callable[[int], int]) -> int:
+    """Return by how many ns a backup has missed its schedule, negative if the clock went back, or 0."""
+    before = int(previous.time.timestamp()) * SECOND
+    if is_future(before, time):
+        return time - before
+    late = time - following(before)
+    return late if late > MAX_GAP else 0
+
+
+async def write_manifest(
+    repository: Repository, manifest: Manifest, following: Callable[[int], int] | None = None
+) -> Stored:
+    """Store the manifest, which makes the backup count. `following` gives the schedule's next time."""
 
     async def content() -> AsyncIterator[bytes]:
         yield msgspec.json.format(msgspec.json.encode(manifest))
@@ -184,6 +201,8 @@ async def write_manifest(repository: Repository, manifest: Manifest) -> Stored:
         earlier = sorted(filter(is_manifest, await repository.snapshots([TAG])), key=order_of)
     order = max([manifest.time, *(order_of(each) + 1 for each in earlier)])
     own = [each for each in earlier if tag_of(each, "cluster") == manifest.cluster_id]
+    if own and following and (skipped := skipped_before(own[-1]) + _gap(own[-1], manifest.time, following)):
+        marks.append(f"skipped={skipped}")
     if own and is_future(order, manifest.time):
         with contextlib.suppress(ResticError):  # a damaged backup must not prevent the next one
             if previous := await read_manifest(repository, own[-1].id):

@@ -27,10 +27,14 @@ def retained(backups: Sequence[Entry], settings: BackupSettings) -> set[str]:
 
     A gap in the schedule may be a jump of the clock. The backups after it displace none from before it until
     they span `GRACE`, which shows that Shoal has run so long with that clock.
+    A gap does not age restore points.
     """
     schedule = schedule_of(settings, BACKUP)
     ids = _kept_by_either_clock(backups, settings.keep, schedule.zone)
     whole = [each for each in backups if not each.stack]
+    if whole:
+        oldest_point = whole[-1].time - whole[-1].skipped - RESTORE_POINT_LIFETIME
+        ids.update(each.id for each in backups if each.stack and each.time - each.skipped >= oldest_point)
     for after, before in pairwise(reversed(whole)):
         if not 0 <= whole[-1].time - after.time < GRACE:
             break

@@ -16,6 +16,7 @@ from cluster.api.backup import RunResult
 from cluster.cancellation import race
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.objects.backup import (
+    BACKUP,
     CANCELLED,
     MAY_BE_DAMAGED,
     BackupProgress,
@@ -23,6 +24,7 @@ from cluster.objects.backup import (
     VolumeBackup,
 )
 from cluster.seams import SECOND
+from cluster.validation.backup import schedule_of
 from cluster.values.quantities import duration_text
 from cluster.values.task_output import quote_of
 from shoal.backup.catalog import list_backups
@@ -132,7 +134,9 @@ class Run:
         try:
             manifest = await self.control.unless_cancelled(self._store_all(contents))
             await self.confirm()
-            await write_manifest(self.opened.repository, manifest)
+            await write_manifest(
+                self.opened.repository, manifest, schedule_of(self.settings, BACKUP).following
+            )
         except ShoalError:
             with contextlib.suppress(ShoalError):  # what it has stored must not fill the store
                 self._begin("the removal of what it has stored")

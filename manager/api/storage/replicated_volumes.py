@@ -13,6 +13,7 @@ from cluster.errors import NotFound
 from cluster.objects import Node, Service, Task
 from cluster.objects.replicated_volume import Failover, Mirror, ReplicatedVolume
 from cluster.rbac import UserRole
+from cluster.system.wall_clock import is_doubtful
 from cluster.values.stack_label import STACK
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.replicated import max_age
@@ -155,11 +156,16 @@ def _volume_json(view: View, volume: ReplicatedVolume, services: Sequence[Servic
                 "Node": hostname(view, each.node_id),
                 "NodeID": each.node_id,
                 "Time": rfc3339(each.at),
+                "TimeDoubtful": is_doubtful(
+                    each.at,
+                    (other.at for other in volume.set_aside[:place] if other.node_id == each.node_id),
+                    now,
+                ),
                 "Size": each.size,
                 "Reason": each.reason,
                 "Modified": rfc3339(each.modified) if each.modified else None,
             }
-            for each in volume.set_aside
+            for place, each in enumerate(volume.set_aside)
         ],
         "Problems": [
             {"Kind": short_name(each.kind), "Message": each.text, "Advice": each.advice}

@@ -33,7 +33,16 @@ from manager.api.access import ACCESS, cluster_of
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.api.reads import read, seen
-from manager.backup.schedule import can_run, cancelled, claimed, due, ended, last_backed_up, next_time
+from manager.backup.schedule import (
+    can_run,
+    cancelled,
+    claimed,
+    due,
+    ended,
+    is_last_date_doubtful,
+    last_backed_up,
+    next_time,
+)
 from manager.data.copies import last_backup_of
 from manager.explain.formatting import host
 from manager.notifications.pausing import resume
@@ -70,6 +79,7 @@ async def inspect_backups(request: web.Request) -> web.Response:
             "Waiting": [_shown(view, run) for run in backups.asked],
             "Running": _shown(view, backups.running),
             "LastBackup": _shown(view, backups.last_backup),
+            "LastBackupTimeDoubtful": is_last_date_doubtful(backups, request.app[ACCESS].clock.now()),
             "LastCheck": _shown(view, backups.last_check),
             "RestorePoints": [_shown(view, run) for run in backups.restore_points],
             "Volumes": [

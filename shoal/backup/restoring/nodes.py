@@ -17,6 +17,7 @@ from cluster.objects.node import EngineDescription, NodeDescription
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.spec import NodeSpec, Platform, ServiceSpec, TaskSpec
 from cluster.states import Role
+from cluster.system.wall_clock import is_doubtful, is_future
 from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource
 from cluster.volumes.local_data import local_volumes, time_of_move
 from cluster.volumes.task_data import DataKind, data_of_spec
@@ -213,9 +214,17 @@ def still_awaited(steps: Sequence[RestoreStep], claimed: Sequence[ClaimedData]) 
 
 
 def volumes_to_follow(
-    restore: Restore, saved: Sequence[VolumePart], present: Sequence[VolumeSource], up: Collection[str]
+    restore: Restore,
+    saved: Sequence[VolumePart],
+    present: Sequence[VolumeSource],
+    up: Collection[str],
+    now: int,
+    later_dates: Sequence[int] = (),
 ) -> Iterator[tuple[VolumePart, str]]:
-    """Yield each further lost volume of the restored volumes' stacks and services, with its command."""
+    """Yield each further lost volume of the restored volumes' stacks and services, with its command.
+
+    `later_dates` are those of the backup's manifest.
+    """
     written = {(step.name, step.host) for step in restore.steps}
     restored = [part for part in saved if (part.name, part.node) in written]
     stacks = {part.stack for part in restored} - {""}
@@ -232,20 +241,34 @@ def volumes_to_follow(
             elif part.kind == "local" and targets:
                 words += ["--node", targets[0]]
             advice = f"run `shoal restore volume {shlex.join(words)}`"
-            if copy := _moved_since(part, [each for each in present if each.hostname in up]):
-                advice = (
-                    f"a move left a copy on {copy.hostname} that is newer than the backup. To go on with "
-                    f"that, run `shoal volume export {copy.name} --node {copy.hostname} | shoal volume "
-                    f"import {part.name} --node {targets[0] if targets else copy.hostname} --force`. "
-                    f"For the backup, {advice}"
-                )
+            copies, doubtful = _moved_since(
+                part, [each for each in present if each.hostname in up], now, later_dates
+            )
+            age = (
+                "may be newer than the backup, as a clock was wrong"
+                if doubtful
+                else "is newer than the backup"
+            )
+            if ways := [
+                f"a move left a copy on {copy.hostname} that {age}. To go on with "
+                f"that, run `shoal volume export {copy.name} --node {copy.hostname} | shoal volume "
+                f"import {part.name} --node {targets[0] if targets else copy.hostname} --force`"
+                for copy in copies
+            ]:
+                advice = f"{'. Also, '.join(ways)}. For the backup, {advice}"
             yield part, f"volume {part.name} is still lost: {advice}"
 
 
-def _moved_since(part: VolumePart, volumes: Sequence[VolumeSource]) -> VolumeSource | None:
-    """Return the last copy that a move of a local volume has left behind after its backup."""
-    newer = [each for each in volumes if time_of_move(part.name, each.name) > part.time]
-    return max(newer, key=lambda each: each.name) if newer and part.kind == "local" else None
+def _moved_since(
+    part: VolumePart, volumes: Sequence[VolumeSource], now: int, later_dates: Sequence[int]
+) -> tuple[list[VolumeSource], bool]:
+    """Return the last copy that a move of a local volume has left behind after its backup, and whether a
+    date is doubtful. Any copy may be that one then, so all are returned."""
+    dates = {each.name: time_of_move(part.name, each.name) for each in volumes if part.kind == "local"}
+    copies = sorted((each for each in volumes if dates.get(each.name)), key=lambda each: each.name)
+    if is_doubtful(part.time, later_dates, now) or any(is_future(at, now) for at in dates.values()):
+        return copies, True
+    return [each for each in copies[-1:] if dates[each.name] > part.time], False
 
 
 def unused_copies(restore: Restore) -> Iterator[str]:

@@ -1,5 +1,6 @@
 """These checks complete the proposal of a restore in a working cluster. They change nothing."""
 
+import time
 from collections.abc import Sequence
 
 import msgspec
@@ -9,6 +10,7 @@ from cluster.api.restore import StackRequest
 from cluster.engine_json import Json
 from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.objects.restore import Restore, RestoreStep, StepKind
+from cluster.system.wall_clock import is_doubtful
 from cluster.volumes.backup import NODE_DOWN, ClaimedData, VolumeSource, VolumeTarget
 from cluster.volumes.replicated import DRIVER
 from manager.backup.rehearsal import Definitions, Findings, Rehearsal, VolumeCopy
@@ -213,7 +215,14 @@ class Preflight:
             )
             saved_at = (await self._source.volume(step)).time
             targets = {there for (volume, _), there in places.items() if volume == name}
-            newer = (each for each in findings.copies if each.volume == name and each.used_at > saved_at)
+            backup = await self._source.manifest(step.backup)
+            doubtful = is_doubtful(backup.time, backup.later_dates, time.time_ns())
+            copies = (
+                replace(each, doubtful=doubtful or each.doubtful)
+                for each in findings.copies
+                if each.volume == name
+            )
+            newer = (each for each in copies if each.doubtful or each.used_at > saved_at)
             elsewhere = (each for each in newer if each.kept_as or each.hostname not in targets)
             self._proposal.warnings += map(_newer_copy, elsewhere)
 
@@ -242,8 +251,11 @@ class Preflight:
 
 def _newer_copy(copy: VolumeCopy) -> str:
     name = copy.kept_as or copy.volume
+    data, lacks = "newer data than the backup's", "lacks"
+    if copy.doubtful:
+        data, lacks = "data that may be newer than the backup's, as a clock was wrong", "may lack"
     return (
-        f"{copy.hostname} still has volume {name} with newer data than the backup's. That copy stays there, "
-        "but the restored volume lacks its writes. "
+        f"{copy.hostname} still has volume {name} with {data}. That copy stays there, "
+        f"but the restored volume {lacks} its writes. "
         f"`shoal volume export --node {copy.hostname} {name} newer.tar` fetches it for an import"
     )

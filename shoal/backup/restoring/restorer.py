@@ -383,7 +383,9 @@ class Restorer:
             # After the loss of a host, volumes come back one by one, and only the last lets the stack work.
             manifest, present = await self._source.manifest(restore.backup), await list_volumes(self._swarm)
             up = await ready_nodes(self._proxy)
-            for part, advice in volumes_to_follow(restore, manifest.volumes, present, up):
+            for part, advice in volumes_to_follow(
+                restore, manifest.volumes, present, up, time.time_ns(), manifest.later_dates
+            ):
                 services = {*services, *part.services}
                 next_steps.append(advice)
         return outcome | await conclude(

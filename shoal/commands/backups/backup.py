@@ -295,7 +295,10 @@ def _show(entry: Json) -> None:
     for name, run in (("Last backup", entry["LastBackup"]), ("Last check", entry["LastCheck"])):
         if run:
             outcome = ended_by(run["Error"]) if run["Error"] else "with errors" if run["Warnings"] else "ok"
-            lines.append((name, f"{_time(run['StartedAt'])}, {outcome}"))
+            doubt = (
+                " (doubtful)" if run is entry["LastBackup"] and entry.get("LastBackupTimeDoubtful") else ""
+            )
+            lines.append((name, f"{_time(run['StartedAt'])}{doubt}, {outcome}"))
             lines += [("  Failed", line) for line in run["Warnings"]]
             lines += [("  Left out", line) for line in run["LeftOut"]]
     for run in {each["Stack"]: each for each in entry.get("RestorePoints", ())}.values():

@@ -7,19 +7,26 @@ from msgspec.structs import replace
 
 from cluster.api.backup import RunResult
 from cluster.objects.backup import BackupRun, Backups, BackupSettings, Retention
+from cluster.objects.replicated_volume import ReplicatedVolume, SetAside
+from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.seams import SECOND
 from cluster.system.wall_clock import is_doubtful
-from manager.backup.schedule import ended
-from shoal.backup.catalog import Entry
+from cluster.volumes.backup import VolumeSource
+from cluster.volumes.replicated import Folder
+from manager.backup.schedule import ended, is_last_date_doubtful
+from manager.replicated_volumes.operations import _with_set_aside
+from shoal.backup.catalog import Entry, list_backups
 from shoal.backup.manifest import (
     MANIFEST_TAG,
     Manifest,
+    VolumePart,
     find_manifest,
     manifest_snapshots,
     tag_of,
     write_manifest,
 )
 from shoal.backup.restic import Snapshot, Stored
+from shoal.backup.restoring.nodes import volumes_to_follow
 from shoal.backup.restoring.plan import backup_age
 from shoal.backup.retention import retained
 from tests.unit.backup.runs import DAY, HOUR
@@ -70,10 +77,12 @@ class Repository:
     async def read(self, id, name):
         yield self.contents[id]
 
-    async def back_up(self, day):
+    async def back_up(self, day, stack=""):
         self.day = day
-        manifest = Manifest(id=str(day), cluster_id="c", time=on(day).time, state=Stored("", 0, ""))
-        await write_manifest(self, manifest)
+        manifest = Manifest(
+            id=str(day), cluster_id="c", time=on(day).time, state=Stored("", 0, ""), stack=stack
+        )
+        await write_manifest(self, manifest, lambda time: time + DAY)
 
 
 async def test_the_backup_that_was_stored_last_is_the_newest():
@@ -92,3 +101,41 @@ async def test_only_wrong_dates_are_doubtful():
         record = ended(running, RunResult(), on(day).time, with_dates=True)
         assert ("doubtful" in backup_age(await find_manifest(repository), now)) == (abs(day) > 3)
         assert is_doubtful(record.stored_at, record.dates, now) == (abs(day) > 3)
+        assert is_last_date_doubtful(record, now) == (abs(day) > 3)
+
+
+@pytest.mark.parametrize(("jump", "later"), [(0, 0), (10, 10), (365, 365), (365, 0), (-365, 0)])
+async def test_a_restore_point_ages_only_by_days_with_backups(jump, later, tmp_path):
+    repository, days_kept = Repository(), 0
+    await repository.back_up(0, "shop")
+    for day in range(1, 20):
+        await repository.back_up(day + (jump if day < 4 else later))
+        days_kept += "0" in retained(await list_backups(repository, repository.listed, tmp_path), SETTINGS)
+    assert days_kept in (14, 15)
+
+
+def test_data_that_was_set_aside_last_is_listed_last():
+    volume, reported = ReplicatedVolume(id="db"), []
+    for day in (1, 365, 2):
+        reported = sorted([*reported, SetAside(str(day), at=on(day).time)], key=lambda each: each.at)
+        volume = _with_set_aside(volume, Folder("db", set_aside=tuple(reported)), "n1")
+    assert [each.id for each in volume.set_aside] == ["1", "365", "2"]
+
+
+@pytest.mark.parametrize(("day", "hint"), [(1, "is newer"), (3, "lost: run"), (365, "may be newer")])
+def test_a_backup_that_is_dated_ahead_hides_no_copy(day, hint):
+    saved = [
+        VolumePart(
+            name=name, kind="local", node="a", time=on(day).time, stored=Stored("", 0, ""), stack="shop"
+        )
+        for name in ("db", "files")
+    ]
+    present = [
+        VolumeSource(name="files", problem="down", services=("web",)),
+        VolumeSource(name="files-moved-20241006-030000-0000", hostname="b"),
+    ]
+    restore = Restore(
+        subject="volume db", backup="b", steps=(RestoreStep(kind=StepKind.VOLUME, name="db", host="a"),)
+    )
+    ((_, advice),) = volumes_to_follow(restore, saved, present, {"b"}, on(4).time)
+    assert hint in advice
