@@ -37,7 +37,7 @@ from manager.deployments.judging.routes import (
 from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey, backward, forward
 from manager.deployments.kinds import pulls
-from manager.deployments.writes import Amend, Fail, NoteRoutes, SetStatus, Write
+from manager.deployments.writes import Amend, Fail, SetStatus, Write
 from manager.store import View
 
 LOG_TIME = 2 * SECOND
@@ -115,7 +115,7 @@ class _Decision:
         view, deployment = self._view, self._deployment
         if self._routes.needs_baseline():
             if noted := self._routes.baseline():
-                self.plan.do(NoteRoutes(noted))
+                self.plan.do(Amend(noted, f"release {noted.number}: note its routes"))
             return None
 
         survey = forward(view, deployment, self._context.now)
@@ -148,7 +148,7 @@ class _Decision:
         self._deadlines.record_failures(survey)
         self._deadlines.enforce(survey, [*undone, *survey.upgrading])
         for step in survey.amended:
-            self.plan.do(Amend(step))
+            self.plan.do(Amend(step, f"amend the way back of {step.object_kind} {step.name}"))
         if self.plan.steps:
             return None
         for step in survey.due:
@@ -198,7 +198,8 @@ class _Decision:
     def _note_doubts(self, verdict: Verdict) -> None:
         """Store why routes hold the deployment up, so that any manager can tell its clients."""
         if not self.plan.steps and verdict.doubted != self._deployment.doubted:
-            self.plan.do(NoteRoutes(replace(self._deployment, doubted=verdict.doubted)))
+            noted = replace(self._deployment, doubted=verdict.doubted)
+            self.plan.do(Amend(noted, f"release {noted.number}: note its doubted routes"))
 
     def _awaits_own_rollbacks(self, failed: Sequence[DeploymentStep]) -> bool:
         """Return whether to wait for services that go back by their own failure action."""

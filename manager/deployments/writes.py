@@ -98,20 +98,21 @@ class Fail(Change):
 
 @dataclass(frozen=True)
 class Amend(Change):
-    """This change stores a step whose way back has changed."""
+    """This change stores an edited deployment or step. `summary` describes the edit."""
 
-    step: DeploymentStep
+    edited: Deployment | DeploymentStep
+    summary: str
 
     def overtaken(self, tx: Transaction) -> bool:
-        """Return whether the step was written since."""
-        return _is_stale(tx, self.step)
+        """Return whether the object was written since."""
+        return _is_stale(tx, self.edited)
 
     def apply(self, tx: Transaction) -> None:
         """Write the change."""
-        tx.update(self.step)
+        tx.update(self.edited)
 
     def __str__(self) -> str:
-        return f"amend the way back of {self.step.object_kind} {self.step.name}"
+        return self.summary
 
 
 @dataclass(frozen=True)
@@ -136,42 +137,6 @@ class SetStatus(Change):
 
     def __str__(self) -> str:
         return f"release {self.deployment.number}: {self.status}"
-
-
-@dataclass(frozen=True)
-class NoteFault(Change):
-    """This change stores a deployment whose `fault` has begun or ended."""
-
-    deployment: Deployment
-
-    def overtaken(self, tx: Transaction) -> bool:
-        """Return whether it has changed since."""
-        return _is_stale(tx, self.deployment)
-
-    def apply(self, tx: Transaction) -> None:
-        """Write the change."""
-        tx.update(self.deployment)
-
-    def __str__(self) -> str:
-        return f"release {self.deployment.number}: {self.deployment.fault or 'goes on'}"
-
-
-@dataclass(frozen=True)
-class NoteRoutes(Change):
-    """This change stores a deployment with what it has learnt of its routes."""
-
-    deployment: Deployment
-
-    def overtaken(self, tx: Transaction) -> bool:
-        """Return whether it was cancelled or superseded since."""
-        return _is_stale(tx, self.deployment)
-
-    def apply(self, tx: Transaction) -> None:
-        """Write the change."""
-        tx.update(self.deployment)
-
-    def __str__(self) -> str:
-        return f"release {self.deployment.number}: note its routes"
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,7 @@ from manager.controller.plan import Plan
 from manager.deployments.judging.deadlines import TIMEOUT
 from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.releases import inherited_steps
-from manager.deployments.writes import NoteFault, SetStatus
+from manager.deployments.writes import Amend, SetStatus
 from manager.orchestrator.orchestrator import Orchestrator
 from manager.orchestrator.start_order import StartOrder
 from manager.scheduler import Scheduler
@@ -59,7 +59,8 @@ class DeploymentWatchdog(Controller):
         if failure is not None and _is_overdue(deployment, failure, stopwatch):
             plan.do(_give_up(view, deployment, fault, now))
         elif bool(fault) != bool(deployment.fault):  # the error's text may differ at each retry
-            plan.do(NoteFault(replace(deployment, fault=fault)))
+            summary = f"release {deployment.number}: {fault or 'goes on'}"
+            plan.do(Amend(replace(deployment, fault=fault), summary))
         return plan
 
 
