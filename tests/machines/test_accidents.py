@@ -46,7 +46,7 @@ for size in itertools.cycle((2**28, 2**20, 2**12)):
         while True:
             os.posix_fallocate(file, os.fstat(file).st_size, size)
     except OSError:
-        time.sleep(0.3)
+        time.sleep(0.3)  # the disk is full: poll for freed blocks without taking a whole CPU
 """
 """As root, this also takes the file system's reserved blocks, and whatever is freed later."""
 EXPORT = """

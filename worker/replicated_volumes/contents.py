@@ -250,6 +250,11 @@ def new_set_aside(reason: str, now: int, conversion: str = "") -> SetAside:
     )
 
 
+def set_aside_name(name: str, why: str, now: int) -> str:
+    """Return NAME-WHY-TIME, the name of a local volume that is set aside now (ns)."""
+    return f"{name[:200]}-{why}-{new_set_aside(why, now).id}"
+
+
 def _checked(name: str) -> str:
     if not _ID.fullmatch(name):
         raise CopyFailed(f"{name!r} is not a valid snapshot name")

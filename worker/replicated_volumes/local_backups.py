@@ -16,7 +16,7 @@ from cluster.volumes.replicated import DRIVER
 from cluster.volumes.task_data import is_system_path
 from worker.model.task_ids import TASK_LABEL
 from worker.replicated_volumes import archive, disk
-from worker.replicated_volumes.contents import Contents, new_set_aside
+from worker.replicated_volumes.contents import Contents, set_aside_name
 from worker.replicated_volumes.copying.link import BROKEN, Done, Link, LinkBroken, Order
 from worker.replicated_volumes.copying.pipes import CopyFailed
 from worker.replicated_volumes.local import LocalVolumes, blocking, minding_room
@@ -110,7 +110,7 @@ class LocalBackups:
             await self._check_idle(name)
             await blocking(claimed.check, self._store, place)  # which settles an interrupted restore
             is_unmounted = bool(await blocking(marks.vacant_mount_point, self._store, place))
-            aside = Volume(name=f"{name[:200]}-before-{new_set_aside('restore', now).id}", created_at=now)
+            aside = Volume(name=set_aside_name(name, "before", now), created_at=now)
             if own_disk.is_on_own_disk(self._store, place):
                 done = await self._refill(link, place, order, aside)
             else:

@@ -42,6 +42,7 @@ from worker.logs.archive import KeptLog, LogArchive
 from worker.logs.rotation import unbounded
 from worker.model.task_ids import container_id
 from worker.replicated_volumes.live_migration import LiveMigrations
+from worker.replicated_volumes.moving.clone_volumes import set_aside_copies
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.sync_volumes import needs
 from worker.usage import by_service, count
@@ -344,12 +345,13 @@ class AgentRunner:
         await self._network.leave()
         self._volumes.changed()
 
-    async def retire_data(self) -> None:
-        """Keep all volumes of a refused machine that leaves, but as copies on which no task starts."""
+    async def retire_data(self) -> list[str]:
+        """Keep all volumes of a refused machine that leaves, out of the reach of tasks. Return warnings."""
         for task_id in self._executor().remains():
             self._engine.volumes.keep(container_id(task_id))
             self._engine.volumes.release(container_id(task_id), remove_own=False)
         await asyncio.to_thread(outdate_all, self._engine.volumes)
+        return set_aside_copies(self._engine.volumes, self._clock.now())
 
     async def _for_remains(self, act: Callable[[Task], Awaitable[object]]) -> None:
         """Act on each task that has a container here, while no agent runs."""

@@ -45,15 +45,15 @@ def routes(
         if lost and not force and not proxy.attached:
             raise Unavailable(f"{lost} Use `--force` to leave all the same.")
         try:
-            await node.leave(force)
+            warnings = await node.leave(force)
         except ShoalError as error:  # a manager's own reason comes first
             if lost:
                 raise RemoteError(error.status, f"{error} {lost}") from error
             raise
-        if not lost:
-            return web.Response()
-        log.warning("left with cluster images", extra={"reason": lost})
-        return answer({"Warnings": [lost]})
+        if lost:
+            log.warning("left with cluster images", extra={"reason": lost})
+            warnings.append(lost)
+        return answer({"Warnings": warnings}) if warnings else web.Response()
 
     async def unlock(request: web.Request) -> web.Response:
         await node.unlock((await body(request, UnlockRequest)).unlock_key)

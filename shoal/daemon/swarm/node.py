@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -30,6 +30,8 @@ from shoal.daemon.swarm.recovery import Recovery
 from shoal.daemon.swarm.renewal import Renewal
 from shoal.daemon.swarm.requests import InitRequest, JoinRequest, addresses
 from shoal.daemon.swarm.restore import Prepare
+
+T = TypeVar("T")
 
 log = logging.getLogger("shoal.daemon.swarm")
 
@@ -332,23 +334,23 @@ class SwarmNode:
             self._member.has_certificate()
             await self._member.agents.connected(READY_TIMEOUT)
 
-    async def leave(self, force: bool) -> None:
-        """Leave the cluster: tasks end, certificates and state go."""
-        await self._to_the_end(self._leave(force))
+    async def leave(self, force: bool) -> list[str]:
+        """Leave the cluster: tasks end, certificates and state go. Return warnings for the user."""
+        return await self._to_the_end(self._leave(force))
 
-    async def _to_the_end(self, change: Coroutine[None, None, None]) -> None:
+    async def _to_the_end(self, change: Coroutine[None, None, T]) -> T:
         task = asyncio.create_task(change)  # it goes on when its client goes away
         self._under_way.add(task)
         task.add_done_callback(self._finished)
-        await asyncio.shield(task)
+        return await asyncio.shield(task)
 
-    async def _leave(self, force: bool) -> None:
+    async def _leave(self, force: bool) -> list[str]:
         async with self._member.lock:
             if self._member.refused is not None:  # it tells nobody: the node lives on at the other machine
                 await self._clones.check_leaving(self._member.refused, force=force)
-                await self._member.agents.retire_data()
+                warnings = await self._member.agents.retire_data()
                 await self._member.undo()
-                return
+                return warnings
             if self._member.membership is None:
                 raise Unavailable("This node is not part of a swarm.")
             if self._member.store.locked and not force:
@@ -359,6 +361,7 @@ class SwarmNode:
             if self._member.membership.role is Role.MANAGER:
                 await self._give_up_managing(force)
             await self._member.undo()
+            return []
 
     async def _give_up_managing(self, force: bool) -> None:
         try:

@@ -154,7 +154,7 @@ def test_a_replaced_manager_is_refused_when_it_returns(archive: Path, reclaims: 
             cluster.playground.kill("host3")
             cluster.playground.start("host1")
             runs(cluster, "host1")
-            time.sleep(20)
+            time.sleep(20)  # nothing must happen, through the session's 7 s timeout and many reconnects
             assert [each["Addr"] for each in swarm(cluster, "host2")["RemoteManagers"]] == [new]
         cluster.playground.start("host3" if reclaims else "host1")
         is_refused(cluster, "host3", "host1")
@@ -186,16 +186,21 @@ def test_a_refused_original_keeps_its_data_and_no_task_starts_on_it(archive: Pat
         is_reported(cluster, "host3", "host2")
         volumes = cluster.docker("volume", "ls", "-q", host="host2").split()
         assert len(volumes) > 2
-        assert "Node left" in shoal(cluster, "host2", "swarm", "leave")
-        assert cluster.docker("volume", "ls", "-q", host="host2").split() == volumes
+        assert "set aside as volume rows-before-" in shoal(cluster, "host2", "swarm", "leave")
+        kept = cluster.docker("volume", "ls", "-q", host="host2").split()
+        assert [name.partition("-before-")[0] for name in kept] == volumes
+        (row,) = data(cluster, "host2").glob("volumes/rows-before-*/_data/row")
+        assert row.read_text() == "kept"
 
         token = cluster.docker("swarm", "join-token", "-q", "worker")
         cluster.docker("swarm", "join", "--token", token, cluster.address("host1"), host="host2")
         assert "newest" not in shoal(cluster, "host1", "volume", "ls")
-        assert "given up" in shoal(cluster, "host1", "volume", "ls")
+        assert "set aside" in shoal(cluster, "host1", "volume", "ls")
         cluster.playground.kill("host3")
         runs(cluster, "host2")  # the task without the guard
-        time.sleep(10)
+        cluster.run("unguarded", *on_worker, "--mount", "source=rows,target=/rows")
+        assert list((data(cluster, "host2") / "volumes/rows/_data").iterdir()) == []
+        eventually("the guarded task waits", lambda: "Pending" in cluster.docker("service", "ps", "safe"), 60)
         assert "safe" not in cluster.docker("ps", "-a", host="host2")
         cluster.playground.start("host3")
         eventually("it runs on the live copy", lambda: "safe" in cluster.docker("ps", host="host3"), 90)

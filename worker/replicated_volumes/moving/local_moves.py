@@ -23,7 +23,7 @@ from cluster.system.state_files import write_durably
 from cluster.volumes import calls
 from cluster.volumes.moves import MoveOrder, MoveReport
 from worker.replicated_volumes import disk
-from worker.replicated_volumes.contents import Contents, new_set_aside
+from worker.replicated_volumes.contents import Contents, set_aside_name
 from worker.replicated_volumes.copying import rsync, stamps
 from worker.replicated_volumes.copying.link import HELLO, Link, LinkBroken, Order, linked
 from worker.replicated_volumes.copying.pipes import CopyFailed
@@ -237,7 +237,7 @@ class LocalMoves:
         """Rename a volume to NAME-WHY-TIME. Nothing is awaited, so no container starts meanwhile."""
         self._check_vacant(name)
         if self._local.driver(name):
-            kept = f"{name[:200]}-{why}-{new_set_aside(why, self._clock.now()).id}"
+            kept = set_aside_name(name, why, self._clock.now())
             self._store.rename(name, kept)
             log.info("a volume is set aside", extra={"volume": name, "as": kept})
 
