@@ -20,7 +20,7 @@ _MEANINGS = {
     Standing.NEWEST: "nothing uses it, but no newer copy of its data is in reach: keep it",
     Standing.DIVERGED: "it and another copy each have writes that the other lacks",
     Standing.GIVEN_UP: "its service went on with another copy, or without it",
-    Standing.SET_ASIDE: "the data as it was before a restore, import or clone's leave (-before-), or a move (-moved-)",
+    Standing.SET_ASIDE: "the data from before a restore, import or cloning (-before-), or a move (-moved-)",
 }
 
 

@@ -198,9 +198,10 @@ def test_a_refused_original_keeps_its_data_and_no_task_starts_on_it(archive: Pat
         assert "set aside" in shoal(cluster, "host1", "volume", "ls")
         cluster.playground.kill("host3")
         runs(cluster, "host2")  # the task without the guard
-        cluster.run("unguarded", *on_worker, "--mount", "source=rows,target=/rows")
+        here = f"node.id=={swarm(cluster, 'host2')['NodeID']}"
+        cluster.run("unguarded", "--constraint", here, "--mount", "source=rows,target=/rows")
         assert list((data(cluster, "host2") / "volumes/rows/_data").iterdir()) == []
-        eventually("the guarded task waits", lambda: "Pending" in cluster.docker("service", "ps", "safe"), 60)
+        eventually("the guarded task waits", lambda: "host3 is down" in cluster.docker("service", "ps", "safe"), 60)
         assert "safe" not in cluster.docker("ps", "-a", host="host2")
         cluster.playground.start("host3")
         eventually("it runs on the live copy", lambda: "safe" in cluster.docker("ps", host="host3"), 90)
