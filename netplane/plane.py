@@ -617,6 +617,11 @@ class NetPlane:
         """Return how many HTTP requests this node has routed to each service."""
         return await self._http.requests()
 
+    async def next_http_error(self) -> None:
+        """Wait until the HTTP ingress has answered with a 5xx since the last call."""
+        await self._http.answered_error.wait()
+        self._http.answered_error.clear()
+
     async def http_trials(self, trials: Mapping[str, Trial]) -> dict[str, TrialUsage]:
         """Count the HTTP requests of these trials from now on, and return the counts; both by service id."""
         await self._cluster.set_trials(trials if any(self.http_ports) else {})

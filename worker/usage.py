@@ -4,8 +4,8 @@ import os
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from cluster.protocol.usage import NodeUsage, RequestUsage, TaskUsage
-from cluster.seams import Clock
+from cluster.protocol.usage import MAX_ERROR_READINGS, ErrorReading, NodeUsage, RequestUsage, TaskUsage
+from cluster.seams import SECOND, Clock
 from netplane.model import ABANDONED, BEGUN, Requested
 from worker.containers.inspection import stats
 from worker.containers.inspection.stats import open_connections
@@ -14,6 +14,7 @@ from worker.model.task_ids import task_id_of
 from worker.node import memory
 
 _TICK = 1_000_000_000 // os.sysconf("SC_CLK_TCK")
+_READINGS_SENT_FOR = 300 * SECOND
 
 
 def count(engine: Engine, clock: Clock, connections: Collection[str] = ()) -> NodeUsage:
@@ -46,6 +47,27 @@ def by_service(requests: Mapping[Requested, int]) -> dict[str, RequestUsage]:
             known.abandoned + (count if each.code == ABANDONED else 0),
         )
     return totals
+
+
+class ErrorHistory:
+    """The history dates each service's 5xx answers, as the leader may ask only once a minute."""
+
+    def __init__(self) -> None:
+        self._readings: dict[str, tuple[ErrorReading, ...]] = {}
+
+    def record(self, totals: Mapping[str, RequestUsage], now: int) -> None:
+        """Add a reading for each service that has new errors."""
+        known, self._readings = self._readings, {}
+        for service_id, total in totals.items():
+            readings = known.get(service_id, ())
+            if total.failed != (readings[-1].failed if readings else 0):
+                readings += (ErrorReading(now, total.requests, total.failed),)
+            if readings:
+                self._readings[service_id] = readings[-MAX_ERROR_READINGS:]
+
+    def recent(self, now: int) -> dict[str, tuple[ErrorReading, ...]]:
+        """Return the readings of the services with errors in the last minutes, by id."""
+        return {id: each for id, each in self._readings.items() if now - each[-1].at < _READINGS_SENT_FOR}
 
 
 def _tasks(engine: Engine, connections: Collection[str]) -> dict[str, TaskUsage]:

@@ -6,6 +6,8 @@ from cluster.seams import SECOND
 
 OOM_KILLS_KEPT = 600 * SECOND
 """A node reports an OOM kill for so long."""
+MAX_ERROR_READINGS = 21
+"""A node keeps so many error readings of a service, which span at least its last 20 requests."""
 NO_ANSWER = 0
 """A probe that gets no HTTP answer in time has this status."""
 NOT_SENT = -1
@@ -38,6 +40,14 @@ class RequestUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """So many requests have arrived, while `requests` has those that are over. Older nodes don't tell."""
     abandoned: int = 0
     """The clients of so many have left early. The proxy may count these among `requests`, as 4xx."""
+
+
+class ErrorReading(msgspec.Struct, frozen=True, array_like=True):
+    """A service had these totals just after a 5xx. `at` is by the node's monotonic clock, in ns."""
+
+    at: int
+    requests: int
+    failed: int
 
 
 class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -114,6 +124,8 @@ class NodeUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     probed: dict[str, ProbeResult] | None = None
     """These probes have ended since the last sample, by service id; None from an older Shoal."""
     oom_kills: tuple[OomKill, ...] = ()
+    error_readings: dict[str, tuple[ErrorReading, ...]] | None = None
+    """These date the recent 5xx of each service, by id, the oldest first; None from an older Shoal."""
 
 
 class Rate(msgspec.Struct, frozen=True, omit_defaults=True):

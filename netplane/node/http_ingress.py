@@ -120,6 +120,7 @@ class HttpIngress:
         self._routing = 0  # until there are records, an adopted process keeps its routes
         self._services: Mapping[str, Routed] = {}
         self._refused: set[Options] = set()
+        self.answered_error = asyncio.Event()
         self.refused_ports: tuple[tuple[str, int], ...] = ()
         """The tasks of these services, by id, take no connection at these ports."""
         self.trouble = ""
@@ -368,9 +369,12 @@ class HttpIngress:
             if self._proxy.untidy:
                 await asyncio.sleep(_TIDY_SECONDS)
                 await self._proxy.tidy()
+            errors = self._proxy.server_errors
             if (refused := await self._proxy.refused_ports()) != self.refused_ports:
                 self.refused_ports = refused
                 self._error_changed.set()
+            if self._proxy.server_errors != errors:
+                self.answered_error.set()
 
     async def _watch(self) -> None:
         """Tell the managers while the proxy hangs."""

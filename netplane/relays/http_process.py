@@ -92,7 +92,7 @@ class Process:
         self.counted: Counts = Counter()
         self.trials: dict[str, Counter[str]] = {}
         self._counts_twice: bool | None = None
-        self._refusals, self._errors = Refusals(), 0
+        self._refusals, self.server_errors = Refusals(), 0
         self._unused_since: dict[tuple[str, str], float] = {}
         self._undeletable: set[tuple[str, str]] = set()
         self._sticky: frozenset[str] = frozenset()
@@ -299,8 +299,8 @@ class Process:
         and while some are suspect."""
         with contextlib.suppress(OSError):
             errors = sum(int(row["hrsp_5xx"]) for row in rows(await self.asked(_FRONTEND)))
-            if errors != self._errors or self._refusals.ports(self.layout):
-                self._errors = errors
+            if errors != self.server_errors or self._refusals.ports(self.layout):
+                self.server_errors = errors
                 await asyncio.to_thread(self._refusals.take, await self.asked(COMMAND), self.layout)
         return self._refusals.ports(self.layout)
 

@@ -372,6 +372,11 @@ class HttpProxy:
         process = self._running
         return await process.refused_ports() if process is not None and process.handle.files else ()
 
+    @property
+    def server_errors(self) -> int:
+        """Return the running process's number of 5xx answers, as `refused_ports` last read it."""
+        return self._running.server_errors if self._running is not None else 0
+
     def watch(self, services: Collection[str]) -> None:
         """Count the requests of the versions on trial of these services, by id."""
         self._trials = {id: self._trials.get(id, Counter()) for id in services}

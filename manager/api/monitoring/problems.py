@@ -34,6 +34,7 @@ _FILTERS = (
 )
 _OUTPUT = Query("output", "With false, the texts don't quote what tasks printed")
 _PAUSE, _ANSWER_SECONDS = 10 * SECOND, 0.3
+_COUNT_POLLS, _POLL_SECONDS = 10, 0.1
 
 
 class Observer(Protocol):
@@ -54,10 +55,14 @@ class Observer(Protocol):
 
 async def observe(access: Observer, monitor: Monitor) -> Observed:
     """Return what the leader knows beyond the state. It asks nodes and managers only while somebody looks, so
-    after a pause those that answer get a moment for that."""
+    after a pause those that answer get a moment for that, and a second more for their request counts."""
     if access.agents.observed().connected and abs(access.clock.now() - monitor.looked_at) > _PAUSE:
         await asyncio.sleep(_ANSWER_SECONDS)
-    return access.agents.observed()._replace(trouble=access.error() if access.leading() else "")
+    for _ in range(_COUNT_POLLS):
+        if not (observed := access.agents.observed()).awaits_counts:
+            break
+        await asyncio.sleep(_POLL_SECONDS)
+    return observed._replace(trouble=access.error() if access.leading() else "")
 
 
 async def visible_problems(

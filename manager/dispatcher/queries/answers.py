@@ -3,23 +3,26 @@
 It reads that from the nodes' usage samples, whoever has asked for them. Times are the leader's, in Unix ns.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import pairwise
 from typing import NamedTuple
 
-from cluster.protocol.usage import NodeUsage, RequestUsage, requests_between
+from cluster.protocol.usage import MAX_ERROR_READINGS, ErrorReading, NodeUsage, RequestUsage, requests_between
 from cluster.seams import SECOND
 from manager.dispatcher.queries.stalls import STALL_PROBE, Stall
 
 REMEMBERED = 300 * SECOND
 _SAME_ROUND = 2 * SECOND
 """Counts that are this close are taken together, so that no single node speaks for a route."""
+_ERROR_READ_WITHIN = 3 * SECOND
+"""A node takes an error reading this soon after a 5xx."""
 _MAX_ENTRIES = 200
 _MAX_SPANS = 20
 _TRIM_INTERVAL = 5 * SECOND
 
 
 class Count(NamedTuple):
-    """One node has routed these requests between two of its samples."""
+    """One node has routed these requests between two of its samples or error readings."""
 
     began: int
     ended: int
@@ -72,6 +75,27 @@ class Heard(NamedTuple):
         )
 
 
+def _dated_counts(before: NodeUsage | None, usage: NodeUsage, service_id: str, now: int) -> Iterator[Count]:
+    """Split the requests between two samples at the error readings, or old successes would hide errors."""
+
+    def reading_of(sample: NodeUsage) -> ErrorReading:
+        total = sample.requests.get(service_id, RequestUsage())
+        return ErrorReading(sample.at, total.requests, total.failed)
+
+    readings = (usage.error_readings or {}).get(service_id, ())
+    complete_since = readings[0].at if len(readings) >= MAX_ERROR_READINGS else 0
+    start = before.at if before else usage.at - REMEMBERED
+    points = [reading_of(before)] if before else []
+    points += (each for each in readings if start < each.at < usage.at)
+    offset = now - usage.at
+    for old, new in pairwise([*points, reading_of(usage)]):
+        requests, failed, began = new.requests - old.requests, new.failed - old.failed, old.at
+        if failed == requests and old.at >= complete_since:
+            began = max(began, new.at - _ERROR_READ_WITHIN)
+        if requests > 0 and failed >= 0:  # otherwise the proxy may have begun anew
+            yield Count(began + offset, new.at + offset, RequestUsage(requests, failed))
+
+
 class AnswerLog:
     """The log has the answers by service id. Its values are immutable, as decisions may run in threads."""
 
@@ -88,7 +112,10 @@ class AnswerLog:
         for service_id in usage.requests.keys() | {key.removesuffix(STALL_PROBE) for key in probed}:
             counts, probes, stall = self._answers.get(service_id, _NO_ANSWERS)
             routed = requests_between(before or usage, usage, service_id)
-            if routed.requests:
+            if usage.error_readings is not None and (before is None or routed.failed):
+                dated = _dated_counts(before, usage, service_id, now)
+                counts = tuple(sorted((*counts, *dated), key=lambda count: count.ended))
+            elif routed.requests:
                 counts += (Count(began, now, routed),)
             if result := probed.get(service_id + STALL_PROBE):
                 stall = stall.after_probe(now - (usage.at - result.sent_at), timed_out=result.timed_out)

@@ -91,6 +91,7 @@ class Inquiries:
             left=left,
             used=self._usages.look(sessions),
             answers=self._usages.answers(),
+            awaits_counts=self._usages.awaits_counts(),
             reached=reached,
             lost_ways=lost.plain,
             lost_tunnels=lost.encrypted,

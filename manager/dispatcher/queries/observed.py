@@ -51,6 +51,8 @@ class Observed(NamedTuple):
     """This follows from the managers' latest reports."""
     answers: Mapping[str, Answers] = {}
     """The routes have answered so in the last minutes, by service id."""
+    awaits_counts: bool = False
+    """`answers` is out of date, and the nodes were asked for new counts."""
     clones: Mapping[str, tuple[str, ...]] = {}
     """Refused machines at these addresses have a node's identity."""
     skews: Mapping[str, int] = {}

@@ -26,6 +26,7 @@ ASK_AGAIN = 1500 * MILLISECOND
 """A node is polled at most once in this interval; more frequent callers get the same values."""
 STALE = 15 * SECOND
 """A sample is no longer returned at this age."""
+_FRESH = 3 * SECOND
 _KEPT = 90 * SECOND
 """Until this age it is the base of the next one's rates, so that the first answer after a pause has them."""
 
@@ -99,6 +100,11 @@ class Usages:
                 )
         self._used = {id: used for id, used in self._used.items() if now - used.heard < _KEPT}
         return {id: used for id, used in self._used.items() if now - used.heard < STALE}
+
+    def awaits_counts(self) -> bool:
+        """Return whether a node that may route requests was just asked, and has no fresh sample yet."""
+        now, samples = self._clock.monotonic(), map(self._used.get, self._asked)
+        return any(used is None or (used.usage.requests and now - used.heard > _FRESH) for used in samples)
 
     def answered(self, node_id: str, usage: NodeUsage) -> None:
         """Record a node's usage sample."""

@@ -45,7 +45,7 @@ from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.moving.clone_volumes import set_aside_copies
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.sync_volumes import needs
-from worker.usage import by_service, count
+from worker.usage import ErrorHistory, by_service, count
 from worker.volumes.database_runs import DatabaseRuns
 from worker.volumes.fileless import FilelessVolumes
 from worker.volumes.inventory import (
@@ -88,6 +88,7 @@ class AgentRunner:
         self._archive = LogArchive(engine.data_root / "task-logs", clock)
         volumes.removed_stacks.forget_logs = self._archive.forget
         self._prober = Prober(clock, lambda probe: send_probe(self._network, probe))
+        self._http_errors = ErrorHistory()
         self._log_limit = LogLimit(engine.runtime, store.worker)
         self.one_offs = OneOffs(engine.runtime, clock, LostOutput(engine.runtime, engine.data_root))
         self._fileless = FilelessVolumes(engine.volumes, engine.runtime.list, clock)
@@ -224,6 +225,7 @@ class AgentRunner:
             asyncio.create_task(self._tell_changes(agent), name="description"),
             asyncio.create_task(self._tell_volumes(agent), name="local volumes"),
             asyncio.create_task(self._archive.run(), name="log archive"),
+            asyncio.create_task(self._record_http_errors(), name="HTTP errors"),
         ]
         for task in self._tasks:
             task.add_done_callback(self._ended)
@@ -391,12 +393,23 @@ class AgentRunner:
     def _network(self) -> NetPlane:
         return self._engine.network
 
+    async def _record_http_errors(self) -> None:
+        while True:
+            await self._network.next_http_error()
+            try:
+                totals = by_service(await self._network.http_requests())
+            except (OSError, ValueError, KeyError) as error:
+                log.warning("can't count the HTTP requests", extra={"reason": str(error)})
+            else:
+                self._http_errors.record(totals, self._clock.monotonic())
+
     async def _count(self, request: UsageRequest) -> NodeUsage:
         trials = await self._network.http_trials(request.trials)
         probed = await self._prober.results(request.probes)
         usage = await asyncio.to_thread(count, self._engine, self._clock, frozenset(request.connections))
         requests = by_service(await self._network.http_requests())
-        return replace(usage, requests=requests, trials=trials, probed=probed)
+        readings = self._http_errors.recent(usage.at)
+        return replace(usage, requests=requests, trials=trials, probed=probed, error_readings=readings)
 
     def _describe(self) -> NodeDescription:
         settings = self._engine.settings()

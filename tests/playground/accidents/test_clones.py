@@ -201,7 +201,9 @@ def test_a_refused_original_keeps_its_data_and_no_task_starts_on_it(archive: Pat
         here = f"node.id=={swarm(cluster, 'host2')['NodeID']}"
         cluster.run("unguarded", "--constraint", here, "--mount", "source=rows,target=/rows")
         assert list((data(cluster, "host2") / "volumes/rows/_data").iterdir()) == []
-        eventually("the guarded task waits", lambda: "host3 is down" in cluster.docker("service", "ps", "safe"), 60)
+        eventually(
+            "the guarded task waits", lambda: "host3 is down" in cluster.docker("service", "ps", "safe"), 60
+        )
         assert "safe" not in cluster.docker("ps", "-a", host="host2")
         cluster.playground.start("host3")
         eventually("it runs on the live copy", lambda: "safe" in cluster.docker("ps", host="host3"), 90)

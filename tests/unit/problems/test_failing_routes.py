@@ -4,14 +4,14 @@ from collections import Counter
 
 import pytest
 
-from cluster.protocol.usage import NO_ANSWER, NodeUsage, ProbeResult
+from cluster.protocol.usage import NO_ANSWER, NodeUsage, ProbeResult, RequestUsage
 from cluster.seams import SECOND
 from manager.deployments.judging.failing_routes import route_failure
 from manager.dispatcher.queries.answers import AnswerLog, Answers
 from manager.dispatcher.queries.stalls import STALL_PROBE
 from netplane.model import ABANDONED, BEGUN, Requested
 from shoal.daemon.metrics.node import http_metrics
-from worker.usage import by_service
+from worker.usage import ErrorHistory, by_service
 
 SERVED, ERROR, OPEN, LEFT = (BEGUN, "2xx"), (BEGUN, "5xx"), (BEGUN,), (BEGUN, ABANDONED, "4xx")
 
@@ -76,6 +76,34 @@ def test_successes_end_the_errors():
 def test_three_errors_count_unless_they_are_a_burst():
     assert "5xx" in Site().visit(ERROR, 3, every=15)
     assert not Site().visit(ERROR, 3)
+
+
+def first_look(seconds: list[tuple[int, int]], *, new_leader: bool = False, started: int = 0) -> str:
+    """Judge two nodes by one sample each, after they had these successes and errors in each second."""
+    history, log, total, now = ErrorHistory(), AnswerLog(), RequestUsage(), 0
+    for served, failed in seconds:
+        total, now = RequestUsage(total.requests + served + failed, total.failed + failed), now + SECOND
+        history.record({"web": total}, now)
+    sample = NodeUsage(now, requests={"web": total}, error_readings=history.recent(now))
+    for node in ("host1", "host2"):
+        log.add(node, None if new_leader else NodeUsage(0), sample, now)
+    return route_failure(log.recent(now)["web"].since(started * SECOND), 0, now)
+
+
+@pytest.mark.parametrize("new_leader", [False, True])
+def test_earlier_successes_hide_no_errors_from_the_first_look(new_leader):
+    assert "5xx" in first_look([(50, 0)] * 40 + [(0, 3)] * 10, new_leader=new_leader)
+
+
+def test_the_first_look_reports_no_errors_that_are_over_or_rare():
+    assert not first_look([(0, 50)] * 40 + [(1, 0)] * 5)
+    assert not first_look([(50, 6)] * 50)
+
+
+def test_the_first_look_counts_only_errors_of_the_present_tasks():
+    burst = [(0, 0)] * 20 + [(0, 10)] + [(0, 0)] * 20
+    assert "5xx" in first_look(burst, started=10)
+    assert not first_look(burst, started=30)
 
 
 def test_metrics_have_only_status_classes():
