@@ -131,10 +131,7 @@ def _row(entry: Json) -> Record:
         "Storage": entry["Storage"],
         "Copies": ", ".join(map(_copy, entry["Copies"])) or "none",
         "Services": ", ".join(entry["Services"]),
-        "SetAside": ", ".join(
-            each["ID"] + (" (doubtful date)" if each.get("TimeDoubtful") else "")
-            for each in entry["SetAside"]
-        ),
+        "SetAside": ", ".join(each["ID"] for each in entry["SetAside"]),
         "Status": ", ".join(dict.fromkeys(each["Kind"] for each in entry["Problems"])) or "ok",
     }
     if sync := entry.get("Sync"):
