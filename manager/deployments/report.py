@@ -58,15 +58,15 @@ def listed(view: View, deployment: Deployment) -> Release:
 
 def report(view: View, deployment: Deployment, now: int) -> Release:
     """Return a release with its steps, and with what serves now."""
-    steps, status, standings = view.steps_of(deployment.id), deployment.status, {}
+    steps, status = view.steps_of(deployment.id), deployment.status
     is_newest = newest(view, deployment.stack) == deployment
-    if status is DeploymentStatus.ROLLING_BACK:
-        standings = backward(view, deployment, now).standings
-    elif status is DeploymentStatus.RUNNING or (is_newest and status is DeploymentStatus.CANARY):
-        standings = forward(view, deployment, now).standings
-    elif is_newest:  # an optional migration's failure is not stored
-        surveyed = forward(view, deployment, now).standings if any(step.optional for step in steps) else {}
-        standings = {id: each for id, each in surveyed.items() if each.progress is Progress.SKIPPED}
+    try:
+        standings = _standings(view, deployment, now, is_newest=is_newest)
+    except Exception:
+        if not (status.active or deployment.fault):
+            raise
+        # The deployer makes the same survey and reports the bug. Clients must still follow and cancel.
+        standings = {}
     for step in steps_setting_up(view, deployment):
         standings[step.id] = standings.get(step.id, Standing(Progress.RUNNING))._replace(upgrading=True)
     for step in steps if status.active else ():
@@ -95,6 +95,19 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
         stopped=[each.spec.name for each in public if each.stopped],
         moving=[each.spec.name for each in public if is_moving(view, each)],
     )
+
+
+def _standings(view: View, deployment: Deployment, now: int, *, is_newest: bool) -> dict[str, Standing]:
+    """Return the progress of the steps that is not stored, by their ids."""
+    status = deployment.status
+    if status is DeploymentStatus.ROLLING_BACK:
+        return backward(view, deployment, now).standings
+    if status is DeploymentStatus.RUNNING or (is_newest and status is DeploymentStatus.CANARY):
+        return forward(view, deployment, now).standings
+    if is_newest and any(step.optional for step in view.steps_of(deployment.id)):
+        surveyed = forward(view, deployment, now).standings  # an optional migration's failure is not stored
+        return {id: each for id, each in surveyed.items() if each.progress is Progress.SKIPPED}
+    return {}
 
 
 def _has_answered(deployment: Deployment, service: Service) -> bool:

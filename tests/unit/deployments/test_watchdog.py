@@ -5,6 +5,7 @@ import pytest
 from manager.controller.board import Board
 from manager.deployments import decide
 from manager.deployments.controller import Deployer
+from manager.deployments.judging import survey
 from manager.orchestrator.orchestrator import Orchestrator
 from tests.unit.deployments.live import CI, PATH, Live, service
 
@@ -59,3 +60,12 @@ async def test_a_cancellation_ends_while_a_controller_fails(live, monkeypatch, c
     await live.api.ok("POST", f"{PATH}/2/cancel")
     ended = await live.ended(release, 40)
     assert ended["Status"] == status
+
+
+async def test_a_bug_that_the_report_shares_lets_clients_follow_and_cancel(live, monkeypatch):
+    monkeypatch.setattr(survey, "_open_stage", bug)
+    release = await live.post(service("web"))
+    await live.run(3)
+    assert "planted" in (await live.api.ok("GET", f"{PATH}/1"))["Fault"]
+    await live.api.ok("POST", f"{PATH}/1/cancel")
+    assert (await live.ended(release, 40))["Status"] == "cancelled"
