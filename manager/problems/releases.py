@@ -8,6 +8,7 @@ from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.objects.notifications import Told
 from cluster.seams import SECOND
+from cluster.spec.stored_form import with_defaults
 from cluster.system.wall_clock import is_future, is_recent
 from cluster.values.problem import Area, Kind, Level, Problem
 from manager.admission.safe_defaults import takes_traffic
@@ -19,6 +20,7 @@ from manager.deployments.kinds.services import interference
 from manager.deployments.members import runs_once
 from manager.deployments.releases import history, in_force, last_good, newest
 from manager.deployments.report import serving
+from manager.deployments.restarts import continued
 from manager.explain.formatting import many
 from manager.orchestrator.jobs.job import is_job, is_undone
 from manager.orchestrator.snapshot import group
@@ -122,6 +124,7 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
     if is_deploying:
         text += f" Release {releases[0].number} of stack {stack} is being deployed."
         return of_service(service, ANSWERS_ERRORS, "answers", text, advice).planned()
+    text += " This problem ends once a few requests succeed."
     if stopped := [each for each in needed[1:] if each.stopped]:
         text += f" It depends on the stopped {_named(stopped)}."
         names = " ".join(each.spec.name.removeprefix(f"{stack}_") for each in stopped)
@@ -131,15 +134,30 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
         if changed := _changed_behind(snapshot.view, release, service):
             text += f" That release changed {changed}."
             advice = f"`shoal service logs {changed}` or {advice}"
+        elif dependencies := needed[1:]:
+            text += f" The service depends on {_named(dependencies)}."
         is_unrepaired = release.status is not DeploymentStatus.DEPLOYED or releases[0].restores
         if is_unrepaired and (repairs := way_out(snapshot.view, releases[0])):
             advice = " ".join([advice, *repairs])
-        elif good := last_good(releases[releases.index(release) :]):
+        elif good := _rollback_target(snapshot.view, releases[releases.index(release) :]):
             # After a release that was taken back, a plain rollback would only return to the present one.
             option = "" if release is releases[0] else f" --release {good.number}"
             advice += f" `shoal rollback --stack {stack}{option}` returns to release {good.number}"
             advice += f"{rollback_risk(snapshot.view, good)}."
     return of_service(service, ANSWERS_ERRORS, "answers", text, advice)
+
+
+def _rollback_target(view: View, releases: Sequence[Deployment]) -> Deployment | None:
+    """Return the last good release before the first one, unless a restore has just brought that back."""
+    release, good = releases[0], last_good(releases)
+    if good is None or not release.backup:
+        return good
+    earlier = {step.name: step.service for step in view.steps_of(good.id) if step.service}
+    present = {step.name: step.service for step in view.steps_of(release.id) if step.service}
+    is_same = earlier.keys() == present.keys() and all(
+        with_defaults(continued(earlier[name], spec)) == with_defaults(spec) for name, spec in present.items()
+    )
+    return None if is_same else good
 
 
 def _with_dependencies(view: View, service: Service) -> list[Service]:

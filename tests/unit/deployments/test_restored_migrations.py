@@ -235,3 +235,14 @@ async def test_a_cluster_s_plan_names_the_constraints_on_a_replaced_host(live: L
     (warning,) = left_constraints([live.service("db")], {"host1": "host3"})
     assert "--constraint-rm 'node.hostname == host1' shop_db" in warning
     assert not list(left_constraints([live.service("db")], {"host2": "host3"}))
+
+
+async def test_no_rollback_is_advised_to_the_release_that_a_restore_has_brought_back(live: Live) -> None:
+    ingress = await Ingress(live, 20).open(service("proxy", Spec=ROUTE), service("web"))
+    await restore(live, live.view)
+    await live.run(40)
+    ingress.status = lambda: 500
+    await live.run(40)
+    problem = await route_errors(live)
+    assert "runs release 2" in problem
+    assert "shoal rollback" not in problem
