@@ -21,7 +21,7 @@ _PLAIN = _NAMES | {
     *("address", "manager", "port", "from", "to", "was", "is", "term", "index", "generation", "controller"),
     *("kind", "status", "health", "method", "release", "restores", "backup", "outcome", "data_root"),
     *("count", "tasks", "bytes", "seconds", "milliseconds", "after_seconds", "silent_seconds", "delay_ms"),
-    *("connections", "offset", "steps_left", "exit_code"),
+    *("connections", "offset", "steps_left", "exit_code", "clone"),
 }
 """These fields are kept if they are one word, an address or a time."""
 _TEXTS = _PLAIN | {"msg", "error", "reason", "why", "subject", "step", "contents"}
