@@ -334,6 +334,9 @@ async def test_a_dry_run_shows_what_is_at_stake(shoal: Shell, backups: Backups) 
     plan = await backups.restore("volume shop_data --node host1=host2 --dry-run", 0)
     assert "warning: variable PASSWORD of service shop_db changed" in plan.err
     assert "host1 still has volume shop_data with newer data" in plan.err
+    backups.manifests["b2"] = replace(backups.manifests["b2"], time=2**62)
+    plan = await backups.restore("volume shop_data --node host1=host2 --dry-run", 0)
+    assert "may be newer than the backup's, as a clock was wrong" in plan.err
     assert not backups.written
 
 
