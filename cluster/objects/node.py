@@ -179,6 +179,8 @@ class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     database_runs: tuple[DatabaseRun, ...] = ()
     """These are the last runs of guarded database servers on data that the node has, or has a copy of."""
     crashes: tuple[ProcessCrashes, ...] = ()
+    data_hours: dict[str, int] = {}
+    """Tasks could write to the most recently used of `data_marks` for about so many hours."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """Return the node's CSI driver of that name, or None."""
@@ -233,6 +235,14 @@ class ContainerAttachment(Record, frozen=True):
     error: str = ""
 
 
+class Rewind(Record, frozen=True):
+    """A node has come back with older data in `count` volumes or paths. `sources` names the first ones."""
+
+    noticed_at: int
+    sources: tuple[str, ...]
+    count: int
+
+
 class Node(StoreObject, frozen=True):
     """A node is a machine in the cluster. `role` is its certificate's role; `spec.role` the desired one."""
 
@@ -249,6 +259,7 @@ class Node(StoreObject, frozen=True):
     nat: NodeNAT | None = None
     forgotten_runs: tuple[ForgottenRun, ...] = ()
     """Recovered managers did not know these of the node's `database_runs`."""
+    rewind: Rewind | None = None
 
     @property
     def display_name(self) -> str:

@@ -373,7 +373,7 @@ class Dispatcher(ControlLoop):
             if in_turn:
                 await self.store.turns.take()
             await self._slow_down(peer.node_id)
-            return await self.store.update_retrying(lambda tx: register(tx, peer, hello))
+            return await self.store.update_retrying(lambda tx: register(tx, peer, hello, self.clock.now()))
         finally:
             self._in_line.remove(peer.node_id)
 

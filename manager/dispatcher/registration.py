@@ -20,6 +20,7 @@ from manager.ca.root import signing_roots
 from manager.data.choices import note_forgotten_node
 from manager.data.claims import recall_stale_servers, recall_tasks
 from manager.data.later_images import forgotten_runs, tell_copies
+from manager.data.rewinds import last_rewind
 from manager.dispatcher.channel import PeerIdentity
 from manager.store import OVERTAKEN, Store, Transaction
 
@@ -52,7 +53,7 @@ def advertised_address(peer: PeerIdentity, hello: Hello) -> str:
     return _host(hello.address) or peer.address
 
 
-def register(tx: Transaction, peer: PeerIdentity, hello: Hello) -> Node | None:
+def register(tx: Transaction, peer: PeerIdentity, hello: Hello, now: int = 0) -> Node | None:
     """Store a node as ready, with its own description. Return None if the cluster does not know it.
 
     Nothing is written if nothing changed, so that reconnecting costs no Raft entry.
@@ -74,10 +75,14 @@ def register(tx: Transaction, peer: PeerIdentity, hello: Hello) -> Node | None:
         data_path_address=data_path,
         nat=nat,
         forgotten_runs=forgotten_runs(tx, node, hello.description.database_runs),
+        rewind=last_rewind(node, hello.description, now),
         tls=_tls(node.tls, peer, hello, cluster) if cluster is not None else node.tls,
     )
     if seen != node:
         tx.update(seen)
+    if seen.rewind and seen.rewind != node.rewind:
+        volumes = ",".join(seen.rewind.sources)
+        log.warning("a node has come back with older data", extra={"node": node.id, "volumes": volumes})
     if not node.status.reported:
         recall_tasks(tx, node.id)
     for forgotten in seen.forgotten_runs:

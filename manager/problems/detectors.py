@@ -18,7 +18,7 @@ from manager.problems import (
     traffic,
     volumes,
 )
-from manager.problems.accidents import clones, crashes, credentials, memory, reserved_host, skew
+from manager.problems.accidents import clones, crashes, credentials, memory, reserved_host, rewinds, skew
 
 DETECTORS = (
     managers.DETECTOR,
@@ -27,6 +27,7 @@ DETECTORS = (
     crashes.DETECTOR,
     nodes.DETECTOR,
     clones.DETECTOR,
+    rewinds.DETECTOR,
     skew.DETECTOR,
     volumes.DETECTOR,
     volumes.ILLEGAL_CHANGES,

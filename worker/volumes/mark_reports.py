@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 
 import msgspec
 from msgspec.structs import replace
@@ -24,6 +25,9 @@ from worker.volumes.store import VolumeStore
 _FULL_LOOK_INTERVAL = 30 * SECOND
 """So often the node looks for disks that a person has mounted or taken away."""
 _RENEWAL_INTERVAL = 60 * SECOND
+_RENEWALS_AN_HOUR = 60
+_MAX_WITH_HOURS = 20
+"""Only so many sources are reported with their hours, as each costs the managers one write an hour."""
 _TIMEOUT_SECONDS = 10.0
 _REPORT_BYTES = 768 << 10
 """Guarded data takes at most so much of the node's description, which must fit into one write."""
@@ -31,11 +35,13 @@ _BYTES_BESIDE_NAMES = 100
 
 
 class MarkReports:
-    """`marks` is the node's report. Between full looks, only data with news is read."""
+    """`marks` and `hours` are the node's report. Between full looks, only data with news is read."""
 
     def __init__(self, store: VolumeStore, clock: Clock) -> None:
         self._store, self._clock = store, clock
         self.marks: dict[str, DataMark] = {}
+        self.hours: dict[str, int] = {}
+        self._renewals: dict[str, int] = {}
         self._found: dict[str, DataMark | None] = {}
         self._volumes: set[tuple[str, int]] = set()
         self._seen_tasks: dict[str, dict[str, DataMark]] = {}
@@ -44,7 +50,7 @@ class MarkReports:
         self._pending: set[str] = set()
 
     async def refresh(self, tasks: Sequence[tuple[Task, TaskStatus]] = ()) -> bool:
-        """Bring `marks` up to date, and return whether it has changed."""
+        """Bring the report up to date, and return whether it has changed."""
         await self._mark_running(tasks)
         if self._clock.monotonic() >= self._next_renewal:
             self._next_renewal = self._clock.monotonic() + _RENEWAL_INTERVAL
@@ -62,8 +68,11 @@ class MarkReports:
             await _briefly(self._look_at_pending)
         found = [(source, mark) for source, mark in self._found.copy().items() if mark]
         found.sort(key=_importance, reverse=True)
-        before, self.marks = self.marks, _within_bound(found)
-        return self.marks != before
+        before = self.marks, self.hours
+        self.marks = _within_bound(found)
+        recently_used = islice(self.marks, _MAX_WITH_HOURS)
+        self.hours = {each: self._renewals.get(each, 0) // _RENEWALS_AN_HOUR for each in recently_used}
+        return (self.marks, self.hours) != before
 
     def _sources_in_sight(self) -> list[str]:
         """Return the sources with a record that can be read without mounting a device."""
@@ -87,9 +96,11 @@ class MarkReports:
             self._pending.add(source)
             return
         place = place_of(self._store, source)
-        if place is None or marks.record_of(self._store, place) is None:
+        if place is None or (record := marks.record_of(self._store, place)) is None:
             self._found.pop(source, None)
+            self._renewals.pop(source, None)
             return
+        self._renewals[source] = record.renewals
         try:
             with opened(self._store, place) as folder:
                 refill.settle(self._store, place, folder)
@@ -115,7 +126,7 @@ class MarkReports:
 
 
 async def renew_marks(store: VolumeStore, tasks: Sequence[Task]) -> None:
-    """Renew the marks of the data that these tasks write. The node's report stays as it is."""
+    """Renew the marks of the data that these tasks write."""
     if any(task.data_marks for task in tasks):
         await _briefly(partial(claimed.renew, store, tasks))
 

@@ -50,7 +50,7 @@ class MarkRecord(msgspec.Struct, frozen=True, kw_only=True):
     database: bool = False
     """A bound folder, or one that could not take its marks, had the files of a database server."""
     renewals: int = 0
-    """The data has counted at least so many renewals. The managers never learn of these."""
+    """The data has counted at least so many renewals. The managers learn only of whole hours."""
     disk: str = ""
     """Data that could not take its marks was on the disk of this `disk_name`."""
     expects_files: bool = False

@@ -435,6 +435,7 @@ class AgentRunner:
             empty_volumes=self._empty_volumes,
             used_volumes=self._used_volumes,
             data_marks=self._mark_reports.marks,
+            data_hours=self._mark_reports.hours,
             host_volumes=self._volume_owners[0],
             volume_stacks=self._volume_owners[1],
             fileless_volumes=self._fileless.report,

@@ -11,12 +11,13 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import Task, TaskStatus
+from cluster.objects import Node, NodeDescription, Task, TaskStatus
 from cluster.objects.data_claim import DataMark, DataUse
 from cluster.seams import SECOND
 from cluster.states import TaskState
 from cluster.volumes.catalog import Claimed
 from cluster.volumes.marks import Copy, Verdict, judge
+from manager.data.rewinds import last_rewind
 from tests.fakes.clock import ManualClock
 from worker.runtime.mounts.mountinfo import mount_of
 from worker.volumes import claimed, disk_names, mark_attributes, marks, refill
@@ -254,6 +255,30 @@ async def test_a_copy_from_the_middle_of_a_run_is_older(store, data, tmp_path) -
     assert verdict(store, source) is Verdict.OLDER
     start(store, source, LATER)
     assert verdict(store, source, LATER) is Verdict.USABLE
+
+
+async def test_a_snapshot_of_the_whole_node_shows_in_its_report(store) -> None:
+    async def report() -> NodeDescription:
+        reports = MarkReports(store, ManualClock())
+        await reports.refresh()
+        return NodeDescription(data_marks=reports.marks, data_hours=reports.hours)
+
+    def lost(before: NodeDescription, after: NodeDescription) -> tuple[str, ...]:
+        rewind = last_rewind(Node(id="n", description=before), after, 1)
+        return rewind.sources if rewind else ()
+
+    store.create("rows")
+    start(store, "rows")
+    first_run = await report()
+    for _ in range(60):
+        claimed.renew(store, [Task(id="t", data_marks={"rows": MARK})])
+    an_hour_later = await report()
+    start(store, "rows", replace(MARK, used_at=MARK.used_at + 1))
+    second_run = await report()
+    for earlier, later in ((first_run, an_hour_later), (an_hour_later, second_run)):
+        assert lost(later, earlier) == ("rows",)
+        assert not lost(earlier, later)
+        assert not lost(later, later)
 
 
 def test_the_record_protects_data_whose_bind_mount_is_gone(store, data, monkeypatch) -> None:

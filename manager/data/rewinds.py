@@ -1,0 +1,31 @@
+"""Notices that a whole node was restored from a snapshot, and so has lost writes. Pure.
+
+The node can't notice that, as its records went back with its data. The managers still have its last report.
+"""
+
+from cluster.objects import Node, NodeDescription
+from cluster.objects.node import Rewind
+
+MAX_NAMED = 20
+
+
+def last_rewind(node: Node, reported: NodeDescription, now: int) -> Rewind | None:
+    """Return a node's `rewind` once it has connected with this description."""
+    sources = sorted(
+        each for each in reported.data_marks or () if _went_back(each, node.description, reported)
+    )
+    return (
+        Rewind(noticed_at=now, sources=tuple(sources[:MAX_NAMED]), count=len(sources))
+        if sources
+        else node.rewind
+    )
+
+
+def _went_back(source: str, before: NodeDescription, after: NodeDescription) -> bool:
+    """Return whether the same copy has forgotten a task's run, or an hour of its last run."""
+    old, new = (before.data_marks or {}).get(source), (after.data_marks or {})[source]
+    if old is None or not new.is_of_same_copy(old):
+        return False
+    if new.used_at != old.used_at:
+        return new.used_at < old.used_at
+    return source in after.data_hours and after.data_hours[source] < before.data_hours.get(source, 0)
