@@ -239,10 +239,14 @@ async def test_a_cluster_s_plan_names_the_constraints_on_a_replaced_host(live: L
 
 async def test_no_rollback_is_advised_to_the_release_that_a_restore_has_brought_back(live: Live) -> None:
     ingress = await Ingress(live, 20).open(service("proxy", Spec=ROUTE), service("web"))
-    await restore(live, live.view)
+    state = live.view
+    await live.api.ok("DELETE", "/services/shop_web")
+    await restore(live, state)
     await live.run(40)
     ingress.status = lambda: 500
-    await live.run(40)
+    for _ in range(4):
+        await live.run(10)
+        live.ask_routes(["host1"], {})
     problem = await route_errors(live)
     assert "runs release 2" in problem
     assert "shoal rollback" not in problem
