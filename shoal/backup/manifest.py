@@ -4,7 +4,7 @@ Without a manifest a backup does not count. Times are Unix time in ns.
 """
 
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from itertools import takewhile
 from typing import Protocol, TypeVar
 
@@ -224,10 +224,15 @@ async def manifest_snapshots(repository: Repository, chosen: str = "") -> list[S
     return sorted([*whole, *named], key=order_of)
 
 
-async def latest_restore_points(repository: Repository, cluster_id: str) -> list[Snapshot]:
-    """Return the manifests of a cluster's restore points since its last whole backup, newest first."""
+async def latest_restore_points(
+    repository: Repository, cluster_id: str, incomplete: Collection[str] = ()
+) -> list[Snapshot]:
+    """Return the manifests of a cluster's restore points since its last whole backup, newest first.
+
+    The backups with the ids in `incomplete` outdate no restore point.
+    """
     snapshots = sorted(await repository.snapshots([TAG, f"cluster={cluster_id}"]), key=order_of)
-    own = filter(is_manifest, reversed(snapshots))
+    own = (e for e in reversed(snapshots) if is_manifest(e) and tag_of(e, "backup") not in incomplete)
     return list(takewhile(lambda each: RESTORE_POINT_TAG in (each.tags or ()), own))
 
 

@@ -4,7 +4,9 @@ import asyncio
 import contextlib
 import io
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
+from functools import partial
+from itertools import takewhile
 
 from cluster.api.restore import (
     ResumeRequest,
@@ -45,6 +47,7 @@ class Source:
         self.repository: Repository
         self.passphrase = ""
         self._newer_points: list[Manifest] = []
+        self._passed_points: list[Manifest] = []
 
     async def open(self, asked: ResumeRequest) -> None:
         """Open the repository that a request names, or else the cluster's own."""
@@ -105,6 +108,7 @@ class Source:
                 break
         chosen = manifests[0]
         self._newer_points = points[: points.index(chosen)] if chosen in points else points
+        self._passed_points = await self._points_with_failed_parts(manifests, concerns, stack, volume)
         self._report(f"restoring from backup {chosen.id}, {_age(chosen)}")
         state = await self.state(chosen) if stack else None
 
@@ -121,10 +125,26 @@ class Source:
             self._report(f"{missing.what} is not in the backup: {missing.reason}")
         return manifests
 
-    async def _points_after(self, backup: Manifest, stack: str, volume: str) -> list[Manifest]:
+    async def _points_with_failed_parts(
+        self, manifests: list[Manifest], concerns: Callable[[Missing], bool], stack: str, volume: str
+    ) -> list[Manifest]:
+        """Return the restore points with a part that failed in every whole backup since, newest first."""
+        chosen = manifests[0]
+        found: dict[str, Manifest] = {}
+        by_backups: dict[tuple[str, ...], list[Manifest]] = {}
+        for missing in filter(concerns, () if chosen.stack else chosen.failed):
+            lacking = tuple(each.id for each in takewhile(partial(_lacks, missing), manifests))
+            if lacking not in by_backups:
+                by_backups[lacking] = await self._points_after(chosen, stack, volume, lacking)
+            found |= {each.id: each for each in by_backups[lacking] if not _lacks(missing, each)}
+        return list(found.values())
+
+    async def _points_after(
+        self, backup: Manifest, stack: str, volume: str, incomplete: Collection[str] = ()
+    ) -> list[Manifest]:
         """Return the newer restore points with the stack or volume, if one is given, newest first."""
         points = []
-        for snapshot in await latest_restore_points(self.repository, backup.cluster_id):
+        for snapshot in await latest_restore_points(self.repository, backup.cluster_id, incomplete):
             if tag_of(snapshot, "backup") == backup.id:
                 break
             try:
@@ -144,11 +164,12 @@ class Source:
         )
 
     def newer_points(self, advice: Callable[[Manifest], str]) -> list[str]:
-        """Return a warning for each stack's last restore point that is newer than the chosen backup."""
+        """Return a warning for each stack's last restore point that is newer than the data to restore."""
+        points = [*self._newer_points, *self._passed_points]
         return [
             f"restore point {point.id} of stack {point.stack}, {_age(point)}"
             f", has newer data than this backup, perhaps written by later images. {advice(point)}"
-            for point in {each.stack: each for each in reversed(self._newer_points)}.values()
+            for point in {each.stack: each for each in reversed(points)}.values()
         ]
 
     async def manifest(self, backup: str) -> Manifest:
@@ -257,6 +278,10 @@ async def no_dump(repository: Repository, chosen: Manifest, service: str) -> Not
 def with_other_backup(error: NotFound, other: Manifest | None) -> NotFound:
     """Advise a flag, not a new command: one without the user's --as would replace live data."""
     return NotFound(f"{error}. {_has_it(other)}").unless(f"--backup={other.id}") if other else error
+
+
+def _lacks(missing: Missing, backup: Manifest) -> bool:
+    return not stand_in(missing, backup.volumes) and all(each.key != missing.key for each in backup.dumps)
 
 
 def _has_it(backup: Manifest) -> str:

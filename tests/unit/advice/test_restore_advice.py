@@ -670,6 +670,14 @@ async def test_a_restore_point_of_other_images_is_only_named(backups: Backups, s
     assert f"restore {subject} --backup p1`" in plan.err
 
 
+async def test_a_backup_that_lacks_the_volume_hides_no_restore_point(backups: Backups) -> None:
+    backups.take_point("p1", DATA)
+    backups.take("b2", failed=(Missing(DATA.key, "volume shop_data", "its node is down", stack="shop"),))
+    source.latest_restore_points.side_effect = lambda _, __, incomplete: backups.points * ("b2" in incomplete)
+    plan = await backups.restore("stack shop --dry-run", 0)
+    assert "restore stack shop --backup p1`" in plan.err
+
+
 async def test_the_advised_command_lacks_a_node_that_has_no_effect(backups: Backups) -> None:
     backups.take("b2", replace(DATA, kind="replicated", driver="shoal"))
     backups.present[0] = replace(backups.present[0], driver="shoal", problem=NODE_DOWN)

@@ -111,3 +111,5 @@ async def test_a_whole_backup_outdates_earlier_ones():
     snapshots = [SimpleNamespace(id=number, tags=[tag, f"order={number}"]) for number, tag in enumerate(tags)]
     repository = SimpleNamespace(snapshots=AsyncMock(return_value=snapshots))
     assert [each.id for each in await latest_restore_points(repository, "c")] == [4, 2]
+    snapshots[1].tags.append("backup=b1")
+    assert [each.id for each in await latest_restore_points(repository, "c", ["b1"])] == [4, 2, 0]

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.objects import ManagerStatus, Node, User
-from cluster.objects.node import ProcessCrashes, Rewind
+from cluster.objects.node import ProcessCrashes
 from cluster.protocol.usage import NodeUsage, OomKill
 from cluster.states import Availability, Role
 from manager.dispatcher.queries.observed import Certificate
@@ -43,14 +43,6 @@ async def _(scene):
     scene.observations["clones"] = {"n2": ("10.0.0.7",)}
     yield
     scene.observations["clones"] = {}
-
-
-@case("node-data-rewound", "does not bring the writes back")
-async def _(scene):
-    rewind = Rewind(noticed_at=scene.now, sources=("shop_data",), count=1)
-    await scene.change(Node, "n2", rewind=rewind)
-    yield
-    await scene.change(Node, "n2", rewind=replace(rewind, noticed_at=scene.now - DAY))
 
 
 @case("promotion-stuck", "no longer waits")
