@@ -13,6 +13,7 @@ from cluster.objects.deployment import Fate, Remnant, RemovalPhase
 from cluster.rbac import caller_in
 from cluster.seams import Random
 from cluster.states import NodeState
+from cluster.system.wall_clock import is_future
 from cluster.volumes.catalog import Doomed, Leftovers, NodeVolume
 from cluster.volumes.local_data import is_only_copy
 from manager.audit.records import record_removal
@@ -113,7 +114,9 @@ def orders(view: View, node_id: str) -> tuple[str, ...]:
     return tuple(each.id for each in view.all(StackRemoval) if _is_due(view, each, node_id))
 
 
-def _why_it_stays(view: View, removal: StackRemoval, node_id: str, volume: NodeVolume, used_at: int) -> str:
+def _why_it_stays(
+    view: View, removal: StackRemoval, node_id: str, volume: NodeVolume, used_at: int, now: int
+) -> str:
     _, external_now = mounted(view, removal.id)  # the stack may have been deployed anew
     if volume.name in removal.external or volume.name in external_now:
         return "external"
@@ -127,10 +130,12 @@ def _why_it_stays(view: View, removal: StackRemoval, node_id: str, volume: NodeV
     is_late = removal.phase is RemovalPhase.ENDED
     if is_late and volume.created_at > max(named.agreed_at, named.created_at):
         return "it was created after the stack's removal"
+    if not is_late and now and is_future(used_at, now):
+        return ""  # a clock that was ahead gave that date, and the node gets no task of the stack meanwhile
     return "it was used after the stack's removal" if used_at > named.agreed_at else ""
 
 
-def record(tx: Transaction, node_id: str, report: Leftovers, rng: Random) -> Doomed:
+def record(tx: Transaction, node_id: str, report: Leftovers, rng: Random, now: int = 0) -> Doomed:
     """Write what a node has deleted, and return what it is to delete next. With nothing, it is done."""
     removal, node = tx.get(StackRemoval, report.stack), tx.get(Node, node_id)
     if removal is None or node is None or not _is_due(tx, removal, node_id):
@@ -144,7 +149,7 @@ def record(tx: Transaction, node_id: str, report: Leftovers, rng: Random) -> Doo
     forget(tx, node_id, [each.name for each in news])
     doomed: list[str] = []
     for volume in report.volumes[:MAX_REMNANTS]:
-        why = _why_it_stays(tx, removal, node_id, volume, report.used_at.get(volume.name, 0))
+        why = _why_it_stays(tx, removal, node_id, volume, report.used_at.get(volume.name, 0), now)
         name, fate = volume.name[:MAX_TEXT], Fate.KEPT if why else Fate.DOOMED
         why = why or report.errors.get(name, "")[:MAX_TEXT]
         news.append(Remnant(kind=Volume.kind, name=name, fate=fate, node_id=node_id, node=host, why=why))

@@ -168,7 +168,9 @@ async def moved(access: Access, node_id: str, report: MoveReport) -> Recorded:
 async def leftovers(access: Access, node_id: str, report: Leftovers) -> Doomed:
     """Record what a node still has of a removed stack, and say which volumes it is to delete."""
     await access.confirmed()
-    return await access.store.update_retrying(lambda tx: removals.record(tx, node_id, report, access.rng))
+    return await access.store.update_retrying(
+        lambda tx: removals.record(tx, node_id, report, access.rng, access.clock.now())
+    )
 
 
 def _owns(node_id: str, volume: ReplicatedVolume) -> bool:

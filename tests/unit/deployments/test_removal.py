@@ -189,6 +189,18 @@ async def test_a_late_order_spares_what_was_used_since_and_a_failure_keeps_the_n
     assert unasked.names == ()
 
 
+async def test_a_last_use_in_the_future_does_not_keep_a_volume(live: Live) -> None:
+    await live.deploy(db())
+    live.silent = {"host2"}
+    await change(live, "host2", local_volumes={"shop_data": 1})
+    await live.api.ok("POST", REMOVAL, {"Volumes": True})
+    await live.run(5)
+    now = live.clock.now()
+    report = Leftovers("shop", (DATA,), {"shop_data": 2 * now})
+    doomed = await live.store.update(lambda tx: nodes.record(tx, "host2", report, live.api.manager.rng, now))
+    assert doomed.names == ("shop_data",)
+
+
 async def test_a_removal_cancels_a_deployment_and_holds_off_the_next(live: Live) -> None:
     await live.post(service("web", "deaf", port=8080))
     await live.run(2)
