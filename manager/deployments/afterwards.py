@@ -102,9 +102,9 @@ def is_never_restarted(service: Service) -> bool:
 
 
 def has_crashed(task: Task) -> bool:
-    """Return whether a task has failed by itself, and not with its machine."""
-    lost = task.status.known_reason in (TaskReason.LOST, TaskReason.MACHINE_STOPS)
-    return task.status.state is TaskState.FAILED and not lost
+    """Return whether a task has failed by itself, and not with its machine or on a full disk."""
+    accidents = (TaskReason.LOST, TaskReason.MACHINE_STOPS, TaskReason.DISK_FULL)
+    return task.status.state is TaskState.FAILED and task.status.known_reason not in accidents
 
 
 def trim(view: View, releases: Sequence[Deployment], now: int, guard: AgeGuard | None = None) -> Plan:

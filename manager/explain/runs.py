@@ -22,6 +22,11 @@ before it, within these bounds: between two crashes, too, it runs."""
 _ERRNO = re.compile(r"\[Errno -?\d+\] ")
 OUT_OF_MEMORY = "out of memory"
 _DISK_FULL = os.strerror(errno.ENOSPC)
+_BESIDE_EXIT_CODE: dict[str, str] = {
+    TaskReason.EXIT_CODE: "",
+    TaskReason.OUT_OF_MEMORY: OUT_OF_MEMORY,
+    TaskReason.DISK_FULL: "its node's disk was full",
+}
 _ADVICE: dict[str, str] = {
     TaskReason.NO_IMAGE: "See that the image exists and may be pulled (`shoal service update "
     "--with-registry-auth`), and that the node reaches its registry.",
@@ -53,7 +58,8 @@ def ended_before(view: View, task: Task, now: int) -> Task | None:
     if task.running and task.running_at:
         if ended[-1].status.reason == TaskReason.LOST:  # it went with its machine, which is no crash
             return None
-        if is_future(ended[-1].updated_at, now):  # its age and the length of its run are unknown
+        # After a full disk or a wrong clock, the length of the last run says nothing about the next.
+        if ended[-1].status.reason == TaskReason.DISK_FULL or is_future(ended[-1].updated_at, now):
             return ended[-1] if is_recent(task.running_at, now, MIN_STEADY) else None
         longest = max(
             each.status.timestamp - each.running_at if each.running_at else 0 for each in ended[-3:]
@@ -75,8 +81,8 @@ def how_it_ended(view: View, task: Task) -> list[str]:
         case TaskState.FAILED:
             number = status.container.exit_code if status.container is not None else 0
             code = f" (exit code {number})" if number else ""
-            if number and status.known_reason in (TaskReason.EXIT_CODE, TaskReason.OUT_OF_MEMORY):
-                detail = OUT_OF_MEMORY if status.known_reason == TaskReason.OUT_OF_MEMORY else ""
+            if number:
+                detail = _BESIDE_EXIT_CODE.get(status.known_reason, detail)
             reasons.append(f"it failed{code}{_after_colon(detail)}{_limit(task)}")
         case TaskState.REJECTED:
             reasons.append(f"node {host(view, task.node_id)} could not run it{_after_colon(detail)}")

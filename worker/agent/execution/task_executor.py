@@ -45,6 +45,7 @@ from worker.agent.execution.container import (
 from worker.agent.execution.container_health import ContainerHealth, paced
 from worker.agent.execution.databases import new_databases, present_databases
 from worker.agent.execution.draining import Drainer, cut_requests_text
+from worker.agent.execution.exit_causes import exit_cause, exit_error
 from worker.agent.execution.files import TaskFiles
 from worker.agent.execution.hooks import HookFailed, after_start, before_stop, hooks_of
 from worker.agent.execution.ipv4_only import ipv4_only_ports
@@ -349,10 +350,8 @@ class TaskExecutor:
         if task.data_marks:
             await renew_marks(self.volumes, [task])
         await self.network.remove_sandbox(identifier)
-        reason = TaskReason.OUT_OF_MEMORY if state.oom_killed else TaskReason.NONE
-        if fenced or state.lost or not state.started_at:  # a power loss may take its record
-            reason = TaskReason.LOST
-        return Ended(self._container_status(identifier), fenced or _error(state), reason)
+        error, reason = (fenced, TaskReason.LOST) if fenced else exit_cause(state, self.volumes.root)
+        return Ended(self._container_status(identifier), error, reason)
 
     async def stop(self, task: Task, signalled: Callable[[], None] = lambda: None) -> Ended:
         """Remove the task from the load balancer, let it answer, run its pre-stop hooks, and stop it."""
@@ -380,7 +379,7 @@ class TaskExecutor:
         if was_running and task.data_marks:  # before the end is reported, after which a copy is complete
             await renew_marks(self.volumes, [task])
         await self.network.remove_sandbox(identifier)
-        return Ended(self._container_status(identifier), _error(state), loss=loss)
+        return Ended(self._container_status(identifier), exit_error(state), loss=loss)
 
     async def remove(self, task: Task) -> None:
         """Remove the task's container, sandbox and anonymous volumes; its log is archived."""
@@ -579,9 +578,3 @@ class TaskExecutor:
 def _driver(networks: Mapping[str, NetworkRecord], network_id: str) -> str:
     record = networks.get(network_id)
     return record.driver if record is not None else ""
-
-
-def _error(state: ContainerState) -> str:
-    if state.oom_killed:
-        return f"task: non-zero exit ({state.exit_code}): out of memory"
-    return state.error
