@@ -236,11 +236,10 @@ class ContainerAttachment(Record, frozen=True):
 
 
 class Rewind(Record, frozen=True):
-    """A node has come back with older data in `count` volumes or paths. `sources` names the first ones."""
+    """A node has come back with older data in these `copies`: volume name or path → generation."""
 
     noticed_at: int
-    sources: tuple[str, ...]
-    count: int
+    copies: dict[str, int]
 
 
 class Node(StoreObject, frozen=True):

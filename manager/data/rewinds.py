@@ -6,19 +6,17 @@ The node can't notice that, as its records went back with its data. The managers
 from cluster.objects import Node, NodeDescription
 from cluster.objects.node import Rewind
 
-MAX_NAMED = 20
+MAX_SOURCES = 200
+"""The node's object must fit into one write. A node reports its most recently used data first."""
 
 
 def last_rewind(node: Node, reported: NodeDescription, now: int) -> Rewind | None:
     """Return a node's `rewind` once it has connected with this description."""
-    sources = sorted(
-        each for each in reported.data_marks or () if _went_back(each, node.description, reported)
-    )
-    return (
-        Rewind(noticed_at=now, sources=tuple(sources[:MAX_NAMED]), count=len(sources))
-        if sources
-        else node.rewind
-    )
+    marks = reported.data_marks or {}
+    sources = [each for each in marks if _went_back(each, node.description, reported)]
+    if not sources:
+        return node.rewind
+    return Rewind(noticed_at=now, copies={each: marks[each].generation for each in sources[:MAX_SOURCES]})
 
 
 def _went_back(source: str, before: NodeDescription, after: NodeDescription) -> bool:

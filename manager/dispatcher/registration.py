@@ -81,7 +81,7 @@ def register(tx: Transaction, peer: PeerIdentity, hello: Hello, now: int = 0) ->
     if seen != node:
         tx.update(seen)
     if seen.rewind and seen.rewind != node.rewind:
-        volumes = ",".join(seen.rewind.sources)
+        volumes = ",".join(seen.rewind.copies)
         log.warning("a node has come back with older data", extra={"node": node.id, "volumes": volumes})
     if not node.status.reported:
         recall_tasks(tx, node.id)

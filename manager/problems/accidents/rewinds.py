@@ -1,40 +1,53 @@
-"""Reports the writes that a node has lost by a return to a snapshot. Pure."""
+"""Reports the writes that services have lost, as their node was restored from a snapshot. Pure."""
 
 from collections.abc import Iterator
 
-from cluster.objects import Node
+from cluster.objects import Node, Service
+from cluster.objects.node import Rewind
 from cluster.seams import SECOND
 from cluster.system.wall_clock import is_recent
-from cluster.values.problem import Problem
-from manager.problems.nodes import node_kind, of_node
+from cluster.values.problem import Area, Problem
+from manager.problems.services import of_service, service_kind
 from manager.problems.snapshot import Detector, Snapshot
+from manager.store import View
+from manager.store.tables import stack_of
 
 REWIND_SHOWN = 3600 * SECOND
 _ADVICE = (
-    "If `shoal backup ls` shows a backup that is newer than the snapshot, restore it before more is written. "
-    "If you wanted the older data, do nothing: this warning ends after an hour."
+    "If `shoal backup ls` shows a backup that is newer than the snapshot, run `shoal restore {subject}` "
+    "before more is written. If you want the older data, do nothing: this warning ends after an hour."
 )
-REWOUND = node_kind(
-    "node-data-rewound",
+REWOUND = service_kind(
+    "data-rewound",
+    area=Area.DATA,
     meaning="A node has come back with older guarded data than it last reported, as after a restore from a "
-    "snapshot. Its tasks run on that data.",
-    cure=_ADVICE,
-    ended="The warning about older data on node {subject} has ended. That does not bring the writes back.",
+    "snapshot. The service runs on that data.",
+    cure=_ADVICE.format(subject="stack NAME"),
+    ended="The warning about older data of service {subject} has ended. Only a restore brings writes back.",
     hold=0,
-    admins_only=True,
 )
 
 
 def _detect(snapshot: Snapshot) -> Iterator[Problem]:
     for node in snapshot.view.all(Node):
-        if (rewind := node.rewind) and is_recent(rewind.noticed_at, snapshot.now, REWIND_SHOWN):
-            unnamed = rewind.count - len(rewind.sources)
-            names = ", ".join(rewind.sources) + (f" and {unnamed} more" if unnamed else "")
+        if node.rewind and is_recent(node.rewind.noticed_at, snapshot.now, REWIND_SHOWN):
+            yield from _of_node(snapshot.view, node, node.rewind)
+
+
+def _of_node(view: View, node: Node, rewind: Rewind) -> Iterator[Problem]:
+    by_service: dict[str, set[str]] = {}
+    for claim in view.claims_at(node.id):
+        # A restore or an import gives the data a new generation, which ends the problem.
+        if claim.mark and claim.mark.generation == rewind.copies.get(claim.source):
+            by_service.setdefault(claim.service_name, set()).add(claim.source)
+    for name, sources in by_service.items():
+        if service := view.by_name(Service, name):
             text = (
-                f"Node {node.display_name} has come back with older data in {names}, as after a restore from "
-                "a snapshot. Writes since the snapshot are missing."
+                f"Service {name} has lost writes: node {node.display_name} has come back with older data in "
+                f"{', '.join(sorted(sources))}, as after a restore from a snapshot."
             )
-            yield of_node(node, REWOUND, "rewind", text, _ADVICE)
+            subject = f"stack {stack}" if (stack := stack_of(service)) else f"volume {min(sources)}"
+            yield of_service(service, REWOUND, f"rewound/{node.id}", text, _ADVICE.format(subject=subject))
 
 
 DETECTOR = Detector((REWOUND,), _detect)

@@ -3,10 +3,20 @@
 from msgspec.structs import replace
 
 from cluster.api.backup import RunResult
-from cluster.objects import ClusterImage, DataMove, ReplicatedVolume, Service, Task, TaskStatus, VolumeCopy
+from cluster.objects import (
+    ClusterImage,
+    DataMove,
+    Node,
+    ReplicatedVolume,
+    Service,
+    Task,
+    TaskStatus,
+    VolumeCopy,
+)
 from cluster.objects.backup import BACKUP, CHECK, BackupRun, Backups
 from cluster.objects.data_claim import DataClaim, DataMark
 from cluster.objects.data_move import MovePhase
+from cluster.objects.node import Rewind
 from cluster.objects.replicated_volume import Failover, Mirror, SetAside, Verification
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.objects.task import ContainerStatus
@@ -168,6 +178,17 @@ async def _(scene):
     yield
     await scene.change(DataClaim, "c", mark=replace(newer, generation=4))
     await scene.describe("n1", data_marks={})
+
+
+@case("data-rewound", "Only a restore brings writes back")
+async def _(scene):
+    mark = DataMark(identity="a", generation=1)
+    await scene.api.put(
+        DataClaim(id="c", service_name="web", slot=1, source="files", node_id="n1", mark=mark)
+    )
+    await scene.change(Node, "n1", rewind=Rewind(noticed_at=scene.now, copies={"files": 1}))
+    yield
+    await scene.change(DataClaim, "c", mark=replace(mark, generation=2))
 
 
 @case("data-copy-replaced", "replaced copy")

@@ -265,7 +265,7 @@ async def test_a_snapshot_of_the_whole_node_shows_in_its_report(store) -> None:
 
     def lost(before: NodeDescription, after: NodeDescription) -> tuple[str, ...]:
         rewind = last_rewind(Node(id="n", description=before), after, 1)
-        return rewind.sources if rewind else ()
+        return tuple(rewind.copies) if rewind else ()
 
     store.create("rows")
     start(store, "rows")
