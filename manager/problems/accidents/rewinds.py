@@ -14,7 +14,7 @@ from manager.store.tables import stack_of
 
 REWIND_SHOWN = 3600 * SECOND
 _ADVICE = (
-    "If `shoal backup ls` shows a backup that is newer than the snapshot, run `shoal restore {subject}` "
+    "If `shoal backup ls` shows a backup that is newer than the snapshot, run {restore} "
     "before more is written. If you want the older data, do nothing: this warning ends after an hour."
 )
 REWOUND = service_kind(
@@ -22,7 +22,7 @@ REWOUND = service_kind(
     area=Area.DATA,
     meaning="A node has come back with older guarded data than it last reported, as after a restore from a "
     "snapshot. The service runs on that data.",
-    cure=_ADVICE.format(subject="stack NAME"),
+    cure=_ADVICE.format(restore="`shoal restore stack NAME`"),
     ended="The warning about older data of service {subject} has ended. Only a restore brings writes back.",
     hold=0,
 )
@@ -46,8 +46,9 @@ def _of_node(view: View, node: Node, rewind: Rewind) -> Iterator[Problem]:
                 f"Service {name} has lost writes: node {node.display_name} has come back with older data in "
                 f"{', '.join(sorted(sources))}, as after a restore from a snapshot."
             )
-            subject = f"stack {stack}" if (stack := stack_of(service)) else f"volume {min(sources)}"
-            yield of_service(service, REWOUND, f"rewound/{node.id}", text, _ADVICE.format(subject=subject))
+            stack, volume = stack_of(service), min(sources)
+            restore = f"`shoal restore stack {stack}`" if stack else f"`shoal restore volume {volume}`"
+            yield of_service(service, REWOUND, f"rewound/{node.id}", text, _ADVICE.format(restore=restore))
 
 
 DETECTOR = Detector((REWOUND,), _detect)
