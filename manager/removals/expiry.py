@@ -5,7 +5,8 @@ past, as after an outage, gives the stack more time. A restored cluster counts f
 Only `manager.controller.future_times` brings such an expiry forward.
 
 An expiry that deletes volumes ignores the wall clock. It comes when leaders have counted its whole duration.
-They store their count now and then, and keep its date in line with that.
+They store their count now and then, and keep its date in line with that. Before the cluster is finalized
+no count can be stored, so each leader counts from the start.
 """
 
 from collections.abc import Callable
@@ -62,7 +63,7 @@ class Postpone(_OfExpiry):
     def apply(self, tx: Transaction) -> None:
         """Write the change."""
         postponed = replace(self.expiry, at=self.now + self.left, generation=self.generation, index=tx.index)
-        if _goes_by_count(tx, postponed):
+        if _stores_count(tx, postponed):
             postponed = replace(postponed, counted=postponed.after - self.left)
         write_stack(tx, replace(read_stack(tx, self.stack), expiry=postponed))
 
@@ -105,7 +106,7 @@ class Expire(_OfExpiry):
         start.begin(tx, removal, caller, self.rng)
 
 
-def _goes_by_count(view: View, expiry: ScheduledExpiry) -> bool:
+def _stores_count(view: View, expiry: ScheduledExpiry) -> bool:
     return expiry.volumes and allows(view, CORRECTED_DATES)
 
 
@@ -153,7 +154,7 @@ def decide(
         plan.do(Postpone(stack, expiry, now, min(expiry.after, GRACE), expiry.generation))
     elif left <= 0 and leased:
         plan.wake(now + _BUSY, _BUSY)
-    elif left > 0 and _goes_by_count(view, expiry) and _is_count_outdated(expiry, now, left, elapsed):
+    elif left > 0 and _stores_count(view, expiry) and _is_count_outdated(expiry, now, left, elapsed):
         plan.do(StoreCount(stack, expiry, now, left))
     elif left > 0 and now + left - expiry.at > TOLERANCE:
         plan.do(Postpone(stack, expiry, now, left, expiry.generation))
@@ -172,9 +173,9 @@ class _Countdown:
     began: int
     due: int
 
-    def counts(self, view: View, expiry: ScheduledExpiry) -> bool:
+    def counts(self, expiry: ScheduledExpiry) -> bool:
         """Return whether this is the same expiry, with at most its date corrected or its count stored."""
-        if _goes_by_count(view, expiry):
+        if expiry.volumes:
             return expiry.index == self.expiry.index
         is_corrected = expiry.index == self.expiry.index and self.expiry.at in expiry.other_deadlines
         return expiry == self.expiry or is_corrected
@@ -200,7 +201,7 @@ class Expirer(Controller):
         super().clock_was_set()
         now, monotonic = self.clock.now(), self.clock.monotonic()
         for each in self._countdowns.values():
-            if _goes_by_count(self.store.view(), each.expiry):
+            if each.expiry.volumes:
                 continue
             by_this_clock = monotonic + _deadline(each.expiry, now) - now
             each.due = max(each.due, min(by_this_clock, each.began + each.expiry.after))
@@ -220,8 +221,8 @@ class Expirer(Controller):
         if (expiry := read_expiry(view, subject)) is None:
             return Plan()
         now, monotonic = self.clock.now(), self.clock.monotonic()
-        if countdown is None or not countdown.counts(view, expiry):
-            left = expiry.after - expiry.counted if _goes_by_count(view, expiry) else time_left(expiry, now)
+        if countdown is None or not countdown.counts(expiry):
+            left = expiry.after - expiry.counted if expiry.volumes else time_left(expiry, now)
             countdown = _Countdown(expiry, monotonic, monotonic + left)
             if now - _deadline(expiry, now) > TOLERANCE:
                 self.log.warning("an expiry has passed unseen, and is put off", extra={"stack": subject})
