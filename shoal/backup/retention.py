@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Callable, Sequence
-from datetime import datetime, tzinfo
+from datetime import date, datetime, tzinfo
 from itertools import pairwise
 
 from msgspec.structs import replace
@@ -20,6 +20,8 @@ log = logging.getLogger("shoal.daemon.backup")
 RESTORE_POINT_LIFETIME = 14 * 24 * 3600 * SECOND
 """A restore point stays until a whole backup is so much newer. No count limits them, as repeated attempts at
 a release would displace the one from before the first."""
+_Period = Callable[[date], int]
+"""This numbers the days, weeks or months of the calendar."""
 
 
 def retained(backups: Sequence[Entry], settings: BackupSettings) -> set[str]:
@@ -78,18 +80,33 @@ def kept(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:
     ids = {each.id for each in newest_first[: max(1, keep.last)]}
     oldest_point = newest_first[0].time - RESTORE_POINT_LIFETIME if newest_first else 0
     ids.update(each.id for each in backups if each.stack and each.time >= oldest_point)
-    periods: list[tuple[int, Callable[[datetime], object]]] = [
-        (keep.daily, datetime.date),
-        (keep.weekly, lambda time: time.isocalendar()[:2]),
-        (keep.monthly, lambda time: (time.year, time.month)),
+    periods: list[tuple[int, _Period]] = [
+        (keep.daily, date.toordinal),
+        (keep.weekly, lambda day: (day.toordinal() - 1) // 7),  # day 1 is a Monday
+        (keep.monthly, lambda day: day.year * 12 + day.month),
     ]
     for count, period in periods:
-        newest: dict[object, str] = {}
-        for each in newest_first:
-            newest.setdefault(period(datetime.fromtimestamp(each.time // SECOND, zone)), each.id)
-        ids.update(list(newest.values())[:count])
+        ids.update(_kept_for_periods(newest_first, count, period, zone))
     for failed in newest_first[0].failed if newest_first else ():
         ids.update([each.id for each in newest_first if stand_in(failed, each.parts)][:1])
+    return ids
+
+
+def _kept_for_periods(newest_first: Sequence[Entry], count: int, period: _Period, zone: tzinfo) -> set[str]:
+    """Return the last backup of each of `count` periods. A gap in the schedule ends no period early."""
+
+    def period_at(time: int) -> int:
+        return period(datetime.fromtimestamp(time // SECOND, zone).date())
+
+    last_of_period: dict[int, Entry] = {}
+    for each in newest_first:
+        last_of_period.setdefault(period_at(each.time), each)
+    ids = set()
+    for rank, (number, each) in enumerate(last_of_period.items()):
+        gaps_since = newest_first[0].skipped - each.skipped
+        age_without_gaps = period_at(newest_first[0].time - gaps_since) - number
+        if rank < count or max(age_without_gaps, 0) < count:
+            ids.add(each.id)
     return ids
 
 

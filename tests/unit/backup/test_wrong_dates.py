@@ -114,6 +114,24 @@ async def test_a_restore_point_ages_only_by_days_with_backups(jump, later, tmp_p
     assert days_kept in (14, 15)
 
 
+@pytest.mark.parametrize("jump", [3, 40, 365])
+async def test_a_jump_ends_no_week_or_month_early(jump, tmp_path):
+    settings = BackupSettings(keep=Retention(last=1, daily=3, weekly=2, monthly=2))
+    even, jumped = Repository(), Repository()
+
+    async def kept_of_first_days(repository):
+        cache = tmp_path / str(id(repository))
+        ids = retained(await list_backups(repository, repository.listed, cache), settings)
+        return {each for each in ids if int(each) < 32}
+
+    for day in range(125):
+        await even.back_up(day)
+        await jumped.back_up(day + jump * (day >= 32))
+        if 32 <= day < 45:
+            assert await kept_of_first_days(jumped) >= await kept_of_first_days(even)
+    assert await kept_of_first_days(jumped) == set()
+
+
 def test_data_that_was_set_aside_last_is_listed_last():
     volume, reported = ReplicatedVolume(id="db"), []
     for day in (1, 365, 2):
