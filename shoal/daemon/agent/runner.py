@@ -40,9 +40,9 @@ from worker.containers.one_offs import OneOffs
 from worker.engine import Engine
 from worker.logs.archive import KeptLog, LogArchive
 from worker.logs.rotation import unbounded
-from worker.model.task_ids import container_id
+from worker.model.task_ids import container_id, task_id_of
 from worker.replicated_volumes.live_migration import LiveMigrations
-from worker.replicated_volumes.moving.clone_volumes import set_aside_copies
+from worker.replicated_volumes.moving.clone_volumes import bound_path_warnings, set_aside_copies
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.sync_volumes import needs
 from worker.usage import ErrorHistory, by_service, count
@@ -352,8 +352,12 @@ class AgentRunner:
         for task_id in self._executor().remains():
             self._engine.volumes.keep(container_id(task_id))
             self._engine.volumes.release(container_id(task_id), remove_own=False)
+        containers = [config for config, _ in self._engine.runtime.list() if task_id_of(config)]
+        mounts = [point for config in containers for point in config.mounts]
+        # This comes first, as `outdate_all` deletes the records of bound paths.
+        warnings = await asyncio.to_thread(bound_path_warnings, self._engine.volumes, mounts)
         await asyncio.to_thread(outdate_all, self._engine.volumes)
-        return set_aside_copies(self._engine.volumes, self._clock.now())
+        return set_aside_copies(self._engine.volumes, self._clock.now(), warnings)
 
     async def _for_remains(self, act: Callable[[Task], Awaitable[object]]) -> None:
         """Act on each task that has a container here, while no agent runs."""

@@ -3,7 +3,10 @@
 import random
 
 from tests.fakes.clock import ManualClock
-from worker.replicated_volumes.moving.clone_volumes import set_aside_copies
+from worker.model.container import MountKind, MountPoint
+from worker.replicated_volumes.moving.clone_volumes import bound_path_warnings, set_aside_copies
+from worker.volumes.marks import note_start
+from worker.volumes.places import place_of
 from worker.volumes.store import VolumeStore
 
 
@@ -21,3 +24,20 @@ def test_volumes_are_renamed_unless_a_container_uses_them(tmp_path):
     assert names["used"] == "used"
     assert "stale data" in kept
     assert set_aside_copies(store, 0) == [kept]
+
+
+def test_bound_folders_that_tasks_wrote_to_are_named(tmp_path):
+    store = VolumeStore(tmp_path / "volumes", ManualClock(), random.Random(1))
+    earlier, uploads, settings = (tmp_path / name for name in ("earlier", "uploads", "settings"))
+    for folder in (earlier, uploads, settings):
+        folder.mkdir()
+    note_start(store, place_of(store, str(earlier)), earlier, None)
+    mounts = [
+        MountPoint(MountKind.BIND, "/uploads", uploads),
+        MountPoint(MountKind.BIND, "/settings", settings, read_only=True),
+    ]
+
+    first, second = bound_path_warnings(store, mounts)
+
+    assert str(earlier) in first
+    assert str(uploads) in second
