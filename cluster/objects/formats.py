@@ -60,6 +60,8 @@ STOPPED_SERVICES = "stopping and starting services"
 STORED_STACKS = "stored stacks"
 RESTORES_INTO = "restores into another stack"
 CORRECTED_DATES = "corrections of wrong dates"
+MAINTENANCE = "maintenance pages"
+ROUTE_RESPONSES = "response options of routes"
 FEATURES = {
     AUDIT_LOG: Format.SECOND,
     CLUSTER_VOLUMES: Format.SECOND,
@@ -85,6 +87,8 @@ FEATURES = {
     STORED_STACKS: Format.FIFTH,
     RESTORES_INTO: Format.FIFTH,
     CORRECTED_DATES: Format.FIFTH,
+    MAINTENANCE: Format.FIFTH,
+    ROUTE_RESPONSES: Format.FIFTH,
 }
 """These features store what releases of an earlier format can't read, or give it another meaning."""
 

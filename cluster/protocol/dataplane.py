@@ -117,6 +117,7 @@ class ServiceRecord(Record, frozen=True):
     standbys: bool = False  # its names lead to its primary or nowhere, never to an unready task
     holds: bool = False  # its clients wait during a gap (manager.dispatcher.gaps)
     single: bool = False  # it is a safe stack's and has one replica, so any failure begins a gap
+    maintenance: str | None = None  # its routes answer 503 with this message, which may be empty
 
     @property
     def http_routes(self) -> tuple[HttpRoute, ...]:

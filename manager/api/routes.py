@@ -44,6 +44,7 @@ class Route(NamedTuple):
 
 
 _DEPLOYMENTS = "/shoal/stacks/{stack}/deployments"
+_MAINTENANCE = "/shoal/stacks/{stack}/maintenance"
 _VARIABLES = "/shoal/stacks/{stack}/variables"
 ROUTES = (
     Route("GET", "/_ping", None, Where.ALWAYS_LOCAL, "app:ping"),
@@ -186,6 +187,8 @@ ROUTES = (
     Route("GET", "/shoal/stacks/{stack}", VIEWER, Where.LOCAL, "workloads.stacks:inspect_stack"),
     Route("GET", "/shoal/stacks", VIEWER, Where.LOCAL, "workloads.stacks:list_stacks"),
     Route("POST", "/shoal/stacks/{stack}/verdict", VIEWER, Where.LOCAL, "workloads.stacks:judge_checkout"),
+    Route("GET", _MAINTENANCE, VIEWER, Where.LOCAL, "networking.maintenance:inspect_maintenance"),
+    Route("POST", _MAINTENANCE, DEPLOYER, Where.LEADER, "networking.maintenance:switch_maintenance"),
     Route("GET", _VARIABLES, VIEWER, Where.LOCAL, "workloads.variables:list_names"),
     Route("GET", _VARIABLES + "/values", DEPLOYER, Where.LOCAL, "workloads.variables:list_values"),
     Route("POST", _VARIABLES, DEPLOYER, Where.LEADER, "workloads.variables:update"),

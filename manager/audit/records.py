@@ -149,6 +149,23 @@ def record_removal(
         _let_old_go(tx, 2)
 
 
+def record_maintenance(tx: Transaction, caller: Caller, rng: Random, stack: str, detail: str) -> None:
+    """Add a record that a stack's maintenance was switched."""
+    tx.create(
+        AuditRecord(
+            id=new_id(rng),
+            user=caller.name,
+            address=caller.address,
+            action="update",
+            object_kind="stack",
+            name=stack,
+            differences=(detail,),
+            stack=stack,
+        )
+    )
+    _let_old_go(tx, 2)
+
+
 def _let_old_go(tx: Transaction, limit: int) -> None:
     if (surplus := min(tx.count(AuditRecord) - KEPT, limit)) > 0:
         for id in tx.oldest_ids(AuditRecord, surplus):

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from cluster.extensions.discovery import discovers_early
 from cluster.extensions.http import HttpKeys, HttpRoute
-from cluster.objects import Cluster, Network, Node, Secret, Service, Task
+from cluster.objects import Cluster, Network, Node, Secret, Service, Stack, Task
 from cluster.protocol.dataplane import EndpointRecord, PeerRecord, ServiceRecord
 from cluster.protocol.peer_digests import PeerDigests
 from cluster.seams import SystemClock
@@ -27,6 +27,7 @@ from manager.dispatcher.records import (
     epochs,
     http_keys,
     ingress_networks,
+    maintenance_message,
     network_record,
     peer_record,
     service_records,
@@ -190,6 +191,8 @@ class DataplaneIndex:
                     services.update((service.id, None) for service in named)
                     with_vip = self.networks[network.id].services if network.id in self.networks else {}
                     services.update((service_id, None) for service_id in with_vip)
+                case Stack() as stack if maintenance_message(event.old) != maintenance_message(event.new):
+                    services.update((service.id, None) for service in view.of_stack(Service, stack.id))
                 case Cluster():
                     before, self._teams = self._teams, teams(view)
                     for known in [*self.networks.values()]:

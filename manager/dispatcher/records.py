@@ -13,7 +13,7 @@ from cluster.extensions.http import HttpKeys, HttpRoute
 from cluster.extensions.network_policy import policy as network_policy
 from cluster.extensions.publish import places, policy, proxy_protocol
 from cluster.extensions.readiness import has_standbys
-from cluster.objects import Network, Node, Secret, Service, Task
+from cluster.objects import Network, Node, Secret, Service, Stack, Task
 from cluster.objects.template_fields import task_fields
 from cluster.objects.user import team_stacks
 from cluster.protocol.dataplane import (
@@ -44,6 +44,7 @@ from manager.dispatcher.versions import (
     untried_names,
 )
 from manager.store import View
+from manager.store.tables import stack_of
 
 
 @dataclass
@@ -254,8 +255,14 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
             stack=(service.spec.labels or {}).get(STACK, ""),
             allow=network_policy(service.spec.labels),
             standbys=has_standbys(service.spec.labels),
+            maintenance=maintenance_message(view.get(Stack, stack_of(service))) if ingress else None,
         )
     return by_id
+
+
+def maintenance_message(stack: object) -> str | None:
+    """Return the message of a stack in maintenance; None for any other."""
+    return stack.maintenance.message if isinstance(stack, Stack) and stack.maintenance else None
 
 
 def http_keys(view: View, routes: Iterable[HttpRoute]) -> HttpKeys:

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import filterfalse
 
 from cluster.errors import ShoalError
-from cluster.objects import Cluster, Config, Network, Node, Secret, Service, Task
+from cluster.objects import Cluster, Config, Network, Node, Secret, Service, Stack, Task
 from cluster.objects.ingress import Ingress
 from cluster.protocol.clones import Claim
 from cluster.protocol.messages import (
@@ -55,7 +55,7 @@ MAX_DEBOUNCE = SECOND
 TELLING = MILLISECOND
 """Agents are updated for this long before other work has a turn. Sending and their answers take longer."""
 MAX_SLEEP = SECOND // 4
-WATCHED = (Task, Service, Node, Network, Secret, Config, Cluster)
+WATCHED = (Task, Service, Node, Network, Secret, Config, Cluster, Stack)
 REMOVED = "this node was removed from the cluster"
 
 

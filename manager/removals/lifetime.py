@@ -110,6 +110,7 @@ def remembered(view: View, stack: Stack, presence: Presence) -> Stack:
     """Return what is still true of a stack, and so what a later stack of its name inherits."""
     if presence is Presence.ACTIVE:
         return stack
+    stack = replace(stack, maintenance=None)
     if presence is Presence.DATA and not stack.project.removed_services and (last := newest(view, stack.id)):
         # docker's client has removed the services one by one, so only the last release still knows them.
         stack = with_removed_services(

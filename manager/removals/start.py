@@ -92,7 +92,7 @@ def begin(tx: Transaction, removal: StackRemoval, caller: Caller, rng: Random) -
 def _as_removed(view: View, stack: Stack, removal: StackRemoval) -> Stack:
     """Return what to remember of a stack while its data remains. Its services help to tell whether a later
     deployment is of the same project."""
-    stack = replace(stack, keeps_inputs=removal.keeps_inputs)
+    stack = replace(stack, keeps_inputs=removal.keeps_inputs, maintenance=None)
     if stack.expiry is not None and (removal.volumes or not (stack.expiry.volumes or removal.keeps_inputs)):
         stack = replace(stack, expiry=None)
     if removal.volumes:

@@ -147,6 +147,7 @@ def bodies(ids):
         "/shoal/stacks/{}/deployments": [{"Services": [{"Spec": each}]} for each in services],
         "/shoal/stacks/{}/verdict": [{"Checkout": {"TakeOver": True}, "Purpose": "deploy"}],
         "/shoal/stacks/{}/lease": [{"ID": "lease"}],
+        "/shoal/stacks/{}/maintenance": [{"Enabled": False}],
         "/shoal/stacks/{}/removal": [{"Volumes": True}],
         "/shoal/data/abandon": [{"Sources": ["bank_data"]}, {"Node": "host1", "To": "host1"}],
         "/shoal/rollback": rollbacks,

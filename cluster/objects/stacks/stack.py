@@ -3,7 +3,7 @@
 from enum import StrEnum
 from typing import ClassVar
 
-from cluster.objects.base import StoreObject
+from cluster.objects.base import Record, StoreObject
 from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.objects.stacks.images import PulledImage, RemovedImage
 from cluster.objects.stacks.inputs import ServiceInputs
@@ -18,6 +18,14 @@ class Defaults(StrEnum):
     """Nothing has been deployed yet."""
     SAFE = "safe"
     PLAIN = "plain"
+
+
+class Maintenance(Record, frozen=True):
+    """A stack's routes answer 503 with this message. `user` began that at the time `since` (ns)."""
+
+    message: str = ""
+    user: str = ""
+    since: int = 0
 
 
 class Stack(StoreObject, frozen=True):
@@ -45,3 +53,4 @@ class Stack(StoreObject, frozen=True):
     """The stack is down, and has left its inputs for the next deployment."""
     inputs: dict[str, ServiceInputs] = {}
     """Where the services' inputs came from, by full name; see `cluster.inputs.history`."""
+    maintenance: Maintenance | None = None

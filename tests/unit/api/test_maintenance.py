@@ -1,0 +1,64 @@
+"""A stack's maintenance is stored and audited, and what a node would ignore is refused."""
+
+import pytest
+
+from cluster.objects import AuditRecord, Node
+from cluster.objects.node import NodeDescription
+from cluster.rbac import STACK
+from manager.removals.lifetime import Presence, remembered
+from manager.stacks.records import read_stack
+from tests.unit.api.manager import Api, service_body
+from tests.unit.api.upgrades import FOURTH
+
+PATH = "/shoal/stacks/shop/maintenance"
+ROUTED = {STACK: "shop", "shoal.http.host": "a.test", "shoal.http.port": "80"}
+ON = {"Enabled": True, "Message": "Back at six"}
+
+
+async def create(api: Api, **fields: object) -> None:
+    await api.ok("POST", "/services/create", service_body("shop_web") | {"Labels": ROUTED} | fields)
+
+
+async def test_each_change_is_audited_once(api: Api) -> None:
+    await create(api, EndpointSpec={"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]})
+    state = await api.ok("POST", PATH, ON)
+    assert state["Warnings"] == ["maintenance does not cover the published ports of shop_web: 8080"]
+    await api.ok("POST", PATH, ON)
+    assert await api.ok("GET", PATH) == state
+    assert not (await api.ok("POST", PATH, {"Enabled": False}))["Enabled"]
+    records = api.manager.store.view().all(AuditRecord)
+    told = [each.differences for each in records if each.object_kind == "stack"]
+    assert told == [("maintenance on: 'Back at six'",), ("maintenance off",)]
+
+
+async def test_it_goes_with_the_stack(api: Api) -> None:
+    await create(api)
+    await api.ok("POST", PATH, ON)
+    view = api.manager.store.view()
+    assert remembered(view, read_stack(view, "shop"), Presence.DATA).maintenance is None
+    await api.ok("POST", "/shoal/stacks/shop/removal", {})
+    assert not (await api.ok("GET", PATH))["Enabled"]
+
+
+@pytest.mark.parametrize(("text", "times", "status"), [("é", 2000, 200), ("é", 2001, 400), ("\x1b", 1, 400)])
+async def test_the_message_is_bounded_text(api: Api, text: str, times: int, status: int) -> None:
+    await create(api)
+    assert (await api("POST", PATH, ON | {"Message": text * times}))[0] == status
+
+
+async def test_it_needs_a_route(api: Api) -> None:
+    assert (await api("POST", PATH, ON))[0] == 404
+    await create(api, Labels={STACK: "shop"})
+    assert "has no HTTP route" in (await api("POST", PATH, ON))[1]["message"]
+    await create(api, Name="shop_front")
+    await api.ok("POST", PATH, ON)
+
+
+async def test_an_older_ingress_node_is_named(api: Api) -> None:
+    await create(api)
+    await api.ok("POST", PATH, ON)
+    old = Node(id="old", description=NodeDescription(hostname="old", http_port=80, engine=FOURTH))
+    await api.manager.store.update(lambda tx: tx.create(old))
+    assert "upgrade old (Shoal 0.3.0)" in (await api.ok("GET", PATH))["Warnings"][0]
+    assert "upgrade old (Shoal 0.3.0)" in (await api("POST", PATH, ON))[1]["message"]
+    await api.ok("POST", PATH, {"Enabled": False})
