@@ -62,6 +62,7 @@ RESTORES_INTO = "restores into another stack"
 CORRECTED_DATES = "corrections of wrong dates"
 MAINTENANCE = "maintenance pages"
 ROUTE_RESPONSES = "response options of routes"
+SHARED_PORTS = "the ingress on a published port"
 FEATURES = {
     AUDIT_LOG: Format.SECOND,
     CLUSTER_VOLUMES: Format.SECOND,
@@ -85,6 +86,7 @@ FEATURES = {
     STORED_QUOTAS: Format.FOURTH,
     STACK_PATTERNS: Format.FOURTH,
     STORED_STACKS: Format.FIFTH,
+    SHARED_PORTS: Format.FIFTH,
     RESTORES_INTO: Format.FIFTH,
     CORRECTED_DATES: Format.FIFTH,
     MAINTENANCE: Format.FIFTH,

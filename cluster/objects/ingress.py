@@ -39,6 +39,7 @@ class Ingress(Record, frozen=True):
     acme_dns_domains: tuple[str, ...] = ()  # names at and below these are checked by DNS-01
     acme_dns_wait: str = "60s"
     domain: str = ""  # the base domain: routes without a host name get one below it
+    shared_ports: tuple[tuple[int, str], ...] = ()  # each with the name of the service that had it first
 
     def checks_by_dns(self, host: str) -> bool:
         """Return whether a name lies at or below a domain that is checked by DNS-01."""
@@ -56,3 +57,4 @@ class NodeIngress(Record, frozen=True):
     http_port: int = 0
     https_port: int = 0
     edge: Edge = Edge()
+    shared_ports: tuple[int, ...] = ()  # while a service publishes one of these, it gets the connections

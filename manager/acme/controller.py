@@ -47,6 +47,7 @@ from manager.acme.errors import NotPublished, OrderLost, Refused
 from manager.acme.leftovers import LeftoverCollector
 from manager.acme.renewals import Suggestions
 from manager.acme.web_port import wanted_hosts
+from manager.allocator.shared_ports import withheld_ports
 from manager.certificate_status import ACCOUNT, is_for_another, public_part
 from manager.controller.board import CERTIFICATES
 from manager.controller.loop import PeriodicController
@@ -65,6 +66,7 @@ CALLER = Caller(name="acme")
 NO_DIRECTORY = "no ACME authority is set: see `shoal ingress update --acme-directory`"
 NO_DNS = "it needs DNS-01: see `shoal ingress update --acme-dns-server` and `--acme-dns-command`"
 NO_INGRESS = "no node takes HTTP requests, so the authority could not check it: see `shoal ingress status`"
+PORT_PUBLISHED = "it is ordered once no service publishes the HTTP port: see `shoal ingress status`"
 _QUESTIONS = 4
 """The authority is asked for the renewal information of so many certificates in a period."""
 _ASKING = "?"
@@ -245,6 +247,7 @@ class CertificateController(PeriodicController):
         """Return the names that need a certificate and may be tried now, and post why others have none."""
         due, now, account = [], self.clock.now(), names[ACCOUNT]
         answered = answers_http(self.store.view())
+        withheld = cluster.ingress.http_port in withheld_ports(self.store.view())
         self.reasons.clear()
         for host, since in self._hosts.items():
             name, secret, dns = names[host], secrets.get(host), by_dns(host, cluster.ingress)
@@ -259,8 +262,8 @@ class CertificateController(PeriodicController):
             if dns and authority.dns is None:
                 self.reasons[host] = NO_DNS
                 continue
-            if not (dns or answered):
-                self.reasons[host] = NO_INGRESS
+            if not dns and (withheld or not answered):
+                self.reasons[host] = PORT_PUBLISHED if withheld else NO_INGRESS
                 continue
             if reason := name.reason or account.reason:
                 self.reasons[host] = reason

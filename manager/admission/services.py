@@ -38,6 +38,7 @@ from manager.admission.unset_variables import keep_unreported
 from manager.admission.writers import check_one_server, check_writers
 from manager.allocator import check_conflicts, check_routes
 from manager.allocator.network_policy import check_enforced, wall_warnings
+from manager.allocator.shared_ports import check_taking_back
 from manager.data.gathering import check_together
 from manager.data.inner_volumes import inner_volumes
 from manager.data.pinning import pinning
@@ -88,7 +89,8 @@ _VALIDATORS: tuple[tuple[Origin, Validator], ...] = (
     (~Origin.AUTOSCALER, lambda tx, _, new: check_secret_variables(unscoped(tx), new.spec)),
     (~Origin.ROTATION, check_one_server),
     # These read ports, labels and networks, which only users change.
-    (_MANUAL, lambda tx, _, new: check_conflicts(tx, new.spec.endpoint_spec, new.id)),
+    (_MANUAL, lambda tx, _, new: check_conflicts(tx, new.spec.endpoint_spec, new.id, new.spec.name)),
+    (_MANUAL, lambda tx, old, new: check_taking_back(unscoped(tx), old, new)),
     (_MANUAL, lambda tx, _, new: check_routes(tx, new.spec, new.id)),
     (_MANUAL, lambda tx, _, new: check_circle(tx, new.spec)),
     (_MANUAL, lambda tx, old, new: check_enforced(tx, new.spec, old.spec if old else None)),

@@ -11,6 +11,7 @@ from cluster.objects.user import is_kept_apart
 from cluster.rbac import STACK
 from cluster.spec import EndpointSpec, PortConfig
 from cluster.volumes import tunnels
+from manager.constraint.ingress import ingress_of
 from manager.store import View
 from manager.store.service_keys import port_key
 
@@ -56,9 +57,9 @@ def _has_sync_volumes(view: View) -> bool:
     return any(each.sync is not None for each in view.all(ReplicatedVolume))
 
 
-def check_conflicts(view: View, spec: EndpointSpec | None, service_id: str = "") -> None:
+def check_conflicts(view: View, spec: EndpointSpec | None, service_id: str = "", name: str = "") -> None:
     """Raise InvalidArgument when a port that the spec publishes is taken by another service than
-    `service_id`, or by Shoal. For the API, before a service is created or updated."""
+    `service_id`, or by Shoal. For the API, before the service `name` is created or updated."""
     wanted = {
         (port.protocol, port.published_port): port.publish_mode
         for port in map(normal, (spec.ports if spec else None) or ())
@@ -66,7 +67,9 @@ def check_conflicts(view: View, spec: EndpointSpec | None, service_id: str = "")
     }
     if not wanted:
         return
-    _check_shoal_ports(view, wanted.keys(), service_id)
+    shared = {("tcp", port) for port, first in ingress_of(view.cluster()).shared_ports if first == name}
+    exclusive = {port for port, mode in wanted.items() if mode != "ingress" or port not in shared}
+    _check_shoal_ports(view, exclusive, service_id)
     keys = [port_key(*port, "ingress") for port in wanted]
     keys += [port_key(*port, "host") for port, mode in wanted.items() if mode == "ingress"]
     for service in {each.id: each for key in keys for each in view.services_with(key)}.values():
@@ -108,8 +111,11 @@ def check_ingress_ports(view: View, ports: Set[int]) -> None:
     for service in view.all(Service):
         for port in ports_of(service):
             if port.protocol == "tcp" and port.published_port in ports:
-                in_use = _in_use(port.published_port, service, port.publish_mode)
-                raise InvalidArgument(f"{in_use}: take it from the service, or give the ingress another port")
+                raise InvalidArgument(
+                    f"port {port.published_port} is in use by service '{service.spec.name}'. The ingress can "
+                    "take over only a port of the routing mesh: publish it without `mode: host` first, or "
+                    "give the ingress another port"
+                )
     for node in view.all(Node):
         own = node.description
         for number in sorted(ports - {own.http_port, own.https_port}):

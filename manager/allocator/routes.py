@@ -54,6 +54,23 @@ def check_routes(view: View, spec: ServiceSpec, service_id: str = "") -> None:
                 )
 
 
+def https_warnings(new: Service, old: Service | None) -> list[str]:
+    """Return a warning if a site goes back to plain HTTP, by its route or by a published port."""
+    if old is None:
+        return []
+    routes = http_routes(new.spec)
+    lost = {host for route in http_routes(old.spec) if route.tls for host in route.hosts}
+    lost -= {host for route in routes if route.tls for host in route.hosts}
+    if routes or not new.spec.ports:
+        lost &= {host for route in routes for host in route.hosts}
+    if not lost:
+        return []
+    return [
+        f"HTTPS ends for {', '.join(sorted(lost))}, and browsers that remember the redirect will fail. "
+        "To avoid that, deploy this version with `tls` in its route"
+    ]
+
+
 def password_fault(view: View, name: str) -> str:
     """Return why nodes can't check passwords by a secret, or ""."""
     secret = view.by_name(Secret, name)

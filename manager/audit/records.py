@@ -81,7 +81,7 @@ _ITSELF = replace(SHOAL, name="shoal")
 
 _OPEN_OF_INGRESS = {
     *("enabled", "http_port", "https_port", "constraints", "acme_directory", "acme_email"),
-    *("acme_profile", "acme_dns_server", "acme_dns_domains", "acme_dns_wait", "domain"),
+    *("acme_profile", "acme_dns_server", "acme_dns_domains", "acme_dns_wait", "domain", "shared_ports"),
     *Edge.__struct_fields__,
 }
 

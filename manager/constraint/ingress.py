@@ -2,7 +2,7 @@
 
 from cluster.errors import FailedPrecondition
 from cluster.objects import Cluster, Node
-from cluster.objects.formats import FEATURES, NEWEST_FORMAT, format_of, release_of
+from cluster.objects.formats import FEATURES, NEWEST_FORMAT, Format, format_of, release_of
 from cluster.objects.ingress import INGRESS_SETTINGS, Ingress, NodeIngress
 from cluster.states import NodeState
 from manager.constraint.expression import matches, parse
@@ -27,7 +27,11 @@ def node_ingress(ingress: Ingress, node: Node | None) -> NodeIngress:
     """Return what the leader tells a node."""
     if node is None or not selects(ingress, node):
         return NodeIngress(edge=ingress.edge)
-    return NodeIngress(http_port=ingress.http_port, https_port=ingress.https_port, edge=ingress.edge)
+    is_older = (format_of(node.description) or Format.FIFTH) < Format.FIFTH
+    shared = () if is_older else tuple(port for port, _ in ingress.shared_ports)
+    return NodeIngress(
+        http_port=ingress.http_port, https_port=ingress.https_port, edge=ingress.edge, shared_ports=shared
+    )
 
 
 def node_state(ingress: Ingress, node: Node) -> tuple[str, str]:

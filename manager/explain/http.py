@@ -11,12 +11,14 @@ from cluster.objects import Node, Secret, Service
 from cluster.pki.http_certificates import certificate_of, covers
 from cluster.spec.payload import payload_bytes
 from manager.allocator.routes import password_fault
+from manager.allocator.shared_ports import withheld_ports
 from manager.certificate_status import is_for_another, public_part
 from manager.constraint.ingress import BLOCKED, FAILED, OFF, ingress_of, node_state
 from manager.controller.board import CERTIFICATES, Board
 from manager.dispatcher.versions import main_route
 from manager.store import View
 from manager.store.node_keys import HTTP, HTTP_FAILS, HTTPS, OLD_INGRESS, refused_key
+from manager.store.tables import stack_of
 
 ENABLE_INGRESS = "Run `shoal ingress enable`; `shoal ingress status` shows each node."
 
@@ -46,6 +48,7 @@ def http_faults(view: View, service: Service, board: Board | None = None) -> Ite
     routes = http_routes(service.spec)
     for route in routes:
         yield from _of_route(view, route, board)
+        yield from _withheld(view, service, route)
     for route in routes:
         if route.password and (fault := password_fault(view, route.password)):
             yield HttpFault(HttpCause.SECRET, f"{route.names[0]} answers 503 to everybody: {fault}")
@@ -66,6 +69,16 @@ def unreached(view: View, service: Service, board: Board | None = None) -> tuple
     faults = [each for each in http_faults(view, service, board) if each.cause is not HttpCause.WRONG_PORT]
     advice = (each.advice for each in faults if each.advice)
     return list(dict.fromkeys(each.why for each in faults)), list(dict.fromkeys(advice))
+
+
+def _withheld(view: View, service: Service, route: HttpRoute) -> Iterator[HttpFault]:
+    """Within a stack, a route beside the published port is a step of the handover, and no fault."""
+    ingress = ingress_of(view.cluster())
+    port = ingress.https_port if route.tls else ingress.http_port
+    holder = withheld_ports(view).get(port)
+    if holder is not None and (stack_of(holder) or holder.id) != (stack_of(service) or service.id):
+        why = f"requests for {route.hosts[0]} go to another service, which publishes port {port}"
+        yield HttpFault(HttpCause.ROUTE, why, "`shoal ingress status` says how to hand the port over.")
 
 
 def _too_old(view: View, lacking: str) -> HttpFault:

@@ -155,8 +155,9 @@ def _check_service(view: View, old: Service | None, new: Service, caller: Caller
             near = [each for each in near if each.host == route.host]
         elif is_reserved(route.host, domain):
             raise InvalidArgument(
-                f"the host name {route.host} is taken: below {domain}, names with a hyphen are kept for the "
-                f"stacks that they name. Leave the host name out to get {own_host(new.spec, domain)}"
+                f"the host name {route.host} is taken: names below {domain} are read as SERVICE-STACK, so "
+                f"this one could be another stack's. Use {own_host(new.spec, domain)}, which a route without "
+                "a host name gets, or a name without a hyphen"
             )
         if is_taken(route, near, caller.stacks):
             raise InvalidArgument(

@@ -47,6 +47,7 @@ class HostPorts:
     def __init__(self) -> None:
         self._guard = threading.Lock()
         self._shoal: frozenset[Key] = frozenset()
+        self._shared: frozenset[Key] = frozenset()
         self._held: dict[str, tuple[tuple[HostPort, ...], list[socket.socket]]] = {}
         self._holders: dict[Key, dict[str, list[HostPort]]] = {}
         self._titles: dict[str, str] = {}
@@ -55,13 +56,26 @@ class HostPorts:
         """Set Shoal's own ports: no sandbox may reserve them, and sockets that hold them are closed."""
         with self._guard:
             self._shoal = frozenset(shoal_ports)
-            for ports, sockets in self._held.values():
-                for port in ports:
-                    if _key(port) not in self._shoal or port.direct:
-                        continue
-                    for sock in [each for each in sockets if _holds(each, port)]:
-                        sockets.remove(sock)
-                        sock.close()
+            self._unbind(self._held, self._shoal)
+
+    def share(self, ports: Collection[Key]) -> None:
+        """Set the ports on which Shoal may listen although the cluster publishes them."""
+        with self._guard:
+            self._shared = frozenset(ports)
+            self._unbind([each for each in self._held if each.startswith(CLUSTER)], self._shared)
+
+    def _unbind(self, holders: Collection[str], keys: Collection[Key]) -> None:
+        for ports, sockets in (self._held[each] for each in holders):
+            for port in ports:
+                if _key(port) not in keys or port.direct:
+                    continue
+                for sock in [each for each in sockets if _holds(each, port)]:
+                    sockets.remove(sock)
+                    sock.close()
+
+    def _listens_behind(self, key: Key) -> bool:
+        """Whether Shoal's own socket holds a port for the cluster."""
+        return key in self._shared and key in self._shoal
 
     def reserve(
         self, holder: str, ports: Sequence[HostPort], *, ipv6: bool = False, task_id: str = ""
@@ -86,7 +100,8 @@ class HostPorts:
         with self._guard:
             try:
                 for port in ports:
-                    bound.append(self._bound(port, bound, sockets, ipv6=ipv6))
+                    is_held = holder.startswith(CLUSTER) and self._listens_behind(_key(port))
+                    bound.append(port if is_held else self._bound(port, bound, sockets, ipv6=ipv6))
             except NetworkError:
                 for sock in sockets:
                     sock.close()
@@ -158,6 +173,8 @@ class HostPorts:
         A port that is only the source port of the host's own connections counts as unused.
         """
         with self._guard:
+            if self._listens_behind((protocol, number)):
+                return {}
             held = self._holders.get((protocol, number), {})
             users = {
                 "" if port.host_ip in _WILDCARDS else port.host_ip: self._titles[holder]

@@ -21,6 +21,7 @@ from netplane.relays.http_config import assembled, certificate_list, flags, fram
 from netplane.relays.http_edge import LOG
 from netplane.relays.http_keyring import Keyring
 from netplane.relays.http_proxy import CertificateRefused, HttpProxy, OptionsRefused, PortTaken
+from netplane.relays.http_redirects import Redirects
 from netplane.relays.http_site import Passwords
 
 log = logging.getLogger("shoal.netplane")
@@ -56,6 +57,11 @@ class HttpSettings:
             for own, port in zip(self._own, told, strict=True)
         )
         return {name: port for name, port in (("HTTP", http), ("HTTPS", https)) if port}
+
+    @property
+    def shared_ports(self) -> set[int]:
+        """Return the ports that are left to a service while it publishes them; never the node's own."""
+        return {port for port in self.cluster.shared_ports if port not in self._own}
 
     def reported(self, opened: Mapping[str, int]) -> tuple[int, int]:
         """Return the ports to tell the managers: the node's own, and those of the cluster's that it has
@@ -109,6 +115,7 @@ class HttpIngress:
         self._configured = asyncio.Event()
         self._begun = False
         self._keyring = Keyring()
+        self._redirects = Redirects()
         self._acme_account = ""
         self._passwords: Passwords = {}
         self._error_changed = troubled
@@ -147,6 +154,7 @@ class HttpIngress:
         self.settings.load()
         ports = self.settings.ports
         adopted = bool(ports or self._proxy.left) and self._proxy.adopt(ports)
+        self._share_ports()
         self.access_log.switch(on=bool(ports) and self.settings.cluster.edge.access_log)
         if adopted or not ports:
             self.followed = self.settings.cluster
@@ -275,6 +283,7 @@ class HttpIngress:
 
     async def _serve(self, edge: Edge, running: str | None) -> str | None:
         """Open and close ports as the settings say, and run the proxy on those that are open."""
+        self._share_ports()
         try:
             if await self._proxy.use_ports(self.settings.ports):
                 running = None
@@ -286,6 +295,10 @@ class HttpIngress:
             raise NetworkError(f"port {error.port} is in use by {holder}") from error
         await self._reserve_ports()
         return await self._bring_in_line(edge, running) if self._ports else None
+
+    def _share_ports(self) -> None:
+        if self._shoal_ports is not None:
+            self._shoal_ports.share(self.settings.shared_ports, self._ports.values())
 
     async def _reserve_ports(self) -> None:
         if self._shoal_ports is not None:
@@ -307,7 +320,12 @@ class HttpIngress:
         if self._refused:
             self._refused &= {each.options for each in wanted}
             wanted = [each._replace(refused=each.options in self._refused) for each in wanted]
-        return wanted, flags(known=self._known.is_set(), acme_account=self._acme_account)
+        state = flags(known=self._known.is_set(), acme_account=self._acme_account)
+        if self._known.is_set():
+            parts = (part for each in self._services.values() for part in each.parts)
+            routes = (part.route for part in parts) if "HTTPS" in self._ports else ()  # else it gets no keys
+            state |= self._redirects.flags(routes, self._keyring.names, asyncio.get_running_loop().time())
+        return wanted, state
 
     async def _steer(self) -> None:
         if self._ports:
@@ -369,6 +387,8 @@ class HttpIngress:
             if self._proxy.untidy:
                 await asyncio.sleep(_TIDY_SECONDS)
                 await self._proxy.tidy()
+            if self._redirects.pending:
+                await self._steer()
             errors = self._proxy.server_errors
             if (refused := await self._proxy.refused_ports()) != self.refused_ports:
                 self.refused_ports = refused

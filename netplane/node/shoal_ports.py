@@ -22,6 +22,8 @@ class ShoalPorts:
         self._ingress: frozenset[tuple[str, int]] = frozenset()
         self._volumes: frozenset[tuple[str, int]] = frozenset()
         self._web: frozenset[tuple[str, int]] = frozenset()
+        self._shared: frozenset[tuple[str, int]] = frozenset()
+        self._unpublishable: frozenset[tuple[str, int]] = frozenset()
         self._others = self.all = self._always
         """This set holds the (protocol, port) of each of Shoal's ports."""
         host_ports.keep(self.all)
@@ -60,10 +62,18 @@ class ShoalPorts:
         self._volumes = frozenset()
         await self._keep(self._api_ports, self._always)
 
+    def share(self, ports: Collection[int], opened: Collection[int]) -> None:
+        """Let the HTTP ingress, which has `opened` some ports already, listen behind these of the mesh."""
+        self._shared = frozenset(("tcp", port) for port in ports)
+        self._host_ports.share(self._shared)
+        if self._shared:
+            self._host_ports.keep(self.all | {("tcp", port) for port in opened})
+
     async def keep_ingress(self, ports: Collection[int]) -> None:
         """Reserve the TCP ports that the HTTP ingress has opened, in place of those that it had."""
         self._ingress = frozenset(("tcp", port) for port in ports)
-        if self.all != self._others | self._ingress | self._volumes | self._web:
+        wanted = self._others | self._ingress | self._volumes | self._web
+        if (self.all, self._unpublishable) != (wanted, wanted - self._forwarded):
             await self._apply()
 
     async def keep_volumes(self, port: int | None) -> None:
@@ -81,7 +91,12 @@ class ShoalPorts:
         await self._apply()
         await self._work.run(self._balancers.host.protect, protected)
 
+    @property
+    def _forwarded(self) -> frozenset[tuple[str, int]]:
+        return self._shared & self._ingress
+
     async def _apply(self) -> None:
         self.all = self._others | self._ingress | self._volumes | self._web
         self._host_ports.keep(self.all)
-        await self._work.run(self._balancers.host.keep, self.all)
+        self._unpublishable = self.all - self._forwarded
+        await self._work.run(self._balancers.host.keep, self._unpublishable)

@@ -17,6 +17,7 @@ from cluster.seams import SECOND
 from netplane.model import Routed
 from netplane.relays import http_site
 from netplane.relays.http_edge import HOST, SCHEME
+from netplane.relays.http_redirects import LOOK_UP, UNLESS_PLAIN
 from netplane.relays.http_site import Passwords
 
 ONCE = ".once"
@@ -31,8 +32,9 @@ CHALLENGES = "/.well-known/acme-challenge/"
 # Behind a trusted proxy, the client does not come to this node's port.
 _SECURE = """\
   acl secure {scheme} -m str https
-  http-request redirect prefix https://%[{host}] code 308 if !secure {{ var(txn.proxied) -m found }}
-  http-request redirect prefix https://%[{host}]{port} code 308 if !secure
+{look_up}\
+  http-request redirect prefix https://%[{host}] code 308 if !secure {{ var(txn.proxied) -m found }}{unless}
+  http-request redirect prefix https://%[{host}]{port} code 308 if !secure{unless}
 """
 # A request waits a minute for the first task to start and to listen. HAProxy pauses for a second only before
 # a retry at the same server, and with round-robin it always takes another. A hash without its header balances
@@ -127,7 +129,12 @@ def _patience(service: Routed) -> str:
 
 def _options(route: HttpRoute, https_port: int, patience: str) -> Options:
     port = "" if https_port in (0, 443) else f":{https_port}"
-    secure = _SECURE.format(scheme=SCHEME, host=HOST, port=port) if route.tls else ""
+    look_up, unless = ("", "") if route.password else (LOOK_UP, UNLESS_PLAIN)  # no password in the clear
+    secure = (
+        _SECURE.format(scheme=SCHEME, host=HOST, port=port, look_up=look_up, unless=unless)
+        if route.tls
+        else ""
+    )
     return Options(secure + patience)
 
 

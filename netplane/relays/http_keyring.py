@@ -28,6 +28,11 @@ class Keyring:
         self._teams = teams
         self._secrets = {name.lower(): _rewritten(text) for name, text in secrets.items()}
 
+    @property
+    def names(self) -> Collection[str]:
+        """Return the names of the secrets, in lower case."""
+        return self._secrets.keys()
+
     def refuse(self, text: str, reason: str) -> None:
         """Leave a certificate out until its secret has other content."""
         self._read[text] = reason

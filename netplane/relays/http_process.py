@@ -45,6 +45,7 @@ from netplane.relays.http_layout import (
     map_commands,
     place,
 )
+from netplane.relays.http_redirects import PLAIN
 from netplane.relays.http_stuck import end_attempts, end_stuck
 from netplane.relays.supervisor import ExitWatch, Patience
 
@@ -146,7 +147,13 @@ class Process:
         placement = place(self.layout, wanted, challenges=ACCOUNT in state)
         state = {**state, STEERED: "1", **({} if self.retired is None else {RETIRING: "1"})}
         self.sure = False
-        changes = [*commands(self.layout, placement, files), *map_commands(files[STATE], self.state, state)]
+        # A name is marked as plain before its route gets the backend that redirects.
+        early = {**self.state, **{key: value for key, value in state.items() if key.endswith(PLAIN)}}
+        changes = [
+            *map_commands(files[STATE], self.state, early),
+            *commands(self.layout, placement, files),
+            *map_commands(files[STATE], early, state),
+        ]
         said = await self._change(changes, abandoned(self.layout, placement))
         if complaints := [line for line in said.splitlines() if line.strip() not in _DONE]:
             log.warning("%s refuses a change of its routes: %s", PROGRAM, complaints[0])

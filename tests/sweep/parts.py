@@ -153,6 +153,7 @@ PARTS = (
     _apps("apps-outages", "outages", "postgres_ha"),
     _apps("apps-restores", "restore", "dump_restore"),
     Part("apps-large-volume", f"MEBIBYTES=1024 {RUN} --tier 2 tests/apps/test_plain_volume.py"),
+    Part("to-https", _tier_3("tests", "apps/real/test_to_https.py"), (MICROMAMBA,)),
     Part(
         "checkouts",
         _tier_3("tests", "host/manager/test_clients_and_checkouts.py", "apps/real/test_checkouts.py"),

@@ -3,6 +3,7 @@ import os
 VERSION = 1
 SECRET_KEY = os.environ["SECRET_KEY"]
 ALLOWED_HOSTS = [os.environ["SITE_HOST"]]
+SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 INSTALLED_APPS = ["photos"]
 MIDDLEWARE = ["django.middleware.common.CommonMiddleware", "photos.middleware.LostConnectionMiddleware"]
 ROOT_URLCONF = "photos.urls"

@@ -10,7 +10,7 @@ from cluster.api.documented import Query, documented
 from cluster.api.request import body, integer
 from cluster.engine_json import Json
 from cluster.errors import InvalidArgument, NotFound
-from cluster.objects import Node
+from cluster.objects import Node, Service
 from cluster.objects.formats import BASE_DOMAIN
 from cluster.objects.ingress import INGRESS_SETTINGS, Edge, Ingress
 from cluster.rbac import UserRole
@@ -19,11 +19,11 @@ from cluster.validation.base_domain import base_domain
 from cluster.validation.ingress import check_ingress, trusted_proxies
 from cluster.values.acme import directory_url
 from manager.acme.records import retried
-from manager.allocator.ports import check_ingress_ports
+from manager.allocator.shared_ports import with_shared_ports, withheld_ports
 from manager.api.access import ACCESS, cluster_of
 from manager.api.answer import answer
 from manager.api.caller import caller, writes
-from manager.api.reads import read
+from manager.api.reads import read, seen
 from manager.constraint.expression import parse
 from manager.constraint.ingress import node_state
 from manager.store import Transaction, View
@@ -59,7 +59,7 @@ class Wanted(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields
 @documented(returns=Json)
 async def inspect_ingress(request: web.Request) -> web.Response:
     """Show the HTTP ingress's settings, and for each node whether it serves, or why not."""
-    return answer(_shown((await read(request)).view))
+    return answer(_shown(request, (await read(request)).view))
 
 
 @documented(body=Wanted, returns=Json)
@@ -76,7 +76,7 @@ async def update_ingress(request: web.Request) -> web.Response:
         ingress = _changed(cluster.ingress, wanted)
         if ingress.domain:
             check_allows(tx, BASE_DOMAIN)
-        check_ingress_ports(tx, ingress.ports - cluster.ingress.ports)
+        ingress = with_shared_ports(tx, cluster.ingress, ingress)
         if ingress != cluster.ingress:
             state = cluster.acme_state
             if _of_acme(ingress) != _of_acme(cluster.ingress):  # the cause of failures may be gone
@@ -84,7 +84,7 @@ async def update_ingress(request: web.Request) -> web.Response:
             tx.update(replace(cluster, ingress=ingress, acme_state=state))
 
     await writes(request).update_retrying(write)
-    return answer(_shown((await read(request)).view))
+    return answer(_shown(request, (await read(request)).view))
 
 
 def _of_acme(ingress: Ingress) -> list[object]:
@@ -118,13 +118,18 @@ def _changed(ingress: Ingress, wanted: Wanted) -> Ingress:
     return ingress
 
 
-def _shown(view: View) -> Json:
+def _shown(request: web.Request, view: View) -> Json:
+    visible = seen(request, view)
     ingress = cluster_of(view).ingress
     nodes = sorted(view.all(Node), key=lambda node: (node.description.hostname, node.id))
     return {
         "Enabled": ingress.enabled,
         "HttpPort": ingress.http_port,
         "HttpsPort": ingress.https_port,
+        "PublishedPorts": [
+            {"Port": port, "Service": service.spec.name if visible.get(Service, service.id) else ""}
+            for port, service in withheld_ports(view).items()
+        ],
         "Domain": ingress.domain,
         "Constraints": list(ingress.constraints),
         "TrustedProxies": list(ingress.edge.trusted_proxies),

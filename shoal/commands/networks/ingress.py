@@ -195,3 +195,8 @@ def _print_nodes(state: Json) -> None:
         for node in state["Nodes"]
     ]
     table(("NODE", "HTTP", "HTTPS", "STATE", "MESSAGE"), rows)
+    for each in state.get("PublishedPorts", ()):
+        eprint(
+            f"Port {each['Port']} stays with {each['Service'] or 'a service'}, which publishes it. To hand "
+            "it to the ingress, deploy that service with a route, and then once more without the port."
+        )

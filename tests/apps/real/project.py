@@ -107,18 +107,26 @@ class Project:
         """Make the first deployment, of version 1, and set the site up."""
         self.check_out(self.application.version(1))
         self.run(DEPLOY)
+        self.set_up()
+
+    def set_up(self) -> None:
+        """Send the requests that a new site needs."""
         for request in self.application.installation():
             # Without a health check, the database may still be making its files.
             soon("the site offers its installation", lambda: self.ask(Request()).status == 302)
             answer = self.ask(request)
             assert answer.status == 200, answer
 
+    def enter_client(self) -> None:
+        """Move the calling thread into the network of the playground's client, for good."""
+        with open(self._client_network, "rb") as namespace:
+            enter_namespace(namespace.fileno())
+
     def ask(self, request: Request, address: str = "") -> Answer:
         """Send a request by the route, through the first host or the one with that address."""
 
         def from_client() -> Answer:
-            with open(self._client_network, "rb") as namespace:
-                enter_namespace(namespace.fileno())
+            self.enter_client()
             return ask(address or self.addresses[0], self.host_name, request)
 
         with ThreadPoolExecutor(1) as own_thread:

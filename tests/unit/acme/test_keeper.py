@@ -8,9 +8,18 @@ from msgspec.structs import replace
 
 from cluster.extensions.http import acme_secret
 from cluster.objects import Cluster, Node, Secret, Service
+from cluster.objects.ingress import Ingress
 from cluster.rbac import DIRECTORY
 from cluster.seams import SECOND
-from cluster.spec import ContainerSpec, SecretReference, SecretSpec, ServiceSpec, TaskSpec
+from cluster.spec import (
+    ContainerSpec,
+    EndpointSpec,
+    PortConfig,
+    SecretReference,
+    SecretSpec,
+    ServiceSpec,
+    TaskSpec,
+)
 from manager.acme.cleanup import FIRST_DELAY, MAX_AGE, MAX_DELAY
 from manager.acme.controller import NO_DIRECTORY, NO_INGRESS, PERIOD
 from manager.acme.decide import (
@@ -163,6 +172,20 @@ async def test_no_validation_is_spent_while_no_node_could_answer(world: World) -
     await world.clock.advance(SHORTLY)
     assert (world.authority.asked, world.keeper.reasons["a.example"]) == ({}, NO_INGRESS)
     await world.join()
+    await world.clock.advance(SHORTLY)
+    assert world.secrets().keys() == {"acme.a.example"}
+
+
+async def test_no_order_is_placed_while_a_service_has_the_http_port(world: World) -> None:
+    ports = EndpointSpec(ports=[PortConfig(published_port=80, target_port=80)])
+    ingress = Ingress(enabled=True, shared_ports=((80, "old"),))
+    await world.store.update(lambda tx: tx.update(replace(tx.cluster(), ingress=ingress)))
+    old = Service(id="old", spec=ServiceSpec(name="old", endpoint_spec=ports))
+    await world.store.update(lambda tx: tx.create(old))
+    await world.serve("one", "a.example")
+    await world.clock.advance(SHORTLY)
+    assert world.authority.asked == {}
+    await world.store.update(lambda tx: tx.delete(Service, "old"))
     await world.clock.advance(SHORTLY)
     assert world.secrets().keys() == {"acme.a.example"}
 

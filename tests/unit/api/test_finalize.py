@@ -150,6 +150,7 @@ async def test_a_cluster_of_the_second_release_keeps_what_it_had(api: Api) -> No
             "quotas of the managers' memory",
             "patterns of stacks",
             "stored stacks",
+            "the ingress on a published port",
             "restores into another stack",
             "corrections of wrong dates",
             "maintenance pages",
@@ -177,6 +178,7 @@ async def test_a_cluster_of_the_third_release_stores_no_deployment_until_it_is_f
         "progress of backups, the base domain, deployments and releases, stopping and starting services, "
         "sizes of async volumes, variables in the cluster, the data guard, channels for "
         "chats other than Slack, quotas of the managers' memory, patterns of stacks, stored stacks, "
+        "the ingress on a published port, "
         "restores into another stack, corrections of wrong dates, maintenance pages, "
         "response options of routes. "
         "To end it, upgrade m2, "

@@ -5,12 +5,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import EngineDescription, NodeDescription, NodeStatus
+from cluster.objects import EngineDescription, NodeDescription, NodeStatus, Service
 from cluster.objects.ingress import INGRESS_SETTINGS, NodeIngress
 from cluster.protocol.diagnosis import NodeReport
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.spec import NodeSpec
 from cluster.states import NodeState
+from manager.explain.http import unreached
 from tests.unit.api.manager import Api, knowing, service_body
 
 UPDATE = "/shoal/ingress/update"
@@ -78,6 +79,42 @@ async def test_a_service_and_the_ingress_take_no_port_of_each_other(api: Api) ->
     await api.ok("POST", "/services/create", publishing(80, Protocol="udp") | {"Name": "quic"})
     await api.node("n", "n", description=replace(NEW, hostname="n", shoal_ports=(("tcp", 2377),)))
     assert "Shoal itself needs it" in (await api("POST", UPDATE, {"HttpPort": 2377}))[1]["message"]
+
+
+async def change_web(api: Api, spec: dict[str, Any]) -> tuple[int, Any]:
+    version = (await api.ok("GET", "/services/web"))["Version"]["Index"]
+    return await api("POST", f"/services/web/update?version={version}", spec)
+
+
+def routed(name: str) -> dict[str, Any]:
+    labels = {"shoal.http.host": f"{name}.example.org", "shoal.http.port": "80"}
+    return service_body() | {"Name": name, "Labels": labels}
+
+
+async def test_a_port_goes_back_only_to_its_first_service_while_no_other_has_a_route(api: Api) -> None:
+    await api.ok("POST", "/services/create", publishing(80))
+    found = await api.ok("POST", UPDATE, {"Enabled": True})
+    assert found["PublishedPorts"] == [{"Port": 80, "Service": "web"}]
+    await api.ok("DELETE", "/services/web")
+    assert (await api.ok("GET", "/shoal/ingress"))["PublishedPorts"] == []
+    for spec in (publishing(80) | {"Name": "other"}, publishing(80, PublishMode="host"), publishing(443)):
+        assert "the HTTP ingress has it" in (await api("POST", "/services/create", spec))[1]["message"]
+    for name in ("web", "other"):
+        await api.ok("POST", "/services/create", routed(name))
+    assert "can't be published again" in (await change_web(api, publishing(80)))[1]["message"]
+    await api.ok("DELETE", "/services/other")
+    assert (await change_web(api, publishing(80)))[0] == 200
+    await api.ok("POST", "/services/create", routed("other"))
+    view = api.manager.store.view()
+    assert "which publishes port 80" in str(unreached(view, view.by_name(Service, "other")))
+
+
+async def test_an_older_node_shares_no_port(api: Api) -> None:
+    await api.node("n", "n", description=replace(NEW, hostname="n"))
+    await api.ok("POST", "/services/create", publishing(80))
+    assert "node n can't share port 80" in (await api("POST", UPDATE, {"Enabled": True}))[1]["message"]
+    await api.ok("POST", UPDATE, {"Enabled": True, "Constraints": ["node.hostname!=n"]})
+    assert "node n can't share port 80" in (await api("POST", UPDATE, {"Constraints": []}))[1]["message"]
 
 
 async def test_each_node_has_a_state_and_a_reason(api: Api) -> None:

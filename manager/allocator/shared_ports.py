@@ -1,0 +1,75 @@
+"""The HTTP ingress shares a port with the service that published it first. Pure.
+
+The ingress listens behind the routing mesh, and gets new connections whenever the service does not publish
+the port. So the port changes hands, in either direction, without ever being closed.
+"""
+
+from msgspec.structs import replace
+
+from cluster.errors import FailedPrecondition, InvalidArgument
+from cluster.extensions.http import is_routed
+from cluster.objects import Node, Service
+from cluster.objects.formats import SHARED_PORTS, Format, format_of
+from cluster.objects.ingress import Ingress
+from manager.allocator.ports import check_ingress_ports, ports_of
+from manager.constraint.ingress import ingress_of, selects
+from manager.store import View
+from manager.store.format import check_allows
+from manager.store.service_keys import port_key
+from manager.store.tables import stack_of
+
+
+def publisher(view: View, port: int) -> Service | None:
+    """Return the service that publishes a TCP port on the routing mesh."""
+    return next(iter(view.services_with(port_key("tcp", port, "ingress"))), None)
+
+
+def withheld_ports(view: View) -> dict[int, Service]:
+    """Return the ports of the ingress whose connections still go to a service."""
+    shared = ingress_of(view.cluster()).shared_ports
+    return {port: service for port, _ in shared if (service := publisher(view, port)) is not None}
+
+
+def with_shared_ports(view: View, before: Ingress, after: Ingress) -> Ingress:
+    """Return new settings with the ports that they share. Raises ShoalError if a port can't be had."""
+    added = after.ports - before.ports
+    new = {port: service.spec.name for port in added if (service := publisher(view, port)) is not None}
+    check_ingress_ports(view, added - new.keys())
+    kept = {port: name for port, name in before.shared_ports if port in after.ports}
+    after = replace(after, shared_ports=tuple(sorted((kept | new).items())))
+    if new:
+        check_allows(view, SHARED_PORTS)
+    if new or after.constraints != before.constraints:
+        for port, _ in after.shared_ports:
+            if publisher(view, port) is not None:
+                _check_nodes(view, after, port)
+    return after
+
+
+def check_taking_back(view: View, old: Service | None, new: Service) -> None:
+    """Refuse to publish a shared port again if the service would get the requests of another stack."""
+    ingress = ingress_of(view.cluster())
+    for port, name in ingress.shared_ports:
+        if name != new.spec.name or not _publishes(new, port) or (old and _publishes(old, port)):
+            continue
+        _check_nodes(view, ingress, port)
+        stack = stack_of(new)
+        others = (s for s in view.all(Service) if s.id != new.id and (not stack or stack_of(s) != stack))
+        if any(is_routed(spec.labels) for each in others for spec in each.served_specs):
+            raise InvalidArgument(
+                f"port '{port}' can't be published again: the routes of other stacks need it now. "
+                "Deploy this version with a route in place of the port"
+            )
+
+
+def _publishes(service: Service, port: int) -> bool:
+    return any((each.protocol, each.published_port) == ("tcp", port) for each in ports_of(service))
+
+
+def _check_nodes(view: View, ingress: Ingress, port: int) -> None:
+    for node in view.all(Node):
+        if selects(ingress, node) and (format_of(node.description) or Format.FIFTH) < Format.FIFTH:
+            raise FailedPrecondition(
+                f"node {node.display_name} can't share port {port} between a service and the ingress: "
+                "upgrade the node first"
+            )
