@@ -4,6 +4,7 @@ import asyncio
 import json
 import socket
 import struct
+import time
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ from cluster.extensions.http import ACME, HttpRoute
 from cluster.objects.ingress import Edge, NodeIngress
 from netplane.model import Routed
 from netplane.relays.http_edge import UNKNOWN
+from tests.support.certificates import certificate
 from tests.support.ingress import Client, Node, Story, Task, ask, run_alone, until
 
 pytestmark = pytest.mark.host
@@ -50,7 +52,8 @@ CLAIMS = (
 
 async def serving(run_dir: Path) -> tuple[Node, Task]:
     task, node = await Task(TASK).start(), Node(run_dir)
-    await node.join(*SITES)
+    own = {"acme.safe.example.org": certificate("safe.example.org", time.time_ns())}
+    await node.join(*SITES, certificates=own)
     return node, task
 
 
