@@ -1,5 +1,7 @@
-"""The routing mesh, which keeps the client's address, against plain routing of the same way without NAT."""
+"""The routing mesh, which keeps the client's address, against plain routing and an earlier release."""
 
+from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 from bench import net_tools
@@ -10,23 +12,25 @@ from bench.cluster import (
     Options,
     create,
     playground,
+    released,
     running,
     sleepers,
     until,
     wait_running,
 )
-from bench.net_tools import HTTP_PORT, Contest, Spot, host_spot
-from bench.peer import Daemon
+from bench.net_tools import HTTP_PORT, Contest, Sample, Spot, host_spot
 from bench.plain_hosts import SERVER, PlainHosts
 from bench.report import Bar
 from bench.web import PORT
 from shoal.tools.playground.layout import CLIENT, CLIENT_ADDRESS
 from shoal.tools.playground.playground import Playground
+from tests.support.releases import SECOND
 
 ROUNDS = 25
 HOSTS = 2
 KEEP_ALIVE, CONNECTIONS = 0.95, 0.9
 MESH, LOCAL, PLAIN = "mesh, task on another host", "mesh, task on the entry host", "routed, no NAT"
+EARLIER, OF_EARLIER = f"mesh of {SECOND}, task on another host", 0.95
 KINDS = {"keep-alive": KEEP_ALIVE, "connections": CONNECTIONS}
 
 
@@ -51,37 +55,39 @@ def succeeds(place: Playground, command: list[str]) -> bool:
     return place.run(CLIENT, command).returncode == 0
 
 
-def measure(daemon: Daemon, options: Options) -> dict[str, Contest]:
-    """Each kind of requests over each way, in turn."""
-    contests: dict[str, Contest] = {}
-    with playground(daemon, HOSTS, 1, options.image) as place, net_tools.unpacked() as tools:
-        client, entry = host_spot(place, CLIENT), place.host("host1").address
-        client.run("sysctl", "-qw", "net.ipv4.ip_local_port_range=1024 65535")
-        addresses, servers, tasks = {}, {}, {}
-        for name, way, port, host in (("far", MESH, PORT, "host2"), ("near", LOCAL, PORT + 1, "host1")):
+def measure(flags: tuple[str, ...], options: Options) -> dict[str, Contest]:
+    """Measure each kind of requests over each way in turn, with these flags for shoald."""
+    today, earlier = (replace(each, command=(*each.command, *flags)) for each in (SHOAL, released(SECOND)))
+    with (
+        playground(today, HOSTS, 1, options.image) as place,
+        playground(earlier, HOSTS, 1, options.image) as earlier_place,
+        net_tools.unpacked() as tools,
+        PlainHosts(place) as plain,
+    ):
+
+        def load(cluster: Playground, task: Spot, address: str, port: int) -> Callable[..., Sample]:
+            client = host_spot(cluster, CLIENT)
+            client.run("sysctl", "-qw", "net.ipv4.ip_local_port_range=1024 65535")
             # Each request's source is verified: for another than the client's address there is no 200.
-            tasks[way] = place_task(place, name, port, host)
-            servers[way] = tools.web(tasks[way], only=CLIENT_ADDRESS)
-            addresses[way] = (entry, port)
-        with PlainHosts(place) as plain:
-            server = tasks[MESH].in_network_of(plain.route_through())
-            servers[PLAIN] = tools.web(server, only=CLIENT_ADDRESS)
-            addresses[PLAIN] = (SERVER, HTTP_PORT)
-            for address, port in addresses.values():
-                ask = ["curl", "-fsS", "-m", "2", f"http://{address}:{port}/"]
-                until(f"{address}:{port} answers", partial(succeeds, place, ask))
-            for kind in KINDS:
-                contests[kind] = Contest(
-                    {
-                        way: partial(
-                            tools.requests, client, *addresses[way], servers[way], close=kind == "connections"
-                        )
-                        for way in (MESH, PLAIN, LOCAL)
-                    }
-                )
-            for _ in range(options.rounds(ROUNDS)):
-                for contest in contests.values():
-                    contest.round()
+            server = tools.web(task, only=CLIENT_ADDRESS)
+            ask = ["curl", "-fsS", "-m", "2", f"http://{address}:{port}/"]
+            until(f"{address}:{port} answers", partial(succeeds, cluster, ask))
+            return partial(tools.requests, client, address, port, server)
+
+        entry, far = place.host("host1").address, place_task(place, "far", PORT, "host2")
+        loads = {
+            EARLIER: load(earlier_place, place_task(earlier_place, "far", PORT, "host2"), entry, PORT),
+            MESH: load(place, far, entry, PORT),
+            PLAIN: load(place, far.in_network_of(plain.route_through()), SERVER, HTTP_PORT),
+            LOCAL: load(place, place_task(place, "near", PORT + 1, "host1"), entry, PORT + 1),
+        }
+        contests = {
+            kind: Contest({way: partial(each, close=kind == "connections") for way, each in loads.items()})
+            for kind in KINDS
+        }
+        for _ in range(options.rounds(ROUNDS)):
+            for contest in contests.values():
+                contest.round()
     return contests
 
 
@@ -90,16 +96,20 @@ def run(options: Options) -> Bar:
     bar = Bar(
         "18. The routing mesh against plain routing",
         "the client's address kept, against plain routing without NAT: with the fast path at least "
-        f"{KEEP_ALIVE} of the requests a second on keep-alive, {CONNECTIONS} of the connections a second",
+        f"{KEEP_ALIVE} of the requests a second on keep-alive, {CONNECTIONS} of the connections a second; "
+        f"with and without it, at least {OF_EARLIER} of the rates of {SECOND}",
         ("run", "way", *(word for kind in KINDS for word in (f"{kind}: /s", "CPU", "rate", "CPU"))),
     )
-    runs = {daemon: measure(daemon, options) for daemon in (FAST_PATH, SHOAL)}
+    runs = {FAST_PATH: measure(("--network-fast-path",), options), SHOAL: measure((), options)}
     for kind, contest in runs[FAST_PATH].items():
         ratio, cpu = contest.rates(MESH, PLAIN), contest.cpus(MESH, PLAIN)
         bar.check(ratio >= KINDS[kind], f"{kind}: {ratio:.3f} of plain routing, {cpu:.2f} of its CPU")
     failed = 0
     for daemon, contests in runs.items():
-        for way in (MESH, PLAIN, LOCAL):
+        for kind, contest in contests.items():
+            ratio = contest.rates(MESH, EARLIER)
+            bar.check(ratio >= OF_EARLIER, f"{daemon.name}, {kind}: {ratio:.3f} of {SECOND}")
+        for way in (MESH, EARLIER, PLAIN, LOCAL):
             cells = []
             for contest in contests.values():
                 failed += contest.failed(way)
