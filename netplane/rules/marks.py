@@ -21,7 +21,8 @@ def chains(family: str) -> str:
     """Return the chains for a family of the host's table. They follow the translation of addresses.
 
     A connection is noted at any of its packets, as it may be older than the network. The marks end before a
-    packet leaves, or the VXLAN packet around it would be routed by them too.
+    packet leaves, or the VXLAN packet around it would be routed by them too. Half of all packets are such
+    VXLAN packets, which are untracked, so the connection is tested before any set.
     """
     return f"""chain note_origin {{
     iifname @bridges {_set("ct", INWARD)} return
@@ -33,19 +34,21 @@ def chains(family: str) -> str:
     ct status snat {_set("meta", INWARD)}
   }}
   chain mark_packets {{
-    ct direction reply goto mark_replies
-    ct status dnat {_set("meta", INWARD)}
+    {_has("ct", 0)} {family} saddr @subnets jump note_origin
+    ct status dnat {family} daddr @subnets {_set("meta", INWARD)}
   }}
   chain mark_arriving {{
     type filter hook prerouting priority -90
-    {_has("ct", 0)} ct direction original {family} saddr @subnets jump note_origin
-    {family} daddr @subnets goto mark_packets
+    ct direction original goto mark_packets
+    ct direction reply {family} daddr @subnets goto mark_replies
   }}
   chain mark_own {{
     type route hook output priority -90
+    ct state untracked accept
     {family} daddr != @subnets accept
+    ct direction reply goto mark_replies
     ct direction original {family} saddr @gateways {_set("meta", INWARD)} accept
-    goto mark_packets
+    ct status dnat {_set("meta", INWARD)}
   }}
   chain unmark {{
     type filter hook postrouting priority 110

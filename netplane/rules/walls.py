@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from cluster.values.ports import Protocol
 from netplane.model import Interface, Segment
+from netplane.networks.overlay import VXLAN_PREFIX
 
 PORTS, STACK_OF, MEMBERS = PLACES = (
     ("bridge", "team_ports"),
@@ -42,6 +43,7 @@ def chains(*, advertised: bool) -> str:
     A TCP segment with ACK or RST opens no connection. An answer by UDP is known by the datagram before it.
     Later fragments pass for UDP over IPv4 alone, where the first one can't hide its ports. nftables compares
     no two lookups, so the packet's mark carries the sender's stack from one to the other.
+    The default bridge has no VXLAN device, so frames between nodes skip the lookups.
     """
     discovery = "nd-neighbor-solicit, nd-neighbor-advert" if advertised else "nd-neighbor-solicit"
     answer = "iifname . ether daddr . udp dport . udp sport"
@@ -79,6 +81,8 @@ def chains(*, advertised: bool) -> str:
   }}
   chain forward {{
     type filter hook forward priority 0
+    iifname "{VXLAN_PREFIX}*" accept
+    oifname "{VXLAN_PREFIX}*" accept
     iifname @team_ports goto from_team
     oifname @team_ports goto to_team
   }}"""
