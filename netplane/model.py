@@ -305,6 +305,8 @@ class Routed:
     """If set, the service has no ready task, and requests wait for the next."""
     single: bool = False
     """If set, a request that the only task does not take must be able to wait for its successor."""
+    maintenance: str | None = None
+    """If not None, the route answers 503 with this message."""
 
     @property
     def is_held(self) -> bool:

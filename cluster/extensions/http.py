@@ -18,6 +18,7 @@ from cluster.extensions.options import (
     Who,
 )
 from cluster.extensions.parsers import boolean, choice, number
+from cluster.extensions.responses import ERROR_STATUSES, RESPONSE_OPTIONS, is_off
 from cluster.objects.base import Record
 from cluster.spec import ServiceSpec
 from cluster.values.quantities import size
@@ -86,6 +87,19 @@ class HttpRoute(Record, frozen=True):
     max_body: int = 0  # bytes; 0: no limit
     rate: tuple[int, int] | None = None  # a client may make so many requests in so many seconds
     keep_alive: bool = False  # the containers keep idle connections, so a POST can take one too
+    headers: tuple[tuple[str, str], ...] = ()  # of responses; an empty value removes the header
+    hsts: bool = False
+    compress: bool = False
+    error_page: str = ""  # HTML, for each of the next three that is empty
+    error_502: str = ""
+    error_503: str = ""
+    error_504: str = ""
+
+    @property
+    def pages(self) -> dict[int, str]:
+        """The route has these error pages, by status."""
+        own = zip(ERROR_STATUSES, (self.error_502, self.error_503, self.error_504), strict=True)
+        return {status: page or self.error_page for status, page in own if page or self.error_page}
 
     @property
     def guarded(self) -> bool:
@@ -314,12 +328,8 @@ def never_matches(path: str) -> str:
     return "clients take . and .. out of a path: leave them out" if re.search(r"/\.\.?/", path) else ""
 
 
-def _is_off(text: str) -> bool:
-    return text.strip().lower() == OFF
-
-
 def _redirect(text: str) -> Redirect | None:
-    if _is_off(text):
+    if is_off(text):
         return None
     if "?" in text or "#" in text:
         raise InvalidArgument(f"leave ? and # out of {text[:80]!r}: a redirect keeps the request's own query")
@@ -337,7 +347,7 @@ def _redirect(text: str) -> Redirect | None:
 def _password(text: str) -> str:
     if _SECRET.fullmatch(text.strip()) is None:  # the text may be a password, so no message repeats it
         raise InvalidArgument(f"write the name of a secret that has the output of `htpasswd -nB`, or {OFF}")
-    return "" if _is_off(text) else text.strip()
+    return "" if is_off(text) else text.strip()
 
 
 def _subnet(text: str) -> str:
@@ -348,14 +358,14 @@ def _subnet(text: str) -> str:
 
 
 def _allow(text: str) -> tuple[str, ...]:
-    subnets = () if _is_off(text) else tuple(dict.fromkeys(map(_subnet, text.split(","))))
+    subnets = () if is_off(text) else tuple(dict.fromkeys(map(_subnet, text.split(","))))
     if len(subnets) > _MAX_ALLOWED:
         raise InvalidArgument(f"{len(subnets)} addresses are too many: there may be {_MAX_ALLOWED}")
     return subnets
 
 
 def _max_body(text: str) -> int:
-    if _is_off(text):
+    if is_off(text):
         return 0
     if not 0 < (limit := size(text.strip())) < 1 << 62:
         raise InvalidArgument(f"write a size such as 10m, or {OFF}, not {text[:80]!r}")
@@ -363,7 +373,7 @@ def _max_body(text: str) -> int:
 
 
 def _rate(text: str) -> tuple[int, int] | None:
-    if _is_off(text):
+    if is_off(text):
         return None
     match = _RATE.fullmatch(text.strip().lower())
     if match is None or not 0 < int(match[1]) <= _MAX_RATE:
@@ -421,6 +431,7 @@ HTTP = Extension(
         Option(MAX_BODY, _max_body, "Max size of a request's body, or off", "10m"),
         Option(RATE, _rate, "Max requests of a client at a node, per s, m or h; or off", "20/s"),
         Option(KEEP_ALIVE, boolean, "Reuse connections to the containers for POST, too", "true"),
+        *RESPONSE_OPTIONS,
     ],
     who=Who.TEAM,
     modes=Modes.NO_JOBS,

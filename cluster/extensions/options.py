@@ -65,6 +65,8 @@ class Form(Enum):
     LIST = auto()  # items with commas between them; a repeatable flag, a list in YAML
     SWITCH = auto()  # --NAME and --no-NAME write true and false
     FLAG = auto()  # --NAME writes true, --no-NAME removes the label
+    HEADERS = auto()  # lines of `Name: value`; a repeatable flag, a mapping or list in YAML
+    PAGE = auto()  # HTML; flags and Compose files may name a file instead
 
 
 class Who(Enum):
@@ -131,6 +133,8 @@ class Option(Generic[T]):
     doubt: Callable[[T], str] | None = None  # warns of a valid value that is probably a mistake
     respell: Callable[[str], str] = respelled  # what a value that `parser` refuses may mean
     if_bad: str = "It counts as not set"  # what a warning says of a bad stored value
+    carried: bool = True  # False: tasks don't carry the label, even if they carry its extension's others
+    may_name_group: bool = False  # earlier releases took the label's last part as the name of a group
 
     @property
     def compose_key(self) -> str:
@@ -231,7 +235,8 @@ class Extension:
         if not self.grouped or not label.startswith(self.prefix):
             return ""
         group, _, last = label.removeprefix(self.prefix).partition(".")
-        is_name = _GROUP.fullmatch(group) and self.prefix + group not in self.by_label
+        namesake = self.by_label.get(self.prefix + group)
+        is_name = _GROUP.fullmatch(group) and (namesake is None or namesake.may_name_group)
         return group if is_name and self.prefix + last in self.by_label else ""
 
     def parse(self, labels: Labels, *, strict: bool = False) -> dict[str, Any]:

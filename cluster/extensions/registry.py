@@ -77,7 +77,9 @@ def changed_options(old: Labels, new: Labels) -> list[str]:
 def is_carried(label: str) -> bool:
     """Return whether managers or nodes read a label from tasks, so that tasks must carry it."""
     extension = extension_of(label)
-    return extension is not None and (extension.carried or extension.replaces_tasks or label in _ON_NODES)
+    if extension is None or ((option := extension.find(label)) is not None and not option.carried):
+        return False
+    return extension.carried or extension.replaces_tasks or label in _ON_NODES
 
 
 def container_settings(labels: Labels) -> dict[str, str]:

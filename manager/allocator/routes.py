@@ -3,7 +3,7 @@
 from cluster.errors import FailedPrecondition, InvalidArgument
 from cluster.extensions.http import ACME, HOST, OFF, PASSWORD, PATH, TLS, HttpRoute, http_routes, routed_names
 from cluster.objects import Node, Secret, Service
-from cluster.objects.formats import Format, format_of
+from cluster.objects.formats import ROUTE_RESPONSES, Format, format_of
 from cluster.pki.http_certificates import certificate_of, covers
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
@@ -12,10 +12,13 @@ from cluster.states import Role
 from cluster.validation.base_domain import shared_certificate, web_host
 from cluster.values.booleans import yes_or_no
 from cluster.values.htpasswd import users_of
-from manager.constraint.ingress import ingress_of
+from manager.constraint.ingress import check_proxies_know, ingress_of
 from manager.store import View
 from manager.store.service_keys import route_key
 from manager.store.tables import stack_of
+
+MAX_RESPONSE_BYTES = 8 << 20
+"""All routes' pages and headers may have so many bytes: a node gets them in one message."""
 
 
 def check_routes(view: View, spec: ServiceSpec, service_id: str = "") -> None:
@@ -41,6 +44,10 @@ def check_routes(view: View, spec: ServiceSpec, service_id: str = "") -> None:
             raise InvalidArgument(f"label {route.label(PASSWORD)}: {why}")
     if any(route.guarded for route in changed):
         _check_managers(view)
+    if any(route.headers or route.hsts or route.compress or route.pages for route in changed):
+        check_proxies_know(view, ROUTE_RESPONSES)
+    if (size := sum(map(_response_bytes, routes))) > sum(map(_response_bytes, kept)):
+        _check_room(view, size, service_id)
     wanted = {name: route for route in routes for name in route.names}
     rivals = (each for name in wanted for each in view.services_with(route_key(name)))
     for service, held in ((each, held) for each in rivals for held in each.served_specs):
@@ -69,6 +76,20 @@ def https_warnings(new: Service, old: Service | None) -> list[str]:
         f"HTTPS ends for {', '.join(sorted(lost))}, and browsers that remember the redirect will fail. "
         "To avoid that, deploy this version with `tls` in its route"
     ]
+def _response_bytes(route: HttpRoute) -> int:
+    pages = (route.error_page, route.error_502, route.error_503, route.error_504)
+    return sum(len(text.encode()) for text in (*pages, *map("".join, route.headers)))
+
+
+def _check_room(view: View, size: int, service_id: str) -> None:
+    others = (
+        route for each in view.all(Service) if each.id != service_id for route in http_routes(each.spec)
+    )
+    if size + sum(map(_response_bytes, others)) > MAX_RESPONSE_BYTES:
+        raise InvalidArgument(
+            f"the error pages and headers of all routes would exceed {MAX_RESPONSE_BYTES >> 20} MiB: "
+            "use smaller pages, or write `error-page: off` in named routes, which inherit them"
+        )
 
 
 def password_fault(view: View, name: str) -> str:

@@ -7,6 +7,7 @@ from itertools import islice
 
 import msgspec
 
+from cluster.api.stacks.maintenance import MaintenanceState
 from cluster.extensions.affinity import affinity
 from cluster.extensions.autoscaling import scaling
 from cluster.extensions.http import http_routes
@@ -24,6 +25,7 @@ from manager.explain.http import serves_http, unreached
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.replicated import replicas
 from manager.replicated_volumes.problems import hostname
+from manager.stacks.maintenance import state_of
 from manager.store import View
 from manager.store.tables import stack_of
 
@@ -47,6 +49,7 @@ class Addresses(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"
     """This is the base domain, while the ingress is enabled, and serves or has the stack's routes."""
     unchecked: list[str] = []
     """In a safe stack without routes, these published services have no health or readiness check."""
+    maintenance: MaintenanceState | None = None
 
 
 def addresses(view: View, stack: str, board: Board | None = None) -> Addresses:
@@ -61,7 +64,9 @@ def addresses(view: View, stack: str, board: Board | None = None) -> Addresses:
     routed = any(http_routes(each.spec) for each in services)
     domain = ingress.domain if ingress.enabled and (routed or serves_http(view)) else ""
     unchecked = [] if routed else [each.spec.name for each in services if _is_unchecked(view, each)]
-    return Addresses(list(unique), [*stack_warnings(view, services, board), *dead], domain, unchecked)
+    maintenance = state_of(view, stack)
+    warnings = [*stack_warnings(view, services, board), *dead, *maintenance.warnings]
+    return Addresses(list(unique), warnings, domain, unchecked, maintenance if maintenance.enabled else None)
 
 
 def _is_unchecked(view: View, service: Service) -> bool:

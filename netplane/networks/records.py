@@ -342,6 +342,7 @@ class ClusterRecords:
                     untried=untried,
                     waits=waits,
                     single=service.single,
+                    maintenance=service.maintenance,
                 )
             )
         return {bare(service.vip): replace(routes[0], more=tuple(routes[1:]))}

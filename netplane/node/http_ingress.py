@@ -16,7 +16,7 @@ from netplane.model import Requested, Routed
 from netplane.node.http_logging import AccessLog
 from netplane.node.shared import Shared
 from netplane.node.shoal_ports import ShoalPorts
-from netplane.relays.http_backends import Backend, Options, backends, usual_options
+from netplane.relays.http_backends import MAINTENANCE, Backend, Options, backends, usual_options
 from netplane.relays.http_config import assembled, certificate_list, flags, frame
 from netplane.relays.http_edge import LOG
 from netplane.relays.http_keyring import Keyring
@@ -371,9 +371,8 @@ class HttpIngress:
         names = {each.service_id: each.name for each in self._services.values()}
         for each in self._wanted()[0]:
             if each.options == error.options:
-                log.error(
-                    "route %s of service %s is left out: %s", each.names[0], names[each.service_id], error
-                )
+                service = names[each.service_id.removeprefix(MAINTENANCE)]
+                log.error("route %s of service %s is left out: %s", each.names[0], service, error)
         self._refused.add(error.options)
 
     async def _tidy(self) -> None:

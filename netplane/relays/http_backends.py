@@ -7,7 +7,7 @@ HTTP/2, or on a route with `keep-alive`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
+from functools import lru_cache, partial
 from hashlib import sha256
 from typing import NamedTuple
 
@@ -17,7 +17,9 @@ from cluster.seams import SECOND
 from netplane.model import Routed
 from netplane.relays import http_site
 from netplane.relays.http_edge import HOST, SCHEME
+from netplane.relays.http_pages import error_rules, maintenance_rules
 from netplane.relays.http_redirects import LOOK_UP, UNLESS_PLAIN
+from netplane.relays.http_responses import header_bytes, response_rules
 from netplane.relays.http_site import Passwords
 
 ONCE = ".once"
@@ -27,6 +29,9 @@ WAITING_SERVER = "wake"
 """This begins the name of the server at which requests wait: the virtual IP, which answers no connection."""
 OWN_NAME = "<backend>"
 """In options, this stands for the name of the backend's first section, which has its stick table."""
+MAINTENANCE = "MAINTENANCE:"
+"""This begins the names and the owner of the backend that answers for a route in maintenance. So its 503s
+count for no service. No request has such a name, as host names are looked up in lower case."""
 CHALLENGES = "/.well-known/acme-challenge/"
 
 # Behind a trusted proxy, the client does not come to this node's port.
@@ -50,7 +55,7 @@ _PATIENT = """\
 # Three attempts to connect outlast a gap. More retries would also repeat a GET that crashes its task. The
 # daemon ends an attempt as soon as its server is withdrawn (`http_process`).
 _HOLDING = f"  timeout connect {GAP_HELD_FOR // 3 // SECOND}s\n"
-_STICKY = "dynamic-cookie-key"
+_STICKY = "\n  dynamic-cookie-key"
 _KEPT = "kept"
 """In a server's name, this protocol is HTTP/1.1 on connections that are kept for every method."""
 
@@ -65,6 +70,8 @@ class Options(NamedTuple):
 
     rules: str = ""
     sections: str = ""
+    pages: tuple[str, ...] = ()  # the rules name these by their digests
+    header_bytes: int = 0  # the rules add so much to a response
 
     @property
     def sticky(self) -> bool:
@@ -96,19 +103,19 @@ def backends(
     services: Mapping[str, Routed], https_port: int = 443, passwords: Passwords | None = None
 ) -> list[Backend]:
     """Return a backend for each route of `services`, which are keyed by their ingress virtual IPs."""
-    return [
-        Backend(
-            service.service_id,
-            part.route.names,
-            _with_site(
-                _options(part.route, https_port, _patience(service)), part.route, service, passwords or {}
-            ),
-            frozenset(_servers(part, address, port)),
-            tuple(host + CHALLENGES for host in part.route.hosts) if part.route.tls == ACME else (),
-        )
-        for address, service in sorted(services.items(), key=lambda each: each[1].service_id)
-        for port, part in ((service.route.port, service), *service.more_by_port.items())
-    ]
+    wanted = []
+    for address, service in sorted(services.items(), key=lambda each: each[1].service_id):
+        for port, part in ((service.route.port, service), *service.more_by_port.items()):
+            route, servers = part.route, frozenset(_servers(part, address, port))
+            site = partial(_with_site, route=route, service=service, passwords=passwords or {})
+            options = _with_responses(site(_options(route, https_port, _patience(service))), route)
+            challenged = tuple(host + CHALLENGES for host in route.hosts) if route.tls == ACME else ()
+            wanted.append(Backend(service.service_id, route.names, options, servers, challenged))
+            if service.maintenance is not None and route.redirect is None:
+                options = _with_responses(site(_options(route, https_port, "")), route, service.maintenance)
+                names = tuple(MAINTENANCE + name for name in route.names)
+                wanted.append(Backend(MAINTENANCE + service.service_id, names, options, frozenset()))
+    return wanted
 
 
 def usual_options(https_port: int = 443) -> list[Options]:
@@ -145,6 +152,15 @@ def _with_site(options: Options, route: HttpRoute, service: Routed, passwords: P
     return Options(rules, options.sections + http_site.user_list(route, passwords))
 
 
+def _with_responses(options: Options, route: HttpRoute, maintenance: str | None = None) -> Options:
+    """Add headers, compression and pages. Pages come last, so that a guarded route's are guarded, too."""
+    if maintenance is not None:
+        last, pages = maintenance_rules(route, maintenance)
+    else:
+        last, pages = error_rules(route) if route.pages and not route.redirect else ("", ())
+    return Options(response_rules(route) + options.rules + last, options.sections, pages, header_bytes(route))
+
+
 def _servers(part: Routed, virtual_ip: str, virtual_port: int) -> Iterator[str]:
     if part.is_held:  # see netplane.rules.routes
         yield f"{WAITING_SERVER}_{virtual_ip}_{virtual_port}_{part.route.protocol}"
@@ -155,10 +171,14 @@ def _servers(part: Routed, virtual_ip: str, virtual_port: int) -> Iterator[str]:
         yield f"{kind}_{address}_{ports.get(address, part.route.port)}_{protocol}"
 
 
-@lru_cache(maxsize=4096)
 def digest(options: Options) -> str:
     """Return the end of the name of every backend that has these options."""
-    return sha256("\0".join(options).encode()).hexdigest()[:16]
+    return _digest(options.rules, options.sections)
+
+
+@lru_cache(maxsize=4096)
+def _digest(*texts: str) -> str:
+    return sha256("\0".join(texts).encode()).hexdigest()[:16]
 
 
 def server_arguments(server: str, section: str) -> str:

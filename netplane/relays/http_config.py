@@ -17,6 +17,8 @@ from cluster.objects.ingress import Edge
 from netplane.relays.http_backends import Backend, Options, sections
 from netplane.relays.http_edge import HOST, connection_lines, request_lines
 from netplane.relays.http_layout import AUTHORITY, UNAVAILABLE, Layout, map_text, place, with_spares
+from netplane.relays.http_pages import file_name, page_script
+from netplane.relays.http_responses import compression_script
 
 KNOWN, STEERED, RETIRING, ACCOUNT = "known", "steered", "retiring", "account"
 """The map STATE has these keys: the node has the managers' routes; the process has had the changes that came
@@ -25,12 +27,12 @@ KEEP_ALIVE_SECONDS = 60
 
 # A buffer holds a request's or an answer's head: 32 KiB, HAProxy's notes on each header, and those it adds.
 # The end of a head counts as a header.
+_BUFFER_BYTES, _RESERVED_BYTES, _ROUTE_HEADER_BYTES = 36864, 2048, 1536
+_SCRIPT = '.if feature(LUA)\n  lua-load-per-thread "${SCRIPT}"\n.endif\n'
 _GLOBAL = f"""\
 global
   hard-stop-after 1h
   stats socket "fd@${{STATS}}" level admin
-  tune.bufsize 36864
-  tune.maxrewrite 2048
   tune.http.maxhdr 501
 
 defaults
@@ -120,6 +122,7 @@ class Configuration(NamedTuple):
     layout: Layout = Layout({}, {}, {})
     options: Mapping[str, Options] = {}
     state: Mapping[str, str] = {}
+    files: Mapping[str, str] = {}  # further ones that the text names: pages and their script
 
 
 def frame(edge: Edge = _DIRECT) -> str:
@@ -144,7 +147,16 @@ def assembled(
         )
         for name, each in options.items()
     )
-    return Configuration(head + text, map_text(layout.routes), layout=layout, options=options, state=state)
+    pages = sorted({page for each in options.values() for page in each.pages})
+    files = {file_name(page): page for page in pages}
+    more = max([0, *(each.header_bytes - _ROUTE_HEADER_BYTES for each in options.values())])
+    tuning = f"global\n  tune.bufsize {_BUFFER_BYTES + more}\n  tune.maxrewrite {_RESERVED_BYTES + more}\n"
+    if script := compression_script(text) + page_script(pages):
+        files["SCRIPT"], tuning = script, tuning + _SCRIPT
+    routes = map_text(layout.routes)
+    return Configuration(
+        tuning + head + text, routes, layout=layout, options=options, state=state, files=files
+    )
 
 
 def flags(*, known: bool, acme_account: str) -> dict[str, str]:

@@ -10,7 +10,15 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from netplane.relays.http_backends import ONCE, WAITING_SERVER, Backend, Options, digest, server_arguments
+from netplane.relays.http_backends import (
+    MAINTENANCE,
+    ONCE,
+    WAITING_SERVER,
+    Backend,
+    Options,
+    digest,
+    server_arguments,
+)
 
 AUTHORITY, UNAVAILABLE = "acme", "unavailable"
 """These backends answer an ACME server, and with 503 for a route that has no backend."""
@@ -58,6 +66,7 @@ def lacks_spares(layout: Layout, usual: Iterable[Options]) -> bool:
 def place(layout: Layout, wanted: Sequence[Backend], *, challenges: bool) -> Placement:
     """Give each route a backend. One that finds none with its options keeps those of its names, which still
     follow its tasks. `challenges`: the cluster has an ACME account."""
+    layout = layout._replace(routes=_swapped(layout.routes))
     free: dict[tuple[str, str], dict[str, None]] = {}
     for name, owner in layout.owners.items():
         free.setdefault((owner, _digest_of(name)), {})[name] = None
@@ -86,6 +95,7 @@ def place(layout: Layout, wanted: Sequence[Backend], *, challenges: bool) -> Pla
             at = layout.routes.get(name, "")
             if layout.owners.get(at) == each.service_id and placed.setdefault(at, each) is each:
                 routes[name] = at
+    routes = _swapped(routes)
     if challenges:
         routes |= {name: AUTHORITY for each in wanted for name in each.challenged}
     holding = {at for at, each in placed.items() if each.options.holding}
@@ -101,6 +111,16 @@ def place(layout: Layout, wanted: Sequence[Backend], *, challenges: bool) -> Pla
     owners = {**layout.owners, **{at: each.service_id for at, each in placed.items()}}
     sticky = frozenset(at for at, each in placed.items() if each.options.sticky and each not in homeless)
     return Placement(Layout(owners, routes, servers), sticky, not homeless, frozenset(holding))
+
+
+def _swapped(routes: Mapping[str, str]) -> dict[str, str]:
+    """Exchange the backend of each name in maintenance with that of its page, or undo that. The route's own
+    backend thus stays in the map and follows its tasks, and serves again without a reload."""
+    swapped = dict(routes)
+    for key in routes:
+        if key.startswith(MAINTENANCE) and (name := key.removeprefix(MAINTENANCE)) in routes:
+            swapped[key], swapped[name] = routes[name], routes[key]
+    return swapped
 
 
 def _with_waiting_requests(layout: Layout, wanted: Sequence[Backend]) -> Iterator[tuple[str, Backend]]:

@@ -321,6 +321,7 @@ class HttpProxy:
             paths = [launch.path_of(each) for each in pems.values()]
             lines = (" ".join((at, *each.hosts)) for at, each in zip(paths, listed, strict=True))
             files = {
+                **configuration.files,
                 "CONFIGURATION": configuration.text,
                 ROUTES: configuration.routes,
                 OWNERS: map_text(configuration.layout.owners),

@@ -153,7 +153,7 @@ def _redirect(route: HttpRoute, to: Redirect) -> str:
         port = f":{to.port}" if to.port else "" if to.scheme else "%[req.hdr(host),regsub(^[^:]*,)]"
         origin = f"{to.scheme or f'%[{SCHEME}]'}://{to.host}{port}"
     if not to.path:
-        return f"  http-request redirect code 308 location {_quoted(origin + '%[pathq]')}"
+        return f"  http-request redirect code 308 location {quoted(origin + '%[pathq]')}"
     rest = f"pathq,regsub(^.{{{len(route.path) - 1}}},)"
     if to.path == "/":  # no other slash may follow: `//name` would be a host name to the client
         rest += ",regsub(^[/\\x5c]*,)"
@@ -162,16 +162,16 @@ def _redirect(route: HttpRoute, to: Redirect) -> str:
     elif route.path == "/":  # a client can't leave this slash out, so it is no rest
         rest += ",regsub(^/$,),regsub(^/[?],?)"
     start = to.path.replace("%", "%%")
-    return f"  http-request redirect code 308 location {_quoted(f'{origin}{start}%[{rest}]')}"
+    return f"  http-request redirect code 308 location {quoted(f'{origin}{start}%[{rest}]')}"
 
 
 def _prefix(route: HttpRoute) -> Iterator[str]:
     if route.strip_prefix and (prefix := route.path.rstrip("/")):
         yield f"  http-request replace-path '^.{{{len(prefix)}}}/*(.*)' '/\\1'"
         whole = "%[req.fhdr(x-forwarded-prefix),rtrim(/)]" + prefix.replace("%", "%%")  # a trusted proxy's
-        yield f"  http-request set-header X-Forwarded-Prefix {_quoted(whole)}"
+        yield f"  http-request set-header X-Forwarded-Prefix {quoted(whole)}"
 
 
-def _quoted(text: str) -> str:
+def quoted(text: str) -> str:
     """Return a text as one word, in which HAProxy replaces no variable."""
     return "'" + text.replace("'", "'\\''") + "'"

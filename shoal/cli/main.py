@@ -31,6 +31,7 @@ _SECTIONS = {
         ),
         "logs": ("commands.engine.system", "Show the logs of a service, or of a container."),
         "env": ("commands.project.env", "Keep the values of a project's variables in the cluster."),
+        "maintenance": ("commands.project.maintenance", "Show visitors a maintenance page, or end that."),
         "releases": ("commands.stacks.releases", "List the releases of a stack: its deployments."),
         "rollback": (
             "commands.stacks.rollback",

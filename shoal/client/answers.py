@@ -127,6 +127,9 @@ ImageConfigJson = TypedDict(
 )
 LocalImageJson = TypedDict("LocalImageJson", {"Config": ImageConfigJson}, total=False)
 AddressJson = TypedDict("AddressJson", {"Service": str, "URL": str, "EveryNode": bool})
+MaintenanceJson = TypedDict(
+    "MaintenanceJson", {"Enabled": bool, "Message": str, "User": str, "Since": str, "Warnings": list[str]}
+)
 AddressesJson = TypedDict(
     "AddressesJson",
     {
@@ -134,6 +137,7 @@ AddressesJson = TypedDict(
         "Warnings": list[str],
         "Domain": NotRequired[str],
         "Unchecked": NotRequired[list[str]],
+        "Maintenance": NotRequired[MaintenanceJson],
     },
 )
 _Why = TypedDict("_Why", {"Why": list[str]})

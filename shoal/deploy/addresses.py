@@ -6,7 +6,8 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from urllib.parse import urlsplit
 
-from shoal.client.answers import AddressJson
+from shoal.cli.typed_command import shoal_line
+from shoal.client.answers import AddressJson, MaintenanceJson
 
 _PORT = re.compile(r"((?:tcp|udp|sctp)://.*:)([0-9]+)")
 
@@ -24,6 +25,13 @@ def address_lines(addresses: Sequence[AddressJson]) -> Iterator[str]:
     for (service, place, every_node), ports in places.items():
         for text in list(_ranges(ports)) or [""]:
             yield f"  {service:<{width}}   {place}{text}{' (and at every other node)' * every_node}"
+
+
+def maintenance_text(stack: str, state: MaintenanceJson, environment: str) -> str:
+    """Say that a stack is in maintenance, and how to end that."""
+    message = f" with {state['Message']!r}" if state["Message"] else ""
+    off = shoal_line("maintenance", "off", *(("-e", environment) if environment else ("-p", stack)))
+    return f"Stack {stack} is in maintenance: its routes answer 503{message}. `{off}` ends that."
 
 
 def dns_warnings(addresses: Sequence[AddressJson], domain: str) -> Iterator[str]:

@@ -33,7 +33,7 @@ from shoal.client.typed import spec_of
 from shoal.compose.project.building import UNBUILT
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
-from shoal.deploy.addresses import dns_warnings
+from shoal.deploy.addresses import dns_warnings, maintenance_text
 from shoal.deploy.bases import base_changes
 from shoal.deploy.building import build_images, missing_copies, taken_files, taken_secrets
 from shoal.deploy.checkout import ownership
@@ -344,6 +344,9 @@ class Preparation:
             answer: AddressesJson = again(lambda: self._engine.get(path))
             result.addresses = answer["Addresses"]
             result.unchecked = answer.get("Unchecked", [])
+            if maintenance := answer.get("Maintenance"):
+                environment = self._project.environment.name if self._project.environment else ""
+                result.warnings.append(maintenance_text(self._project.name, maintenance, environment))
             result.warnings += [
                 *dns_warnings(result.addresses, answer.get("Domain", "")),
                 *answer["Warnings"],

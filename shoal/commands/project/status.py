@@ -7,7 +7,7 @@ from cluster.api.deployments import PLAIN, SAFE, Release
 from cluster.errors import NotFound
 from shoal.cli.formats import json_option
 from shoal.cli.forms import Command
-from shoal.cli.output import ago, parse_time, print_advice, print_json, print_line, table
+from shoal.cli.output import ago, parse_time, print_advice, print_json, print_line, print_warnings, table
 from shoal.cli.service_state import service_state
 from shoal.cli.session import Session, pass_session
 from shoal.client.answers import AddressesJson
@@ -16,7 +16,7 @@ from shoal.client.stacks import deployments
 from shoal.client.stacks.expiry import expiry_text
 from shoal.client.stacks.namespace import Namespace
 from shoal.commands import here
-from shoal.deploy.addresses import address_lines
+from shoal.deploy.addresses import address_lines, maintenance_text
 
 _CONTROLLER_FAILS = "controller-fails"
 
@@ -49,6 +49,7 @@ def status(session: Session, as_json: bool) -> None:
                 "Defaults": defaults,
                 "Expiry": msgspec.to_builtins(listed.expiry) if listed else None,
                 "Addresses": addresses["Addresses"],
+                "Maintenance": addresses.get("Maintenance"),
                 "Services": [each | {"State": service_state(each)} for each in services],
                 "Problems": problems,
                 "Waits": waits,
@@ -59,6 +60,9 @@ def status(session: Session, as_json: bool) -> None:
     print_line(f"Defaults: {defaults}")
     if listed and listed.expiry:
         print_line(expiry_text(listed.expiry))
+    if maintenance := addresses.get("Maintenance"):
+        print_advice(maintenance_text(stack, maintenance, session.project.environment))
+        print_warnings(*maintenance["Warnings"])
     if addresses["Addresses"]:
         print_line("", "Addresses:", *address_lines(addresses["Addresses"]))
     print_line("")

@@ -7,6 +7,7 @@ from typing import Any
 from cluster.errors import InvalidArgument
 from cluster.extensions.options import NAMESPACE, PORT_SUFFIX, Extension, Form, Labels, Option
 from cluster.extensions.registry import EXTENSIONS, OPTIONS, closest_label, option_of
+from cluster.extensions.responses import page_text
 from cluster.values.pairs import pair, pairs
 from shoal.cli import forms
 from shoal.cli.output import eprint
@@ -62,6 +63,8 @@ def _pair(extension: Extension, text: str) -> tuple[str, str]:
         raise InvalidArgument(f"{name!r} is unknown: there are {names}{hint}")
     if any(f",{each.removeprefix(extension.prefix)}=" in (value or "") for each in extension.labels):
         eprint(f"warning: {extension.flag} takes one option a flag, so {label} is {value!r}")
+    if option.form is Form.PAGE and value:
+        value = page_text(value)
     option.parse(value := option.spelled(value or ""))
     return label, value
 
@@ -82,9 +85,12 @@ def with_extension_flags(labels: Labels, flags: Mapping[str, Any]) -> dict[str, 
     asked: dict[str, str | None] = {}
     for extension in EXTENSIONS:
         for label, text in given(extension.flag) or ():
+            form = twice.form if label in asked and (twice := extension.find(label)) else None
+            if form is Form.HEADERS:
+                asked[label] = f"{asked[label]}\n{text}"
+                continue
             if asked.get(label, text) != text:
-                is_list = (twice := extension.find(label)) is not None and twice.form is Form.LIST
-                how = "; write a list with commas" if is_list else ""
+                how = "; write a list with commas" if form is Form.LIST else ""
                 eprint(f"warning: {extension.flag} sets {label} twice, and only {text!r} counts{how}")
             asked[label] = text
         for option in () if extension.flag else extension.options:

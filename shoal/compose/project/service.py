@@ -13,7 +13,7 @@ from shoal.compose.project.inputs.noted import Inputs, place_of
 from shoal.compose.project.origin import origin, path
 from shoal.compose.project.values import Values
 from shoal.compose.project.variables import read_env
-from shoal.compose.sections import mounts, networks, ports
+from shoal.compose.sections import extensions, mounts, networks, ports
 from shoal.compose.sections.service_section import BEFORE_START, SERVICE, read_env_file
 from shoal.compose.syntax import command_words, reading
 from shoal.compose.syntax.long_form import (
@@ -111,6 +111,7 @@ class ServiceReader:
             "shm_size": reading.size,
             "volumes": lambda node: reading.items(node, self._mount),
             "volumes_from": reading.strings,
+            reading.X_SHOAL: lambda node: extensions.read(node, path),
         }
 
     def __call__(self, key: str, node: Node) -> LongService:

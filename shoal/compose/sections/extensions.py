@@ -3,7 +3,8 @@ mappings stand for its dots."""
 
 import difflib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
 from typing import Final
 
 from cluster.errors import InvalidArgument
@@ -11,6 +12,7 @@ from cluster.extensions import secret_env
 from cluster.extensions.http import ACME, OFF, PASSWORD, TLS
 from cluster.extensions.options import NAMESPACE, PORT_SUFFIX, Form, Option
 from cluster.extensions.registry import OPTIONS, closest_label, option_of
+from cluster.extensions.responses import names_file, page_text
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.long_form import LongFile, LongPayload, LongService
@@ -20,22 +22,42 @@ from shoal.compose.syntax.reading import X_SHOAL
 READINESS: Final = "x-shoal-ready"
 _LABELS = {option.compose_key: option.label for option in OPTIONS.values()}
 _SECRET_ENV = f"{X_SHOAL}.{secret_env.LABEL.removeprefix(NAMESPACE)}"
+_SEPARATORS = {Form.LIST: ",", Form.HEADERS: "\n"}
 _GROUPS = {key.rpartition(".")[0] for key in _LABELS}
 
 
-def read(node: Node) -> dict[str, str | None]:
-    """Return the options by their dotted keys. None takes back what an earlier file has set."""
+def read(node: Node, path: Callable[[Node], Path] | None = None) -> dict[str, str | None]:
+    """Return the options by their dotted keys. None takes back what an earlier file has set.
+
+    Args: path: resolves the name of a page's file.
+    """
     options: dict[str, str | None] = {}
 
     def add(item: Node) -> None:
+        written = item.path.removeprefix(f"{X_SHOAL}.")
+        parent, _, name = written.rpartition(".")
+        if _form(parent) is Form.HEADERS and _form(written) is None:
+            if item.value is not None:
+                options[parent] = "\n".join(filter(None, (options.get(parent), _header(name, item))))
+            return
         key = _key(item)
         if key in options:
             raise ComposeError(item, f"{key} is written twice")
         if (option := option_of(NAMESPACE + key)) is not None:
-            options[key] = None if item.value is None else _text(option, item)
+            options[key] = None if item.value is None else _text(option, item, path)
 
     reading.each(_leaves(node, X_SHOAL), add)
     return options
+
+
+def _form(key: str) -> Form | None:
+    option = option_of(NAMESPACE + key)
+    return option.form if option else None
+
+
+def _header(name: str, item: Node) -> str:
+    """Return a mapping's entry as one line, so that a value's line break starts no other header."""
+    return " ".join([f"{name}:", *(line.strip() for line in reading.word(item).strip().split("\n"))])
 
 
 def _leaves(node: Node, path: str) -> Iterator[Node]:
@@ -72,12 +94,15 @@ def _key(item: Node) -> str:
     raise ComposeError(item, f"Additional property {key} is not allowed; {hint}")
 
 
-def _text(option: Option[reading.T], item: Node) -> str:
-    if isinstance(item.value, list) and option.form is Form.LIST:
-        item = item.of(",".join(reading.strings(item)))
+def _text(option: Option[reading.T], item: Node, path: Callable[[Node], Path] | None) -> str:
+    if isinstance(item.value, list) and option.form in _SEPARATORS:
+        item = item.of(_SEPARATORS[option.form].join(reading.strings(item)))
     elif isinstance(item.value, list | dict):
         raise ComposeError(item, f"this is {item.kind}, but it must be one value, such as {option.example}")
-    if "$" not in (text := reading.word(item)):  # `stack config --skip-interpolation` leaves variables
+    text = reading.word(item)
+    if option.form is Form.PAGE and text and names_file(text):
+        return str(path(item)) if path and not text.startswith("$") else text
+    if "$" not in text:  # `stack config --skip-interpolation` leaves variables
         text = option.spelled(text)
         reading.located(item.of(text), option.parser)
     return text
@@ -103,7 +128,11 @@ def with_secret_names(
 
 def merged(given: LongService, labels: Mapping[str, str]) -> dict[str, str]:
     """Return a service's other labels with those of its `x-shoal`. Raises InvalidArgument for a conflict."""
-    own = {NAMESPACE + key: text for key, text in given.get(X_SHOAL, {}).items() if text is not None}
+    own = {
+        NAMESPACE + key: page_text(text) if _form(key) is Form.PAGE else text
+        for key, text in given.get(X_SHOAL, {}).items()
+        if text is not None
+    }
     for label, text in own.items():
         option = OPTIONS.get(label)
         if (

@@ -157,6 +157,9 @@ class ServiceReader:
         self._folder = folder
         self._variables = variables
         self._fields = {**SERVICE, "volumes": mounts.reader(folder, variables.get("HOME"))}
+        self._fields[reading.X_SHOAL] = lambda node: extensions.read(
+            node, lambda item: (folder / reading.text(item)).absolute()
+        )
 
     def __call__(self, node: Node) -> LongService:
         """The service in full. Raises ComposeError for all its mistakes."""

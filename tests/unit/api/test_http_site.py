@@ -69,3 +69,41 @@ async def test_a_rollback_tells_that_new_passwords_stay(api: Api) -> None:
     await api.ok("POST", "/shoal/secrets/staff/versions", secret(USERS.replace("ann", "bob", 1)))
     await update()
     assert "go on with the newest content of secret staff" in str(await update("&rollback=previous"))
+
+
+async def test_the_limits_of_responses(api: Api) -> None:
+    largest = [
+        ("headers", "a:1\n" * 50),
+        ("headers", "a:".ljust(8 << 10, "1")),
+        ("error-page", "<" * (192 << 10)),
+    ]
+    for at, (option, text) in enumerate(largest):
+        web, label = site(f"web{at}", f"host=a{at}.test"), f"shoal.http.{option}"
+        web["Labels"][label] = text + "a"
+        assert label in await refusal(api, "POST", "/services/create", web)
+        web["Labels"][label] = text
+        await api.ok("POST", "/services/create", web)
+
+
+async def test_the_pages_of_all_routes_are_bounded(api: Api) -> None:
+    two_mib = f"error-page={'<' * (128 << 10)} " + " ".join(f"r{at}.path=/{at}" for at in range(15))
+    for name in "abcd":
+        await api.ok("POST", "/services/create", site(name, f"host={name}.test {two_mib}"))
+    assert "8 MiB" in await refusal(api, "POST", "/services/create", site("e", "host=e.test error-page=<"))
+    await api.ok("POST", "/services/create", site("e", "host=e.test"))
+
+
+async def test_what_is_no_header_or_page_is_refused(api: Api) -> None:
+    for option in (
+        "headers=a",
+        "headers=a:\0",
+        "headers=a%:1",
+        "headers=Content-Length:1",
+        "error-page=a.html",
+    ):
+        said = await refusal(api, "POST", "/services/create", site("web", f"host=a.test {option}"))
+        assert option.partition("=")[0] in said
+
+
+async def test_a_route_may_still_have_the_name_of_a_later_option(api: Api) -> None:
+    await api.ok("POST", "/services/create", site("web", "host=a.test compress.path=/zip compress=true"))
