@@ -107,6 +107,8 @@ def closest_label(key: str) -> str:
     port = match[0] if (match := PORT_SUFFIX.search(word)) else ""
     if (group := _BY_PREFIX.get(f"{NAMESPACE}{word}.")) is not None:
         return group.switch or group.labels[0]
+    if word.endswith("s") and word not in _SPELLINGS and word[:-1] in _SPELLINGS:  # `hosts` is no `hsts`
+        return _SPELLINGS[word[:-1]]
     close = difflib.get_close_matches(word.removesuffix(port), _SPELLINGS, 1, 0.7)
     label = _SPELLINGS[close[0]] if close else ""
     return label + port if option_of(label + port) else label

@@ -76,6 +76,8 @@ def https_warnings(new: Service, old: Service | None) -> list[str]:
         f"HTTPS ends for {', '.join(sorted(lost))}, and browsers that remember the redirect will fail. "
         "To avoid that, deploy this version with `tls` in its route"
     ]
+
+
 def _response_bytes(route: HttpRoute) -> int:
     pages = (route.error_page, route.error_502, route.error_503, route.error_504)
     return sum(len(text.encode()) for text in (*pages, *map("".join, route.headers)))

@@ -16,6 +16,7 @@ name: blog
 services:
   web:
     image: busybox
+    pull_policy: never
     init: true
     command: sh -c "mkdir /www; echo hello > /www/index.html; exec httpd -f -p 80 -h /www"
     ports: ["8080:80"]
@@ -26,7 +27,7 @@ services:
         error-page: ./error.html
         headers: {X-Frame-Options: DENY}
 """
-DEPLOY = "shoal deploy --yes --pull never 2>&1"
+DEPLOY = "shoal deploy --yes 2>&1"
 
 
 def test_a_site_in_maintenance(archive: Path, tmp_path: Path) -> None:
@@ -57,10 +58,13 @@ def test_a_site_in_maintenance(archive: Path, tmp_path: Path) -> None:
             assert "No problems." in status
             reader.run("shoal rollback --yes")
             shows("<p>first a &lt; b")
+            reader.close()
             cluster.playground.kill("host1")
             cluster.playground.start("host1")
             cluster.wait_ready(1)
             shows("<p>first a &lt; b")
+            (tmp_path / "again").mkdir()
+            reader = at_a_host(cluster.playground, tmp_path / "again")
             reader.run(status.split("`")[1])
             shows("hello")
         finally:

@@ -134,6 +134,7 @@ PARTS = (
             "playground/test_crash.py",
             "playground/test_floating_address.py",
             "playground/test_least_privilege.py",
+            "playground/test_maintenance.py",
             "playground/test_replicated_volumes.py",
             "playground/test_routing_mesh.py",
         ),

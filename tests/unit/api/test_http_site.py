@@ -96,7 +96,7 @@ async def test_the_pages_of_all_routes_are_bounded(api: Api) -> None:
 async def test_what_is_no_header_or_page_is_refused(api: Api) -> None:
     for option in (
         "headers=a",
-        "headers=a:\0",
+        "headers=a:\x7f",
         "headers=a%:1",
         "headers=Content-Length:1",
         "error-page=a.html",

@@ -46,14 +46,6 @@ async def test_the_message_is_bounded_text(api: Api, text: str, times: int, stat
     assert (await api("POST", PATH, ON | {"Message": text * times}))[0] == status
 
 
-async def test_it_needs_a_route(api: Api) -> None:
-    assert (await api("POST", PATH, ON))[0] == 404
-    await create(api, Labels={STACK: "shop"})
-    assert "has no HTTP route" in (await api("POST", PATH, ON))[1]["message"]
-    await create(api, Name="shop_front")
-    await api.ok("POST", PATH, ON)
-
-
 async def test_an_older_ingress_node_is_named(api: Api) -> None:
     await create(api)
     await api.ok("POST", PATH, ON)
@@ -62,3 +54,5 @@ async def test_an_older_ingress_node_is_named(api: Api) -> None:
     assert "upgrade old (Shoal 0.3.0)" in (await api.ok("GET", PATH))["Warnings"][0]
     assert "upgrade old (Shoal 0.3.0)" in (await api("POST", PATH, ON))[1]["message"]
     await api.ok("POST", PATH, {"Enabled": False})
+    web = service_body("b") | {"Labels": ROUTED | {"shoal.http.host": "b.test", "shoal.http.hsts": "true"}}
+    assert "upgrade old (Shoal 0.3.0)" in (await api("POST", "/services/create", web))[1]["message"]

@@ -12,9 +12,11 @@ FOR_EARLIER_RELEASES = ("cluster/earlier_messages.py", "shoal/earlier/", "shoal/
 
 NOT_OURS = {
     "manager/acme/session.py:_refusal": "Let's Encrypt's",
+    "manager/api/networking/maintenance.py:switch_maintenance": "a user's, for visitors",
     "manager/explain/runs.py:failure_advice": "the kernel's text for ENOSPC",
     "manager/explain/runs.py:how_it_ended": "Python's [Errno N]",
     "manager/serving/guard.py:log_accept_errors_once": "asyncio's",
+    "manager/stacks/maintenance.py:_check": "a user's, for visitors",
     "netplane/relays/http_process.py:_delete": "HAProxy's",
     "shoal/cli/suggestions.py:with_suggestions": "click's",
     "shoal/daemon/agent/diagnosis.py:_plainly": "asyncio's and aiohttp's",
