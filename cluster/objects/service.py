@@ -138,7 +138,7 @@ class Service(StoreObject, frozen=True, metaclass=Adaptable):
     @property
     def login(self) -> str:
         """Return its login for the registry of its image, or ""."""
-        logins = (self.registry_auth, *self.former_logins)
+        logins = filter(None, (self.registry_auth, *self.former_logins))
         return next((each for each in logins if login_for(each, self.spec.task_template.image)), "")
 
     @property

@@ -75,7 +75,7 @@ class ControlLoop:
 
     async def session(self) -> None:
         """Reconcile from one view on, until the watch lags or an error ends it."""
-        wanted = None if type(self).wanted is ControlLoop.wanted else self._wanted
+        wanted = None if type(self).wanted is ControlLoop.wanted else self.wanted
         ignores = self._has_no_work if self.works_on else None
         watched = self.store.watch(*self.watches, wanted=wanted, ignores=ignores) if self.watches else None
         # A controller that watches nothing gets a watch that the store does not feed.
@@ -124,12 +124,6 @@ class ControlLoop:
 
     def _has_no_work(self, kinds: Set[type[StoreObject]]) -> bool:
         return kinds.isdisjoint(self.works_on) and not any(map(self.store.view().count, self.works_on))
-
-    def _wanted(self, event: Event) -> object:
-        try:
-            return self.wanted(event)
-        except Exception:  # noqa: BLE001 - this runs inside Raft's apply; `note` meets the error in isolation
-            return True
 
     def _begin_retries(self, *, fresh: bool) -> None:
         due = self.retries.due()

@@ -57,15 +57,16 @@ def data_rule(view: View, task: Task) -> DataRule:
 def _of_own_data(view: View, task: Task) -> DataRule:
     if task.one_off is not None or not is_guarded(labels_of(view, task)):
         return _ANYWHERE
-    located = locations(view, task) if is_bound(view, task) else []
+    bound = is_bound(view, task)
+    located = locations(view, task) if bound else []
     why = ""
-    if is_bound(view, task):
+    if bound:
         data = local_data(view, task)
         why = doubt(view, [each.source for each in data], located[0].node_id if located else "")
         why = why or "; ".join(map(str, later_mounts(view, task.service_name, data)))
     if why := why or "; ".join(map(str, later_images(view, task))):
         return DataRule(located[0] if located else None, waits=why)
-    move = move_of(view, task, located) if view.count(DataMove) and is_bound(view, task) else None
+    move = move_of(view, task, located) if bound and view.count(DataMove) else None
     located = group_location(view, move) if move and not located else located
     if move and located and (why := hindrance(view, task, move, located[0])):
         return DataRule(located[0], waits=why)

@@ -166,17 +166,15 @@ class DataplaneIndex:
             match event.object:
                 case Task() as task:
                     tasks[task.id] = None
-                    owner = view.get(Service, task.service_id)
+                    has_records = task.service_id in self._of_service
+                    owner = view.get(Service, task.service_id) if has_records else None
                     if owner is not None and may_hold_targets(owner):
                         services[owner.id] = None
                     elif owner is not None:
                         owners[owner.id] = owner
                 case Service() as service:
                     services[service.id] = None
-                    if _early(event.old) != _early(event.new) or any(
-                        isinstance(each, Service) and self._records(each, is_mixed, False)
-                        for each in (event.old, event.new)
-                    ):
+                    if event.old is None or self._concerns_tasks(event):
                         tasks.update((task.id, None) for task in view.tasks_of_service(service.id))
                 case Node() as node:
                     self._node(view, node.id, delta)
@@ -222,6 +220,13 @@ class DataplaneIndex:
         with self.retries.isolated(obj.id):
             return compute(obj)
         return fallback
+
+    def _concerns_tasks(self, event: Event) -> bool:
+        """Whether a service's change may change the records of its tasks."""
+        return _early(event.old) != _early(event.new) or any(
+            isinstance(each, Service) and self._records(each, is_mixed, False)
+            for each in (event.old, event.new)
+        )
 
     def _holding_changed(self, view: View, service: Service) -> bool:
         record = next(iter(self._of_service.get(service.id, {}).values()), None)
@@ -282,6 +287,8 @@ class DataplaneIndex:
         service = view.get(Service, service_id)
         before = self._of_service.get(service_id, {})
         now = self._records(service, partial(service_records, view), before) if service is not None else {}
+        if now == before:
+            return
         for network_id in _changed(before, now):
             delta.services.add((network_id, service_id))
             known = self.networks.setdefault(network_id, NetworkRecords())
@@ -296,6 +303,8 @@ class DataplaneIndex:
         if task is None or task.status.state >= TaskState.RUNNING:
             self.admitted.discard(task_id)
             self._ipv4_only.pop(task_id, None)
+        if task_id not in self._of_task and not (task and task.networks and task.node_id):
+            return
         compute = partial(
             endpoint_records,
             view,

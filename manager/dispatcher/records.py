@@ -218,6 +218,8 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
             aliases[network.id] = tuple(
                 dict.fromkeys((*aliases.get(network.id, ()), *(attachment.aliases or ())))
             )
+    if not vips and not aliases:
+        return {}
     held = held_targets(view, service)
     ports = tuple(
         PublishedPort(

@@ -321,11 +321,13 @@ class Term:
         events = list(events)
         self._view = self._store.view()
         delta = self._index.apply(self._view, events)
+        of_managers = False
         for event in events:
             match event.object:
                 case Task():
-                    versions = () if only_progress(event.old, event.new) else (event.old, event.new)
-                    self.sessions.touch_tasks(task.node_id for task in versions if isinstance(task, Task))
+                    nodes = [task.node_id for task in (event.old, event.new) if isinstance(task, Task)]
+                    if any(nodes) and not only_progress(event.old, event.new):
+                        self.sessions.touch_tasks(nodes)
                     if told_to_stop(event) and any(self._index.networks_of(event.object.id)):
                         # Not every balancer may know that it was unready.
                         delta.withdrawn.add(event.object.id)
@@ -334,6 +336,7 @@ class Term:
                         self._admissions.drop(event.object.id)
                 case Node():
                     self._node_changed(event)
+                    of_managers = of_managers or _manages(event.old) or _manages(event.new)
                 case Secret() | Config():
                     users = self._view.tasks_using(event.object.id)
                     self.sessions.touch_tasks(task.node_id for task in users)
@@ -343,7 +346,7 @@ class Term:
                         self.sessions.touch_tasks(self.sessions)
                 case Network():
                     self.sessions.touch_tasks(self.sessions)
-        if any(_manages(event.old) or _manages(event.new) for event in events):
+        if of_managers:
             self._managers_maybe_changed()
         self.sessions.touch(delta)
         if delta.keys:

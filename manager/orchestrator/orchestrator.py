@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import msgspec
+
 from cluster.objects import Cluster, ClusterImage, DataMove, Node, Service, Task
 from cluster.objects.user import team_stacks
 from cluster.rbac import STACK, Teams
@@ -17,7 +19,7 @@ from manager.orchestrator.backlog import MIN_BACKLOG, is_limited
 from manager.orchestrator.data_moves import stopping_with
 from manager.orchestrator.jobs import global_job, replicated_job
 from manager.orchestrator.jobs.job import never_ran
-from manager.orchestrator.plan import SetRollout
+from manager.orchestrator.plan import Create, SetRollout
 from manager.orchestrator.rollout import recorded
 from manager.orchestrator.snapshot import ServiceSnapshot, TaskFactory, misplaced_on
 from manager.store import Event, Store, View
@@ -40,6 +42,8 @@ class Orchestrator(Controller):
         self._leads_since = self._clock_set_at = 0
         self._awaiting: set[str] = set()
         """The services with awaited tasks: any node may become one that such a task could go to."""
+        self._changing: set[str] = set()
+        """The services whose last plan did more than create tasks: any write to them may have voided it."""
 
     async def start(self, view: View) -> None:
         """Queue all services, and note since when this manager leads."""
@@ -82,6 +86,11 @@ class Orchestrator(Controller):
                 return {each.id for each in services if (each.spec.labels or {}).get(STACK) in freed}
         return set()
 
+    def note(self, event: Event) -> None:
+        """Queue what the event concerns. No decision depends on a service's addresses."""
+        if event.object.id in self._changing or not _is_only_allocated(event):
+            super().note(event)
+
     def size(self, view: View, subject: str) -> int:
         """Return the service's tasks, those to be made included."""
         service = view.get(Service, subject)
@@ -91,6 +100,7 @@ class Orchestrator(Controller):
     def decide(self, view: View, subject: str) -> Plan:
         """Reconcile one service; nothing when it is gone (the reaper's work)."""
         service = view.get(Service, subject)
+        self._changing.discard(subject)
         if service is None:
             self._awaiting.discard(subject)
             return Plan()
@@ -109,11 +119,13 @@ class Orchestrator(Controller):
             images=view.by_id(ClusterImage),
         )
         constrained = service.spec.task_template.placement is not None
-        if constrained and any(map(snapshot.waiting.awaited, snapshot.tasks)):
+        if constrained and snapshot.tasks and any(map(snapshot.waiting.awaited, snapshot.tasks)):
             self._awaiting.add(subject)
         else:
             self._awaiting.discard(subject)
         plan = reconcile(snapshot)
+        if any(not isinstance(change, Create) for step in plan.steps for change in step):
+            self._changing.add(subject)
         if _puts_off_a_stop(snapshot):
             plan.wake(snapshot.now + _RECHECK, _RECHECK)
         return plan
@@ -121,7 +133,7 @@ class Orchestrator(Controller):
 
 def _puts_off_a_stop(snapshot: ServiceSnapshot) -> bool:
     """Return whether a task that must leave its node waits for its turn, or for its upgrade's end."""
-    if any(along.stops_later for along in snapshot.carried.values()):
+    if snapshot.tasks and any(along.stops_later for along in snapshot.carried.values()):
         return True
     return DEFAULTS in (snapshot.service.spec.labels or ()) and any(
         misplaced_on(snapshot.nodes.get(task.node_id), task) and snapshot.is_upgrading(task)
@@ -162,6 +174,14 @@ def reconcile(snapshot: ServiceSnapshot) -> Plan:
     decided = global_.reconcile(snapshot) if global_.is_global(service) else replicated.reconcile(snapshot)
     decided.steps[:0] = first
     return decided
+
+
+def _is_only_allocated(event: Event) -> bool:
+    """Whether a service got its first ports and addresses, and is otherwise as it was."""
+    old, new = event.old, event.new
+    if not isinstance(old, Service) or not isinstance(new, Service) or new.endpoint is None:
+        return False
+    return old == msgspec.structs.replace(new, endpoint=None, version=old.version, updated_at=old.updated_at)
 
 
 def _is_on_its_way(event: Event) -> bool:

@@ -102,7 +102,7 @@ def _matters(event: Event) -> bool:
 def is_rebalanced(service: Service) -> bool:
     """Return whether a service allows its tasks to move, and no volume keeps them where they are."""
     spec = service.spec
-    return is_replicated(service) and may_move(spec.labels) and not (keeps_to_data(spec) or follows(spec))
+    return may_move(spec.labels) and is_replicated(service) and not (keeps_to_data(spec) or follows(spec))
 
 
 def _name(node: Node | None) -> str:

@@ -60,8 +60,10 @@ def reconcile(snapshot: ServiceSnapshot) -> Plan:
         plan.do(Create(version.data.directed(new)))
         plan.notes[f"slot {number}"] = f"scaled up to {wanted}: a task is created"
 
-    busy, staying = set(), kept_until_replaced(snapshot, remaining, wanted)
-    staying |= kept_until_ready(plan, snapshot, remaining, config_of(snapshot).order)
+    busy, staying = set(), set[str]()
+    if remaining:
+        staying |= kept_until_replaced(snapshot, remaining, wanted)
+        staying |= kept_until_ready(plan, snapshot, remaining, config_of(snapshot).order)
     for slot in remaining:
         if snapshot.service.spec.task_template.mounts and (
             freed := [task for task in slot.runnable if is_let_go(snapshot.service, task)]

@@ -110,8 +110,8 @@ def _with_data(table: NodeTable, group: Sequence[Task], needs: Requirements, rul
 
 def _placed(table: NodeTable, group: Sequence[Task], needs: Requirements, now: int) -> Decision:
     """Place tasks that no rule for data holds to a node."""
-    if is_bound(table.view, group[0]):  # what it remembers of a node was given up
-        group = [replace(task, data_node="") for task in group]
+    if any(task.data_node for task in group) and is_bound(table.view, group[0]):
+        group = [replace(task, data_node="") for task in group]  # what it remembers was given up
     first = group[0]
     if affinity(first.service_labels):
         return _together(table, group, needs, now)

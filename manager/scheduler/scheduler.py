@@ -143,6 +143,8 @@ class Scheduler(ControlLoop):
             self._something_changed()
 
     def _note_task(self, task: Task, old: StoreObject | None = None) -> None:
+        if old is None and task.status.state is TaskState.NEW and not task.pulls_for:
+            return  # it is in no table or queue before the allocator has had it
         if self._table.put_task(task) or (isinstance(old, Task) and old.given_up != task.given_up):
             self._something_changed()
         if self._waiting and _begins(task, old) and self._table.min_running(task):

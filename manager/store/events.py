@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Set
+from collections.abc import Callable, Iterator, Set
 from typing import Literal
 
 from cluster.errors import ShoalError
@@ -94,7 +94,7 @@ class Watch:
         if self._classes and not self._classes.issuperset(kinds):
             events = tuple([event for event in events if type(event.object) in self._classes])
         if self._wanted is not None:
-            events = tuple(filter(self._wanted, events))
+            events = tuple(_selected(events, self._wanted))
         if not events:
             return
         if len(self._commits) >= self._bound:
@@ -171,6 +171,15 @@ class Watch:
         if self._waiter is not None:
             self._waiter.get_loop().call_soon(_end, self._waiter)
             self._waiter = None
+
+
+def _selected(events: tuple[Event, ...], wanted: Wanted) -> Iterator[Event]:
+    for event in events:
+        try:
+            if wanted(event):
+                yield event
+        except Exception:  # noqa: BLE001 - this runs inside Raft's apply; the reader meets the error itself
+            yield event
 
 
 def _end(waiter: asyncio.Future[None]) -> None:

@@ -312,8 +312,7 @@ class TableBuilder:
 def _reindexed(index: Index, moved: Mapping[str, dict[str, Any]]) -> Index:
     changes: dict[str, Any] = {}
     for key, ids in moved.items():
-        changed = (index.get(key) or _NO_IDS).with_changes(ids)
-        changes[key] = changed if len(changed) else ABSENT
+        changes[key] = (index.get(key) or _NO_IDS).with_changes(ids) or ABSENT
     return index.with_changes(changes)
 
 

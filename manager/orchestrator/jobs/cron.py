@@ -68,6 +68,8 @@ class PeriodicJobs(Controller):
         if isinstance(event.object, Service):
             return {event.object.id} if _scheduled(event.object) else set()
         assert isinstance(event.object, Task), "the watch names these kinds"
+        if event.object.job_iteration is None:
+            return set()
         service = view.get(Service, event.object.service_id)
         return {service.id} if service is not None and _scheduled(service) else set()
 

@@ -425,6 +425,12 @@ async def test_a_reader_sleeps_through_what_it_has_no_use_for(store: Store) -> N
     assert [[event.object.id for event in commit] for commit in watch.pending()] == [["dull2", "s"]]
 
 
+async def test_a_reader_gets_the_event_on_which_its_filter_fails(store: Store) -> None:
+    _, watch = store.watch(Service, wanted=lambda event: {"dull": False}[event.object.id])
+    await create(store, service("odd", "one"), service("dull", "two"))
+    assert [[event.object.id for event in commit] for commit in watch.pending()] == [["odd"]]
+
+
 async def test_a_commit_by_itself_is_that_of_its_bytes(store: Store) -> None:
     await create(store, Cluster(id="c"), service("a", "a"), service("b", "b"), Task(id="t", service_id="a"))
     base = store.view()
