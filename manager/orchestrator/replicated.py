@@ -57,13 +57,13 @@ def reconcile(snapshot: ServiceSnapshot) -> Plan:
         new = snapshot.factory.new_task(
             version.service, snapshot.now, slot=number, wait=wait, because=because
         )
-        plan.do(Create(version.data.directed(new)))
+        plan.do(Create(version.data.directed(new) if version.service.spec.task_template.mounts else new))
         plan.notes[f"slot {number}"] = f"scaled up to {wanted}: a task is created"
 
-    busy, staying = set(), set[str]()
-    if remaining:
-        staying |= kept_until_replaced(snapshot, remaining, wanted)
-        staying |= kept_until_ready(plan, snapshot, remaining, config_of(snapshot).order)
+    if not remaining and snapshot.service.update_status is None:
+        return plan
+    busy, staying = set(), kept_until_replaced(snapshot, remaining, wanted)
+    staying |= kept_until_ready(plan, snapshot, remaining, config_of(snapshot).order)
     for slot in remaining:
         if snapshot.service.spec.task_template.mounts and (
             freed := [task for task in slot.runnable if is_let_go(snapshot.service, task)]

@@ -234,7 +234,7 @@ class ServiceSnapshot:
     def holder(self, number: int, node_id: str = "") -> Task | None:
         """Return a task that was removed from this place, as by scaling down or a job's next run, and has not
         stopped yet."""
-        for task in self._removed.get(number, ()):
+        for task in self._removed.get(number, ()) if self.tasks else ():
             if node_id in ("", task.node_id):
                 return task
         return None
