@@ -12,7 +12,8 @@ from cluster.states import Role
 from cluster.validation.base_domain import shared_certificate, web_host
 from cluster.values.booleans import yes_or_no
 from cluster.values.htpasswd import users_of
-from manager.constraint.ingress import check_proxies_know, ingress_of
+from manager.constraint.ingress import ingress_of
+from manager.stacks.older_proxies import check_proxies_know
 from manager.store import View
 from manager.store.service_keys import route_key
 from manager.store.tables import stack_of

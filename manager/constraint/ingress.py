@@ -1,13 +1,10 @@
 """These functions say which nodes the cluster's HTTP ingress runs on, and why one does not serve. Pure."""
 
-from cluster.errors import FailedPrecondition
 from cluster.objects import Cluster, Node
-from cluster.objects.formats import FEATURES, NEWEST_FORMAT, Format, format_of, release_of
+from cluster.objects.formats import Format, format_of, release_of
 from cluster.objects.ingress import INGRESS_SETTINGS, Ingress, NodeIngress
 from cluster.states import NodeState
 from manager.constraint.expression import matches, parse
-from manager.store import View
-from manager.store.format import check_allows, with_release
 
 SERVING, STARTING, STOPPING, FAILED, DOWN, OFF = "serving", "starting", "stopping", "failed", "down", "off"
 BLOCKED = "blocked"
@@ -57,21 +54,3 @@ def node_state(ingress: Ingress, node: Node) -> tuple[str, str]:
         own = f"its daemon's settings have {' and '.join(described.own_http_ports)}"
         return SERVING if has_ports else OFF, own
     return SERVING, ""
-
-
-def older_proxies(view: View, feature: str) -> str:
-    """Name the nodes that take HTTP requests and would ignore a feature of `FEATURES`; "" if none would."""
-    ingress = ingress_of(view.cluster())
-    return ", ".join(
-        with_release(node)
-        for node in view.all(Node)
-        if (format_of(node.description) or NEWEST_FORMAT) < FEATURES[feature]
-        and (node.description.http_port or node.description.https_port or selects(ingress, node))
-    )
-
-
-def check_proxies_know(view: View, feature: str) -> None:
-    """Raise FailedPrecondition if a manager or an ingress node could ignore a feature of `FEATURES`."""
-    check_allows(view, feature)
-    if older := older_proxies(view, feature):
-        raise FailedPrecondition(f"ingress nodes of earlier versions would ignore {feature}: upgrade {older}")

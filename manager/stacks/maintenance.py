@@ -12,7 +12,7 @@ from cluster.objects import Service, Stack
 from cluster.objects.formats import MAINTENANCE
 from cluster.objects.stacks.stack import Maintenance
 from cluster.values.timestamps import rfc3339
-from manager.constraint.ingress import check_proxies_know, older_proxies
+from manager.stacks.older_proxies import check_proxies_know, older_proxies
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction, View
 

@@ -12,7 +12,7 @@ FOR_EARLIER_RELEASES = ("cluster/earlier_messages.py", "shoal/earlier/", "shoal/
 
 NOT_OURS = {
     "manager/acme/session.py:_refusal": "Let's Encrypt's",
-    "manager/api/networking/maintenance.py:switch_maintenance": "a user's, for visitors",
+    "manager/api/workloads/maintenance.py:switch_maintenance": "a user's, for visitors",
     "manager/explain/runs.py:failure_advice": "the kernel's text for ENOSPC",
     "manager/explain/runs.py:how_it_ended": "Python's [Errno N]",
     "manager/serving/guard.py:log_accept_errors_once": "asyncio's",
