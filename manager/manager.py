@@ -307,7 +307,7 @@ class Manager(Core):
 
     def trends(self) -> Day:
         """Return the last day's usage of services and nodes."""
-        return self._recorder.day
+        return self._recorder.current()
 
     def health(self) -> ManagerHealth:
         """Return this manager's own report of its health."""

@@ -4,23 +4,25 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from itertools import count
+from itertools import chain, count
 from pathlib import Path
 
 from cluster.errors import ShoalError
-from cluster.objects import Node, Service
+from cluster.objects import Node, Service, Task
 from cluster.protocol.usage import NodeUsage
 from cluster.seams import SECOND, Clock
 from cluster.system.state_files import write_durably
-from manager.store import Store
-from manager.trends.day import STEP, Day
-from manager.trends.samples import INTERVAL, Reading, first_restarts, samples
+from manager.store import Store, Watch, WatchLagged
+from manager.trends.day import STEP, Day, Sample
+from manager.trends.samples import INTERVAL, Reading, is_restart, samples
 
 log = logging.getLogger("shoal.trends")
 
 ANSWER_TIME = 5 * SECOND
 """Nodes have this long to send their counters."""
 COPY_TIMEOUT_SECONDS = 20.0
+_RESTART_COMMITS = 1 << 16
+"""More commits than a leader makes between two readings."""
 
 
 class Recorder:
@@ -44,7 +46,7 @@ class Recorder:
         self._poll = poll
         self._of_leader = of_leader
         self._before: Reading | None = None
-        self._counted_until = clock.now()
+        self._restarts = self._watch_restarts()
 
     async def run(self) -> None:
         """Record until cancelled, and then save."""
@@ -58,18 +60,19 @@ class Recorder:
                     log.exception("could not record the trends")
                 await self._clock.sleep(INTERVAL - ANSWER_TIME)
         finally:
+            self._count_restarts()
             self._save(self.day)
 
     async def _turn(self, *, saves: bool) -> None:
         self._poll()
         await self._clock.sleep(ANSWER_TIME)
+        self._count_restarts()
         if self._leading():
             await self._sample()
         else:
             self._before = None
             if saves:
                 await self._copy()
-        self._counted_until = self._clock.now()
         if saves:
             await asyncio.to_thread(self._save, self.day.copy())
 
@@ -80,8 +83,28 @@ class Recorder:
         sampled = await asyncio.to_thread(samples, before, now, time)
         self.day.keep({each.id for each in (*now.view.all(Node), *now.view.all(Service))})
         self.day.add(time, sampled)
-        if before is None:  # a reboot restarts tasks before the first reading
-            self.day.add(time, await asyncio.to_thread(first_restarts, now.view, self._counted_until))
+
+    def current(self) -> Day:
+        """Return the day, with the restarts up to now."""
+        self._count_restarts()
+        return self.day
+
+    def _watch_restarts(self) -> Watch:
+        return self._store.watch(
+            Task, bound=_RESTART_COMMITS, wanted=lambda event: is_restart(event) and self._leading()
+        )[1]
+
+    def _count_restarts(self) -> None:
+        try:
+            commits = self._restarts.pending()
+        except WatchLagged:  # as when a snapshot has replaced the state
+            self._restarts = self._watch_restarts()
+            return
+        for event in chain.from_iterable(commits):
+            if isinstance(task := event.new, Task):
+                self.day.add(
+                    event.at, {id: Sample(restarts=1) for id in (task.service_id, task.node_id) if id}
+                )
 
     async def _copy(self) -> None:
         try:

@@ -1,6 +1,6 @@
-"""Samples follow from two readings of the nodes' counters and of the tasks' restart counts. Pure."""
+"""Samples follow from two readings of the nodes' counters, and restarts from the tasks' changes. Pure."""
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
@@ -9,7 +9,8 @@ from cluster.protocol.usage import NodeUsage, RequestUsage, busy
 from cluster.seams import SECOND
 from cluster.states import TaskState
 from manager.dispatcher.queries.usages import Used
-from manager.store import View
+from manager.orchestrator.restart import ENDED_BY_ITSELF
+from manager.store import Event, View
 from manager.trends.day import STEP, Sample
 
 INTERVAL = 60 * SECOND
@@ -27,14 +28,13 @@ def samples(before: Reading | None, now: Reading, time: int) -> dict[str, Sample
     """Return what was measured of each node and service. `time`: Unix time of `now`, ns."""
     of_nodes: defaultdict[str, list[Sample]] = defaultdict(list)
     of_services: defaultdict[str, list[Sample]] = defaultdict(list)
-    restarts = _restarts(before.view, now.view) if before else Counter()
     for node_id, usage in now.nodes.items():
         old = before.nodes.get(node_id) if before else None
         if old is None or (cpu := busy(old, usage)) is None:
             routed = dict(_first_routed(now.view, usage, time))
         else:
             routed = _routed(old, usage)
-            of_nodes[node_id] = [Sample(cpu, usage.memory, restarts=restarts[node_id]), *routed.values()]
+            of_nodes[node_id] = [Sample(cpu, usage.memory, restarts=0), *routed.values()]
             for service_id, part in _used(now.view, old, usage):
                 of_services[service_id].append(part)
         for service_id, part in routed.items():
@@ -46,7 +46,7 @@ def samples(before: Reading | None, now: Reading, time: int) -> dict[str, Sample
     if by_id and not any(_runs(now.view, id) for id in unmeasured):
         services |= {id: services[id]._replace(cpu=0, memory=0) for id in unmeasured}
     if before:
-        services = {id: sample._replace(restarts=restarts[id]) for id, sample in services.items()}
+        services = {id: sample._replace(restarts=0) for id, sample in services.items()}
     return by_id | services
 
 
@@ -57,16 +57,17 @@ def present_samples(view: View, used: Mapping[str, Used], time: int) -> dict[str
     return samples(Reading(view, before), Reading(view, now), time) if before else {}
 
 
-def first_restarts(view: View, since: int) -> dict[str, Sample]:
-    """Return the restarts from `since` (Unix time, ns) to a leader's first reading, by service and node."""
-    counts: Counter[str] = Counter()
-    earlier = _latest(task for task in view.all(Task) if task.created_at < since)
-    for slot, task in _latest(view.all(Task)).items():
-        old = earlier.get(slot)
-        # Without the earlier task, only the last restart is known to be new.
-        count = _added(old, task) if old else min(1, task.restarts.count)
-        counts.update({task.service_id: count, (old or task).node_id: count})
-    return {id: Sample(restarts=count) for id, count in counts.items() if id and count}
+def is_restart(event: Event) -> bool:
+    """Return whether a task that has ended by itself is given up for another, of whichever version.
+
+    Two readings of the tasks' own counts would not do: a rollback between them sets those back to zero.
+    """
+    old, new = event.old, event.new
+    if not (isinstance(new, Task) and new.status.state in ENDED_BY_ITSELF and isinstance(old, Task)):
+        return False
+    job_done = new.job_iteration is not None and new.status.state is TaskState.COMPLETE
+    given_up = new.desired_state.stops and not old.desired_state.stops
+    return given_up and bool(new.service_id) and not (job_done or new.not_replaced or new.one_off)
 
 
 def _runs(view: View, service_id: str) -> bool:
@@ -108,29 +109,3 @@ def _first_routed(view: View, now: NodeUsage, time: int) -> Iterator[tuple[str, 
 
 def _rates(requests: int, failed: int, span: int) -> Sample:
     return Sample(requests=requests * SECOND / span, errors=failed * SECOND / span)
-
-
-def _restarts(before: View, now: View) -> Counter[str]:
-    """Count restarts by service, and by the node that the slot's task was on before."""
-    counts: Counter[str] = Counter()
-    if before.table(Task.kind) is now.table(Task.kind):
-        return counts
-    earlier = _latest(before.all(Task))
-    for slot, task in _latest(now.all(Task)).items():
-        old = earlier.get(slot)
-        count = _added(old, task)
-        counts[task.service_id] += count
-        counts[(old or task).node_id] += count
-    return counts
-
-
-def _added(old: Task | None, new: Task) -> int:
-    if old is None or old.spec != new.spec:  # another spec counts from zero
-        return new.restarts.count
-    return max(0, new.restarts.count - old.restarts.count)
-
-
-def _latest(tasks: Iterable[Task]) -> dict[tuple[str, int | str], Task]:
-    """Return the newest task of each slot; a global service has a slot on each node."""
-    tasks = sorted(tasks, key=lambda task: (task.created_at, task.restarts.count))
-    return {(task.service_id, task.slot or task.node_id): task for task in tasks if task.one_off is None}

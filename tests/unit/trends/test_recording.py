@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
 from cluster.objects import Node, Service, Task
-from cluster.objects.task import RestartHistory, TaskStatus
+from cluster.objects.task import TaskStatus
 from cluster.protocol.usage import NodeUsage, RequestUsage, TaskUsage
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
@@ -20,6 +20,7 @@ from manager.trends.samples import Reading, samples
 from tests.fakes.clock import ManualClock
 from tests.unit.api.conftest import api  # noqa: F401
 from tests.unit.api.manager import Api
+from tests.unit.deployments.live import live_cluster, migration, service
 
 NOW = 5_000_000 * STEP
 TASK = Task(id="t1", service_id="web", slot=1, node_id="n")
@@ -62,13 +63,11 @@ def test_a_copy_is_filled_only_where_it_has_gaps() -> None:
         Day.decoded(copy.encoded()[:-3])
 
 
-async def test_samples_have_rates_and_new_restarts(api: Api) -> None:  # noqa: F811
+async def test_samples_have_rates(api: Api) -> None:  # noqa: F811
     await api.put(Service(id="web"), TASK)
     before = Reading(api.manager.store.view(), usage(60))
-    await api.put(Task(id="t2", service_id="web", slot=1, restarts=RestartHistory(count=2)))
     now = Reading(api.manager.store.view(), usage(120))
-    assert samples(before, now, NOW) == {"n": Sample(2, 900, 10, 1, 2), "web": Sample(0.5, 100, 10, 1, 2)}
-    assert samples(now, now._replace(nodes=usage(180)), NOW)["web"].restarts == 0
+    assert samples(before, now, NOW) == {"n": Sample(2, 900, 10, 1, 0), "web": Sample(0.5, 100, 10, 1, 0)}
     assert samples(now, now._replace(nodes=usage(5)), 2 * NOW) == {"web": Sample(restarts=0)}, "a reboot"
 
 
@@ -102,15 +101,36 @@ async def test_the_first_requests_and_cpu_time_of_a_service_count(api: Api) -> N
         assert samples(before, now, created + 2 * STEP)["web"].requests is None
 
 
-async def test_restarts_before_the_first_reading_count(api: Api, tmp_path: Path) -> None:  # noqa: F811
-    old = replace(TASK, restarts=RestartHistory(count=3))
-    await api.put(Node(id="n"), Service(id="web"), old, replace(old, id="steady", slot=2))
+@pytest.mark.parametrize("leading", [True, False])
+async def test_a_leader_counts_restarts_before_its_first_reading(
+    api: Api, tmp_path: Path, leading: bool
+) -> None:  # noqa: F811
+    failed = replace(TASK, status=TaskStatus(state=TaskState.FAILED), desired_state=TaskState.RUNNING)
+    await api.put(Node(id="n"), Service(id="web"), failed)
     store, clock = api.manager.store, api.manager.clock
-    recorder = Recorder(store, clock, tmp_path / "day", lambda: True, dict, AsyncMock())
-    await api.put(replace(TASK, id="t2", restarts=RestartHistory(count=5)))
-    for _ in range(2):
-        await recorder._sample()
-        assert [recorder.day.copy([id]).total(clock.now()).restarts[-1] for id in ("web", "n")] == [2, 2]
+    recorder = Recorder(store, clock, tmp_path / "day", lambda: leading, dict, AsyncMock())
+    await store.update(lambda tx: tx.update(replace(tx.get(Task, "t1"), desired_state=TaskState.SHUTDOWN)))
+    for id in ("web", "n"):
+        assert sum(filter(None, recorder.current().copy([id]).total(clock.now()).restarts)) == leading
+
+
+async def test_crashes_count_though_their_releases_are_rolled_back(tmp_path: Path) -> None:
+    async with live_cluster() as live:
+        recorder = Recorder(live.store, live.clock, tmp_path / "day", lambda: True, dict, AsyncMock())
+
+        def restarts() -> float:
+            day = recorder.current().copy(each.id for each in live.view.all(Service))
+            return sum(filter(None, day.total(live.clock.now()).restarts))
+
+        for image, replicas in (("v1", 3), ("v2", 2)):
+            await live.deploy(migration(image), service("web", image, replicas=replicas))
+        await live.deploy(migration("crash"), service("web", "v2"))
+        assert restarts() == 0, "updates, scaling and jobs that are not tried again restart nothing"
+        for _ in range(2):
+            await live.deploy(service("web", "crash"))
+            assert live.images() == {"web": {"v2"}}
+        assert live.starts["web", "crash"] >= 2
+        assert restarts() == live.starts["web", "crash"]
 
 
 async def test_a_follower_copies_the_day_and_has_it_after_a_restart(api: Api, tmp_path: Path) -> None:  # noqa: F811
