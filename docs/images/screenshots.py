@@ -87,18 +87,21 @@ def terminal_svg(lines: list[Line]) -> str:
 
 
 def take_screenshots(cluster: Cluster) -> None:
-    """Write web-page.png, and top.svg with the lines that `shoal top` draws."""
+    """Write top.svg with the lines that `shoal top` draws, and web-page.png with a second stack."""
     with at_loopback(cluster.playground.host("host1").socket) as port, browser() as driver:
         size = {"width": 1280, "height": 660, "deviceScaleFactor": 1.5, "mobile": False}
         driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
-        driver.get(f"http://127.0.0.1:{port}/ui/")
+        driver.get(f"http://127.0.0.1:{port}/ui/#/services")
         eventually("the page lists the services", lambda: driver.find_elements(By.LINK_TEXT, "shop_web"))
         eventually("the autoscaler has measured", lambda: "not known yet" not in driver.page_source, 120)
+        time.sleep(WARM_UP_SECONDS)
+        overview = cluster.playground.engine("host1").get("/shoal/overview")
+        deploy_application(cluster)
+        driver.get(f"http://127.0.0.1:{port}/ui/")
         cpu = "return document.querySelector('figure small')?.textContent ?? ''"
         eventually("the graph of CPU has data", lambda: "peak " in driver.execute_script(cpu), 240)
         time.sleep(WARM_UP_SECONDS)
         driver.save_screenshot(HERE / "web-page.png")
-        overview = cluster.playground.engine("host1").get("/shoal/overview")
     (HERE / "top.svg").write_text(terminal_svg(draw(overview, Choice(), COLUMNS, ROWS)))
 
 
@@ -121,7 +124,7 @@ def deploy_application(cluster: Cluster) -> None:
 def take_application(cluster: Cluster) -> None:
     """Write application.png."""
     with at_loopback(cluster.playground.host("host1").socket) as port, browser() as driver:
-        size = {"width": 1280, "height": 1560, "deviceScaleFactor": 1, "mobile": False}
+        size = {"width": 1280, "height": 1760, "deviceScaleFactor": 1, "mobile": False}
         driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
         driver.get(f"http://127.0.0.1:{port}/ui/#/stack/notes")
         eventually("the logs are there", lambda: "sent the reminders" in driver.page_source)
@@ -139,7 +142,6 @@ def main() -> None:
         # The load generator ends when its standard input is closed.
         with cluster.playground.popen(CLIENT, load, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL):
             take_screenshots(cluster)
-        deploy_application(cluster)
         take_application(cluster)
 
 

@@ -66,7 +66,9 @@ def is_restart(event: Event) -> bool:
     if not (isinstance(new, Task) and new.status.state in ENDED_BY_ITSELF and isinstance(old, Task)):
         return False
     job_done = new.job_iteration is not None and new.status.state is TaskState.COMPLETE
-    given_up = new.desired_state.stops and not old.desired_state.stops
+    # A rollback may give a task up before its node reports the crash.
+    fails_now = new.status.state is TaskState.FAILED and not old.status.state.terminal
+    given_up = new.desired_state.stops and (fails_now or not old.desired_state.stops)
     return given_up and bool(new.service_id) and not (job_done or new.not_replaced or new.one_off)
 
 

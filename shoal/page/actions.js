@@ -1,7 +1,7 @@
 // What can be changed from here. Each change shows first what it would do.
 
-import { get, post } from "./api.js";
-import { make } from "./elements.js";
+import { get, post, stackPath } from "./api.js";
+import { actionButton, make } from "./elements.js";
 
 const dialog = document.getElementById("dialog");
 
@@ -11,72 +11,114 @@ export function dismiss() {
   dialog.replaceChildren();
 }
 
-// Ask, and do it when the user agrees. `sentences` is a promise of what would happen.
-async function confirm(title, sentences, act) {
-  const list = make("ul", {}, make("li", {}, "Previewing the change …"));
+// Ask, and do it when the user agrees. `propose` gives { verb, sentences, act }: the button's words, what would happen,
+// and how. It is called again when the user changes the `field`, and only the last proposal can be agreed to.
+async function ask(title, propose, field = null) {
+  const list = make("ul", { "aria-live": "polite" });
   const problem = make("p", { class: "bad", role: "alert" });
-  const go = make("button", { type: "button", class: "primary", disabled: true }, "Apply");
+  const go = make("button", { class: "primary" }, title);
   const cancel = make("button", { type: "button", onclick: () => dialog.close() }, "Cancel");
-  go.addEventListener("click", async () => {
+  let proposal;
+  const preview = async () => {
+    [proposal, go.disabled, problem.textContent] = [null, true, form.querySelector(":invalid")?.validationMessage ?? ""];
+    if (problem.textContent) return list.replaceChildren();
+    list.replaceChildren(make("li", {}, "Previewing the change …"));
+    const own = (proposal = propose());
+    go.textContent = own.verb;
+    try {
+      const lines = await own.sentences;
+      if (own !== proposal) return;
+      list.replaceChildren(...(lines.length ? lines : ["Nothing would change."]).map((text) => make("li", {}, text)));
+      go.disabled = false;
+      if (!field) go.focus();
+    } catch (error) {
+      if (own !== proposal) return;
+      list.replaceChildren();
+      problem.textContent = error.message;
+    }
+  };
+  const submit = async (event) => {
+    event.preventDefault();
     go.disabled = true;
     try {
-      await act();
-      dialog.close();
+      await proposal.act();
+      if (form.isConnected) dialog.close();
+      dispatchEvent(new Event("acted"));
     } catch (error) {
       problem.textContent = error.message;
       go.disabled = false;
     }
-  });
-  dialog.replaceChildren(make("h2", {}, title), list, problem, make("div", { class: "actions" }, go, cancel));
+  };
+  const form = make("form", { oninput: preview, onsubmit: submit }, field, list, problem, make("div", { class: "actions" }, go, cancel));
+  dialog.replaceChildren(make("h2", {}, title), form);
   dialog.showModal();
-  try {
-    const lines = await sentences;
-    list.replaceChildren(...(lines.length ? lines : ["Nothing would change."]).map((text) => make("li", {}, text)));
-    go.disabled = false;
-    go.focus();
-  } catch (error) {
-    list.replaceChildren();
-    problem.textContent = error.message;
-  }
+  await preview();
 }
 
-async function change(id, title, changed, query = "") {
+const confirm = (title, verb, sentences, act) => ask(title, () => ({ verb, sentences, act }));
+
+// The proposal to give a service this spec.
+function change(service, verb, spec, query = "") {
+  const sentences = post("/shoal/plan", { Services: [spec] }).then((planned) => planned.Sentences);
+  return { verb, sentences, act: () => post(`/services/${service.ID}/update?version=${service.Version.Index}${query}`, spec) };
+}
+
+async function scale(id) {
   const service = await get(`/services/${id}`);
-  const spec = changed(service);
-  const plan = post("/shoal/plan", { Services: [spec] }).then((planned) => planned.Sentences);
-  const path = `/services/${id}/update?version=${service.Version.Index}${query}`;
-  await confirm(title, plan, () => post(path, spec));
+  const { Spec } = service;
+  const input = make("input", { type: "number", min: 0, max: 10000, required: true, value: Spec.Mode.Replicated.Replicas, onfocus: () => input.select() });
+  const propose = () => change(service, `Scale to ${input.valueAsNumber}`, { ...Spec, Mode: { Replicated: { Replicas: input.valueAsNumber } } });
+  await ask(`Scale ${Spec.Name}`, propose, make("label", {}, "Replicas", input));
 }
 
-export function scale(row, replicas) {
-  return change(row.ID, `Scale ${row.Name} to ${replicas}`, ({ Spec }) => ({
-    ...Spec,
-    Mode: { Replicated: { Replicas: replicas } },
-  }));
+async function restart(id, isJob) {
+  const service = await get(`/services/${id}`);
+  const { Name, TaskTemplate } = service.Spec;
+  const spec = { ...service.Spec, TaskTemplate: { ...TaskTemplate, ForceUpdate: (TaskTemplate.ForceUpdate ?? 0) + 1 } };
+  const verb = isJob ? `Run ${Name} again` : `Restart ${Name}`;
+  await ask(isJob ? verb : `Restart the tasks of ${Name}`, () => change(service, verb, spec));
 }
 
-export function restart(row) {
-  return change(row.ID, `Restart the tasks of ${row.Name}`, ({ Spec }) => ({
-    ...Spec,
-    TaskTemplate: { ...Spec.TaskTemplate, ForceUpdate: (Spec.TaskTemplate.ForceUpdate ?? 0) + 1 },
-  }));
+export async function rollBack(id) {
+  const service = await get(`/services/${id}`);
+  const { Name } = service.Spec;
+  if (!service.PreviousSpec) throw new Error(`${Name} has no previous version.`);
+  await ask(`Return ${Name} to its previous version`, () => change(service, "Return to previous version", service.PreviousSpec, "&rollback=previous"));
 }
 
-export function rollBack(row) {
-  return change(
-    row.ID,
-    `Roll back ${row.Name} to its previous version`,
-    (service) => {
-      if (!service.PreviousSpec) throw new Error(`${row.Name} has no previous version.`);
-      return service.PreviousSpec;
-    },
-    "&rollback=previous",
-  );
+// The buttons that suit a service's row of the overview. A service with a `Load` is the autoscaler's to scale.
+export function serviceButtons({ ID, Name, Mode, Job, Load, Running }) {
+  const button = (text, needs, action) => actionButton(text, needs, action, { value: ID, "aria-label": `${text}: ${Name}` });
+  return [
+    button(Job ? "Run again" : "Restart", "deploy", () => restart(ID, Job)),
+    Mode === "replicated" && !Load && !Job && button("Scale", "deploy", () => scale(ID)),
+    Running && button("Open console", "exec", async () => location.assign(`#/terminal/${encodeURIComponent(Name)}`)),
+  ].filter(Boolean);
+}
+
+export function backUp() {
+  const sentences = get("/shoal/backup").then(({ Repository }) => [
+    `The whole cluster, with this stack's volumes and dumps, is saved to ${Repository}.`,
+    "No service stops, but the tasks of a local volume are frozen for a moment.",
+  ]);
+  return confirm("Back up the cluster", "Start the backup", sentences, () => post("/shoal/backup/runs", {}));
+}
+
+export function startMaintenance(stack) {
+  const input = make("input", { type: "text", size: 60 });
+  const sentences = ["The stack's HTTP routes answer with status 503 and this message until you end the maintenance.", "Its services keep running, and its published ports stay open."];
+  const act = () => post(`${stackPath(stack)}/maintenance`, { Enabled: true, Message: input.value });
+  return ask(`Put ${stack} into maintenance`, () => ({ verb: "Show the maintenance page", sentences, act }), make("label", {}, "Message for visitors (optional)", input));
+}
+
+export function endMaintenance(stack) {
+  const act = () => post(`${stackPath(stack)}/maintenance`, { Enabled: false });
+  return confirm(`End the maintenance of ${stack}`, "Serve visitors again", ["The stack's HTTP routes lead to its services again."], act);
 }
 
 // With the preview's revision, the managers refuse the rollback if the stack has changed since the user saw it.
 export function rollBackStack(last, number) {
-  const path = `/shoal/stacks/${encodeURIComponent(last.Stack)}/rollback`;
+  const path = `${stackPath(last.Stack)}/rollback`;
   const wanted = { Release: number, Supersede: last.Active };
   const preview = post(`${path}?dry-run=1`, wanted);
   const sentences = preview.then(({ Lines, Irreversible, Warnings, Refusals, EmptyVolumes }) => {
@@ -86,7 +128,7 @@ export function rollBackStack(last, number) {
     // An indented line belongs to the one before it.
     return [...Lines.join("\n").split(/\n(?! )/).filter(Boolean), ...ended, ...Irreversible.map((text) => `Not undone: ${text}.`), ...Warnings.map((text) => `Warning: ${text}`)];
   });
-  return confirm(`Roll back ${last.Stack} to release ${number}`, sentences, async () => post(path, { ...wanted, Revision: (await preview).Revision }));
+  return confirm(`Return ${last.Stack} to release ${number}`, `Return to release ${number}`, sentences, async () => post(path, { ...wanted, Revision: (await preview).Revision }));
 }
 
 export async function setAvailability(row, availability) {
@@ -97,14 +139,13 @@ export async function setAvailability(row, availability) {
       ? get(`/shoal/nodes/${row.ID}/drain`).then(({ Data: data }) => [...data.map((each) => each.Message), tasks, "The node gets no new tasks."])
       : Promise.resolve(["The node gets new tasks again. What runs elsewhere stays there."]);
   const path = `/nodes/${row.ID}/update?version=${node.Version.Index}`;
-  await confirm(`${availability === "drain" ? "Drain" : "Activate"} ${row.Hostname}`, sentences, () =>
-    post(path, { ...node.Spec, Availability: availability }),
-  );
+  const title = `${availability === "drain" ? "Drain" : "Activate"} ${row.Hostname}`;
+  await confirm(title, title, sentences, () => post(path, { ...node.Spec, Availability: availability }));
 }
 
 // The dialog may stay open while somebody deploys again, and the user has not agreed to that version.
 function endTrial(service, title, effect, verb, body) {
-  return confirm(`${title} ${service.Spec.Name}`, Promise.resolve([effect]), async () => {
+  return confirm(`${title} of ${service.Spec.Name}`, title, [effect], async () => {
     const { Rollout: now } = await get(`/services/${service.ID}`);
     if (JSON.stringify(now?.OnTrial) !== JSON.stringify(service.Rollout.OnTrial)) throw new Error("This version is no longer on trial.");
     const { Warnings: warnings } = await post(`/shoal/services/${service.ID}/${verb}`, body);
@@ -112,6 +153,6 @@ function endTrial(service, title, effect, verb, body) {
   });
 }
 
-export const promote = (service) => endTrial(service, "Promote", "All tasks get the new version.", "promote", { To: "100%" });
+export const promote = (service) => endTrial(service, "Promote the canary", "All tasks get the new version.", "promote", { To: "100%" });
 
-export const abort = (service) => endTrial(service, "Abort the update of", "All tasks return to the last good version.", "abort", {});
+export const abort = (service) => endTrial(service, "Abort the update", "All tasks return to the last good version.", "abort", {});

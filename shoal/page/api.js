@@ -87,3 +87,10 @@ export async function* jsonLines(path, signal) {
     for (const line of lines) if (line.trim()) yield JSON.parse(line);
   }
 }
+
+// A manager of an earlier release (404) and a worker (503) know `nothing` of the kind.
+export const getOr = (path, nothing) => get(path).catch((error) => ([404, 503].includes(error.status) ? nothing : Promise.reject(error)));
+
+export const filtered = (path, filters) => `${path}?${new URLSearchParams({ filters: JSON.stringify(filters) })}`;
+
+export const stackPath = (name) => `/shoal/stacks/${encodeURIComponent(name)}`;

@@ -14,7 +14,7 @@ export function make(name, attributes = {}, ...children) {
 }
 
 // Give `parent` these children, but keep each node that looks the same already: a refresh must not take the
-// user's focus, selection or click away. For elements without listeners only, since those can't be compared.
+// user's focus, selection or click away. Listeners can't be compared, so an element's `value` must name what its listener acts on.
 export function patch(parent, children) {
   const shown = [...parent.childNodes];
   children.forEach((child, index) => {
@@ -27,6 +27,14 @@ export function patch(parent, children) {
 }
 
 export const badge = (text, kind) => make("span", { class: `badge ${kind}` }, text);
+
+export const may = (ability) => document.body.matches(`[data-may~="${ability}"]`);
+
+// A button for those with the ability `needs`.
+export const actionButton = (text, needs, action, attributes = {}) =>
+  make("button", { type: "button", "data-needs": needs, ...attributes, onclick: () => action().catch((error) => alert(error.message)) }, text);
+
+export const stamp = new Intl.DateTimeFormat([], { month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23" });
 
 export const link = (kind, id, text) => make("a", { href: `#/${kind}/${encodeURIComponent(id)}` }, text);
 
@@ -62,14 +70,14 @@ export function ago(nanoseconds) {
 const AT_ONCE = 200;
 
 // A table that can be sorted and filtered, and shows so many rows that the page stays fast.
-// A column: { name, value(row), text(row), number, wide, order }; `text` may give an element.
+// A column: { name, value(row), text(row), number, wide, why, class }; `text` may give an element.
 export class Table {
-  constructor(columns, { filter = false, empty = "" } = {}) {
+  constructor(columns, { filter = false, empty = "", most = AT_ONCE, controls = [] } = {}) {
     this.columns = columns;
     this.rows = [];
     this.sorted = null;
     this.down = false;
-    this.most = AT_ONCE;
+    this.most = most;
     this.body = make("tbody");
     this.heads = columns.map((column, index) =>
       make("th", { scope: "col", class: classes(column) }, column.name && make("button", { type: "button", onclick: () => this.sort(index) }, column.name)),
@@ -77,7 +85,7 @@ export class Table {
     this.more = make("button", { type: "button", class: "more", hidden: true, onclick: () => this.showMore() });
     this.empty = make("p", { class: "empty", hidden: true }, empty);
     this.input = make("input", { type: "search", placeholder: "Filter", "aria-label": "Filter", oninput: () => this.draw() });
-    const form = make("form", { class: "filter", onsubmit: (event) => event.preventDefault() }, this.input);
+    const form = make("form", { class: "actions", onsubmit: (event) => event.preventDefault() }, controls, this.input);
     const table = make("table", {}, make("thead", {}, make("tr", {}, this.heads)), this.body);
     this.element = make("div", {}, filter ? form : null, make("div", { class: "scroll" }, table, empty ? this.empty : null), this.more);
   }
@@ -125,5 +133,5 @@ export class Table {
 }
 
 function classes(column) {
-  return [column.number && "number", column.wide && "wide", column.why && "why"].filter(Boolean).join(" ") || null;
+  return [column.number && "number", column.wide && "wide", column.why && "why", column.class].filter(Boolean).join(" ") || null;
 }

@@ -92,7 +92,7 @@ function graph({ name, text, least, fault, count }, values, start, step, marks) 
   const peak = Math.max(0, ...known);
   const shown = (value) => (value == null ? "–" : text(value));
   const summary = shown(count && known.length ? known.reduce((sum, value) => sum + value) : (values.at(-1) ?? values.at(-2)));
-  const hint = known.length ? `peak ${text(peak)}` : "not measured";
+  const hint = known.length ? `${count ? "in all; " : ""}peak ${text(peak)}${count ? ` in ${step / 60} min` : ""}` : "not measured";
   const [number, detail] = [make("strong", {}, summary), make("small", {}, hint)];
   const { line, area } = outlines(values, Math.max(peak, least) * 1.15);
   const span = values.length * step;

@@ -1,13 +1,11 @@
-// The views that list rollouts, volumes and certificates.
+// The views that list volumes and certificates.
 
-import { abort, promote } from "./actions.js";
 import { get } from "./api.js";
-import { ago, badge, link, make, size, Table, webLink } from "./elements.js";
+import { ago, badge, make, may, size, Table, webLink } from "./elements.js";
 import { byNeed } from "./rules.js";
 
 const since = (time) => `${ago(Date.parse(time) * 1e6)} ago`;
 const lines = (texts) => make("div", {}, texts.map((text) => make("div", {}, text)));
-const image = (version) => version.Image.split("@")[0];
 
 class List {
   constructor(title, path, columns, empty) {
@@ -60,18 +58,21 @@ export class Volumes {
     // A manager that is not the leader may be behind the overview, so the list is read until the state has rested.
     if (overview.Index !== this.index || !this.rested) {
       this.volumes = byNeed(await get("/shoal/backup/volumes"));
-      this.note.textContent = await schedule();
+      this.note.textContent = await backupStatus();
     }
     [this.rested, this.index] = [overview.Index === this.index, overview.Index];
     this.all.show(this.volumes);
   }
 }
 
-async function schedule() {
-  if (!document.body.matches('[data-may~="operate"]')) return "";
+export async function backupStatus() {
+  if (!may("operate")) return "";
   try {
-    const { NextBackupAt: next } = await get("/shoal/backup");
-    return next ? `Next backup: ${new Date(next).toLocaleString()}` : "Backups are paused.";
+    const { NextBackupAt: next, Running: running, Waiting: waiting, LastBackup: last } = await get("/shoal/backup");
+    if (running?.Kind === "backup") return `A backup is running${running.Progress ? `: ${running.Progress.Part}` : ""}.`;
+    if (waiting.some((run) => run.Kind === "backup")) return "A backup is about to start.";
+    const result = last?.Cancelled ? "was cancelled" : last?.Error ? `failed: ${last.Error}` : ["succeeded", ...(last?.Warnings ?? [])].join("; ");
+    return `${last ? `The last backup ${result}. ` : ""}${next ? `Next backup: ${new Date(next).toLocaleString()}` : "Backups are paused."}`;
   } catch (error) {
     if (error.status !== 404) throw error;
     return error.message;
@@ -99,41 +100,4 @@ export class Certificates extends List {
     this.urls = overview.Services.flatMap((row) => row.URLs ?? []);
     return super.update();
   }
-}
-
-export class Rollouts {
-  constructor() {
-    this.trials = make("div");
-    this.table = new Table(
-      [
-        { name: "Service", value: (row) => row.Spec.Name, text: (row) => link("service", row.Spec.Name, row.Spec.Name) },
-        { name: "State", value: (row) => row.UpdateStatus.State, text: ({ UpdateStatus: { State } }) => badge(State.replace("_", " "), State === "completed" ? "good" : "warn") },
-        { name: "Started", value: (row) => row.UpdateStatus.StartedAt, text: (row) => since(row.UpdateStatus.StartedAt) },
-        { name: "Message", why: true, value: ({ UpdateStatus: { Message, Cause } }) => [Message, Cause].filter(Boolean).join(": ") },
-      ],
-      { empty: "No service has been updated." },
-    );
-    this.element = make("div", {}, make("h1", {}, "Rollouts"), this.trials, make("h2", {}, "Last update of each service"), this.table.element);
-  }
-
-  async update(overview) {
-    if (overview.Index !== this.index) this.services = await get("/services");
-    this.index = overview.Index;
-    const updated = this.services.filter((service) => service.UpdateStatus);
-    this.table.show(updated.sort((a, b) => b.UpdateStatus.StartedAt.localeCompare(a.UpdateStatus.StartedAt)));
-    const open = this.services.filter((service) => service.Rollout);
-    const now = JSON.stringify(open.map((service) => [service.ID, service.Rollout]));
-    if (now !== this.drawn) this.trials.replaceChildren(...open.map(trial));
-    this.drawn = now;
-  }
-}
-
-function trial(service) {
-  const { LastGood, OnTrial, Share } = service.Rollout;
-  const buttons = [
-    make("button", { type: "button", class: "primary", onclick: () => promote(service) }, "Promote"),
-    make("button", { type: "button", onclick: () => abort(service) }, "Abort"),
-  ];
-  const title = make("h2", {}, service.Spec.Name, " ", badge(`canary: ${Share}`, "warn"));
-  return make("section", { class: "card" }, title, make("p", {}, `${image(LastGood)} → ${image(OnTrial)}`), make("div", { class: "actions", "data-needs": "deploy" }, buttons));
 }

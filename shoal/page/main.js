@@ -3,19 +3,19 @@
 import { dismiss } from "./actions.js";
 import { forgetToken, get, hasToken, token } from "./api.js";
 import { make } from "./elements.js";
-import { History } from "./history.js";
-import { Certificates, Rollouts, Volumes } from "./lists.js";
+import { Certificates, Volumes } from "./lists.js";
 import { followLink, loginView, logOut } from "./login.js";
 import { Paths } from "./paths.js";
-import { AllReleases, Releases } from "./releases.js";
-import { abilities } from "./rules.js";
+import { Release } from "./releases.js";
+import { abilities, currentAddress } from "./rules.js";
 import { Stack, Stacks } from "./stack.js";
 import { Terminal } from "./terminal.js";
-import { alarms, Changes, Events, NetworkMap, Node, Nodes, Overview, problemsOf, Service } from "./views.js";
+import { TimelineView } from "./timeline.js";
+import { alarms, NetworkMap, Node, Nodes, problemsOf, Service, Services } from "./views.js";
 
 const SECONDS = 3;
-const VIEWS = { "": Overview, nodes: Nodes, node: Node, service: Service, stacks: Stacks, stack: Stack, map: NetworkMap, releases: AllReleases, release: Releases, rollouts: Rollouts, volumes: Volumes, certificates: Certificates, paths: Paths, events: Events, changes: Changes, history: History, terminal: Terminal };
-const SECTIONS = { stack: "stacks", map: "stacks", node: "nodes", release: "releases" };
+const VIEWS = { "": Stacks, nodes: Nodes, node: Node, services: Services, service: Service, stack: Stack, map: NetworkMap, timeline: TimelineView, release: Release, volumes: Volumes, certificates: Certificates, paths: Paths, terminal: Terminal };
+const SECTIONS = { stack: "", map: "", service: "services", terminal: "services", node: "nodes", release: "timeline" };
 
 const main = document.getElementById("main");
 const standing = document.getElementById("standing");
@@ -26,11 +26,12 @@ let turn = 0;
 let caller = null;
 
 function go() {
+  history.replaceState(null, "", currentAddress(location.hash));
   const [, name = "", ...which] = location.hash.split("/");
   const parts = which.map(decodeURIComponent);
   dismiss();
   view?.close?.();
-  view = new (VIEWS[name] ?? Overview)(...parts);
+  view = new (VIEWS[name] ?? Stacks)(...parts);
   main.replaceChildren(view.element);
   for (const each of document.querySelectorAll("nav a")) {
     if (each.getAttribute("href") === `#/${SECTIONS[name] ?? name}`) each.setAttribute("aria-current", "page");
@@ -66,8 +67,8 @@ async function look() {
   const asked = view;
   try {
     const latest = await overview(asked.query);
+    if (!caller) await tellWho(); // what a view reads depends on it
     if (own !== turn) return;
-    if (!caller) tellWho();
     const down = latest.Nodes.filter((node) => node.State !== "ready").length;
     const count = problemsOf(latest).filter(alarms).length;
     standing.textContent = `${latest.Nodes.length} node${latest.Nodes.length === 1 ? "" : "s"}${down ? `, ${down} not ready` : ""}; ${count || "no"} problem${count === 1 ? "" : "s"}`;
@@ -102,6 +103,7 @@ addEventListener("hashchange", async () => {
   go();
   main.focus();
 });
+addEventListener("acted", look);
 document.addEventListener("visibilitychange", () => {
   if (!document.hidden && !main.querySelector(".login")) look();
 });

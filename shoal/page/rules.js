@@ -6,8 +6,34 @@ const ROLES = ["viewer", "deployer", "operator", "admin"];
 export function abilities({ Role, Stacks, Rights }) {
   const atLeast = (role) => ROLES.indexOf(Role) >= ROLES.indexOf(role);
   const everywhere = !Stacks.length;
-  const may = { deploy: atLeast("deployer"), operate: atLeast("operator") && everywhere, diagnose: atLeast("viewer") && everywhere, exec: Rights.includes("exec") };
+  const may = { deploy: atLeast("deployer"), operate: atLeast("operator") && everywhere, administer: atLeast("admin") && everywhere, diagnose: atLeast("viewer") && everywhere, exec: Rights.includes("exec") };
   return Object.keys(may).filter((each) => may[each]);
+}
+
+// Where an address of an earlier release's page leads now.
+export const currentAddress = (hash) =>
+  hash
+    .replace(/^(#\/stacks\/?)?$/, "#/")
+    .replace(/^#\/(releases|rollouts|events|changes)\/?$/, "#/timeline/$1")
+    .replace(/^#\/history\//, "#/timeline/changes/");
+
+// Whether a change was a step of one of these releases: in its stack, by its user or the managers, while it ran.
+export function isPartOfRelease({ Name, User, Time }, releases) {
+  const during = ({ CreatedAt, EndedAt, Active }) => Date.parse(CreatedAt) <= Date.parse(Time) && (Active || Date.parse(Time) <= Date.parse(EndedAt));
+  return releases.some((each) => [each.User, "shoal"].includes(User) && `${Name}_`.startsWith(`${each.Stack}_`) && during(each));
+}
+
+// How a task has ended, in a word; none while it runs. `task` is missing once the managers have removed it.
+export function taskEnd(task) {
+  const words = { complete: "done", failed: "failed", rejected: "failed", shutdown: "stopped", orphaned: "lost" };
+  if (!task) return "ended";
+  return words[task.Status.State] ?? (["shutdown", "remove"].includes(task.DesiredState) ? "stopping" : "");
+}
+
+// A log's line with Docker's details before it, as [the task's id, the text].
+export function splitDetails(line) {
+  const [, task = "", text = line] = line.match(/^(?:\S*,)?com\.docker\.swarm\.task\.id=(\w+)\S* (.*)$/s) ?? [];
+  return [task, text];
 }
 
 // The row with this id, name or short id. A shorter prefix names nothing, since it may be a removed service's name.
@@ -21,6 +47,8 @@ export function byNeed(volumes) {
   const rank = (row) => (row.LastBackup ? Date.parse(row.LastBackup) : row.LeftOut ? 1 : 0);
   return [...volumes].sort((a, b) => rank(a) - rank(b));
 }
+
+export const shortName = (stack, name) => (stack && name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name);
 
 const JOB_COLOURS = { done: "good", running: "good", failed: "bad" };
 

@@ -1,14 +1,17 @@
 // The list of stacks, and the page of one: all that belongs to an application.
 
-import { get } from "./api.js";
-import { addressLinks, ago, badge, link, make, patch, Table } from "./elements.js";
+import { backUp, endMaintenance, serviceButtons, startMaintenance } from "./actions.js";
+import { filtered, get, getOr, stackPath } from "./api.js";
+import { actionButton, addressLinks, ago, badge, link, make, patch, Table } from "./elements.js";
+import { releaseState } from "./entries.js";
 import { Graphs } from "./graphs.js";
-import { historyOf } from "./history.js";
-import { lastBackup } from "./lists.js";
+import { backupStatus, lastBackup } from "./lists.js";
 import { Logs } from "./logs.js";
-import { releaseBadge, ReleaseTable, releasesOf } from "./releases.js";
-import { byNeed, serviceState, variableNames } from "./rules.js";
-import { alarms, problemsOf, serviceColumns, showProblems } from "./views.js";
+import { byNeed, serviceState, shortName, variableNames } from "./rules.js";
+import { Timeline } from "./timeline.js";
+import { alarms, problemsOf, serviceColumns, showProblems, troubledFirst } from "./views.js";
+
+const TIMELINE_ROWS = 6;
 
 // The stacks that have services or releases, by name.
 function stacksOf(overview) {
@@ -31,26 +34,37 @@ function health({ services, problems }) {
 const urls = (stack) => stack.services.flatMap((row) => row.URLs ?? []);
 const expiresAt = (expiry) => (expiry ? new Date(expiry.At).toLocaleString() : "");
 
-// A manager of an earlier release (404) and a worker (503) know `nothing` of the kind.
-const getOr = (path, nothing) => get(path).catch((error) => ([404, 503].includes(error.status) ? nothing : Promise.reject(error)));
 const expiries = async () => new Map((await getOr("/shoal/expiries", [])).map((each) => [each.Stack, each]));
 
+const part = (title, ...content) => make("section", { "aria-label": title }, make("h2", {}, title), content);
+
 const STACKS = [
-  { name: "Stack", value: (row) => row.Name, text: (row) => link("stack", row.Name, row.Name) },
+  { name: "Stack", class: "name", value: (row) => row.Name, text: (row) => link("stack", row.Name, row.Name) },
   { name: "State", value: (row) => health(row)[0], text: (row) => badge(...health(row)) },
   { name: "Addresses", value: (row) => urls(row).join(" "), text: (row) => addressLinks(urls(row)) },
   { name: "Services", number: true, wide: true, value: (row) => row.services.length, text: (row) => String(row.services.length) },
-  { name: "Release", wide: true, value: (row) => row.Releases[0]?.Number ?? 0, text: ({ Releases: [last] }) => (last ? [`${last.Number} `, releaseBadge(last)] : "") },
+  { name: "Release", wide: true, value: (row) => row.Releases[0]?.Number ?? 0, text: ({ Releases: [last] }) => (last ? [`${last.Number} `, badge(...releaseState(last))] : "") },
   { name: "Expires", wide: true, value: (row) => row.expiry?.At ?? "", text: (row) => expiresAt(row.expiry) },
 ];
 
 export class Stacks {
   constructor() {
     this.table = new Table(STACKS, { filter: true, empty: "No stacks yet. `shoal deploy` makes one." });
-    this.element = make("div", {}, make("h1", {}, "Stacks"), this.table.element, make("p", {}, make("a", { href: "#/map" }, "Network map")));
+    this.note = make("p");
+    this.problems = make("ul", { class: "problems", "aria-label": "Problems", hidden: true });
+    this.services = new Table(serviceColumns((row) => row.Name));
+    this.others = Object.assign(part("Services in no stack", this.services.element), { hidden: true });
+    this.graphs = new Graphs();
+    const map = make("p", {}, make("a", { href: "#/map" }, "Network map"));
+    this.element = make("div", {}, make("h1", {}, "Stacks"), this.note, this.problems, this.table.element, this.others, part("All services together", this.graphs.element), map);
   }
 
   async update(overview) {
+    this.graphs.update();
+    this.note.textContent = overview.Note;
+    showProblems(this.problems, problemsOf(overview));
+    this.services.show(troubledFirst(overview.Services.filter((row) => !row.Stack)));
+    this.others.hidden = !this.services.rows.length;
     const byStack = await expiries();
     this.table.show(stacksOf(overview).map((row) => ({ ...row, expiry: byStack.get(row.Name) })));
   }
@@ -59,7 +73,7 @@ export class Stacks {
 export class Stack {
   constructor(name) {
     this.name = name;
-    const short = (full) => (full.startsWith(`${name}_`) ? full.slice(name.length + 1) : full);
+    const short = (full) => shortName(name, full);
     const users = (services) => services.map(short).join(", ");
     this.title = make("h1", {}, name);
     this.absent = make("p");
@@ -68,9 +82,13 @@ export class Stack {
     this.expiry = make("p", { class: "warn" });
     this.problems = make("ul", { class: "problems", "aria-label": "Problems", hidden: true });
     this.graphs = new Graphs({ stack: name });
-    this.services = new Table(serviceColumns((row) => short(row.Name)).filter((column) => column.name !== "Address"));
-    this.releases = new ReleaseTable();
-    this.logs = new Logs((row) => short(row.Name));
+    this.maintenance = make("p", { class: "notice", role: "status" });
+    this.actions = make("div", { class: "actions" });
+    this.backup = make("p", { class: "faint", role: "status" });
+    const columns = serviceColumns((row) => short(row.Name)).filter((column) => !["Address", "Traffic"].includes(column.name));
+    this.services = new Table([...columns, { name: "", class: "buttons", value: () => "", text: serviceButtons }]);
+    this.timeline = new Timeline({ stack: name }, "summary", TIMELINE_ROWS);
+    this.logs = new Logs(name);
     const volumes = [
       { name: "Volume", value: (row) => row.Name },
       { name: "Node", value: (row) => row.Node },
@@ -84,14 +102,13 @@ export class Stack {
       { name: "Kept in the cluster", value: (row) => (row.kept ? "yes" : "") },
     ];
     this.variables = new Table(variables, { empty: "No variables." });
-    const part = (title, ...content) => make("section", { "aria-label": title }, make("h2", {}, title), content);
-    const more = [releasesOf(name, "All releases"), historyOf("stack", name, "History"), link("map", name, "Network map")];
     this.details = make(
       "div",
       { hidden: true },
-      [this.addresses, this.facts, this.expiry, this.problems, this.graphs.element],
+      [this.addresses, this.facts, this.expiry, this.maintenance, this.actions, this.backup, this.problems],
       part("Services", this.services.element),
-      part("Releases", this.releases.element, make("div", { class: "actions links" }, more)),
+      part("Usage", this.graphs.element),
+      part("Timeline", this.timeline.element),
       part("Logs", this.logs.element),
       make("div", { class: "columns" }, part("Volumes", this.volumes.element), part("Variables", this.variables.element)),
     );
@@ -107,25 +124,26 @@ export class Stack {
     const [last] = stack.Releases;
     this.facts.textContent = last ? `Release ${last.Number}: ${last.Status}, ${ago(Date.parse(last.CreatedAt) * 1e6)} ago by ${last.User}` : "";
     this.services.show(stack.services);
-    this.releases.show(stack.Releases);
     this.graphs.update();
     this.logs.update(stack.services);
     showProblems(this.problems, stack.problems);
+    await this.timeline.update(overview);
     // A manager that is not the leader may be behind the overview, so the rest is read until the state has rested.
     if (overview.Index !== this.index || !this.rested) await this.read(stack);
     [this.rested, this.index] = [overview.Index === this.index, overview.Index];
   }
 
   async read(stack) {
-    const path = `/shoal/stacks/${encodeURIComponent(this.name)}`;
-    const filters = JSON.stringify({ label: [`com.docker.stack.namespace=${this.name}`] });
-    const [reached, volumes, services, kept, byStack] = await Promise.all([
+    const path = stackPath(this.name);
+    const [reached, volumes, services, kept, byStack, maintenance] = await Promise.all([
       get(`${path}/addresses`),
       get("/shoal/backup/volumes"),
-      get(`/services?${new URLSearchParams({ filters })}`),
+      get(filtered("/services", { label: [`com.docker.stack.namespace=${this.name}`] })),
       getOr(`${path}/variables`, { Names: [] }),
       expiries(),
+      getOr(`${path}/maintenance`, null),
     ]);
+    this.showActions(stack, maintenance);
     const expiry = byStack.get(this.name);
     this.expiry.textContent = expiry ? `Expires on ${expiresAt(expiry)}${expiry.Volumes ? " with its volumes" : ""}, unless it is deployed again.` : "";
     const warnings = reached.Warnings.map((text) => make("p", { class: "warn" }, text));
@@ -133,9 +151,21 @@ export class Stack {
     const names = new Set(stack.services.map((row) => row.Name));
     this.volumes.show(byNeed(volumes.filter((row) => row.Stack === this.name || row.Services.some((each) => names.has(each)))));
     this.variables.show(variableNames(services.map((each) => each.Spec), kept.Names));
+    this.backup.textContent = this.volumes.rows.length || this.askedForBackup ? await backupStatus() : "";
+  }
+
+  // Maintenance is a matter of HTTP routes. `maintenance` is null if the managers don't know it.
+  showActions(stack, maintenance) {
+    const on = maintenance?.Enabled;
+    this.maintenance.textContent = on ? `In maintenance: visitors get status 503${maintenance.Message ? ` and “${maintenance.Message}”` : "."}` : "";
+    const [text, action] = on ? ["End maintenance", endMaintenance] : ["Start maintenance", startMaintenance];
+    const hidden = !on && !(maintenance && urls(stack).length);
+    const backUpNow = () => backUp().then(() => (this.askedForBackup = true));
+    patch(this.actions, [actionButton(text, "deploy", () => action(this.name), { value: text, hidden }), actionButton("Back up now", "administer", backUpNow), link("map", this.name, "Network map")]);
   }
 
   close() {
+    this.timeline.close();
     this.logs.close();
   }
 }

@@ -83,7 +83,7 @@ export class Terminal {
     );
     this.element = make("section", { class: "terminal" },
       make("link", { rel: "stylesheet", href: "terminal.css", onload: () => this.fit() }),
-      make("h1", {}, `Terminal: ${target}`), make("p", {}, this.status, " ", this.again), this.window, make("p", { class: "keys" }, keys));
+      make("h1", {}, `Console: ${target}`), make("p", {}, this.status, " ", this.again), this.window, make("p", { class: "keys" }, keys));
     this.screen = new Screen(24, 80, (text) => this.shell.write(text));
     this.observer = new ResizeObserver(() => this.fit());
     this.observer.observe(this.window);

@@ -1,13 +1,13 @@
 // One class for each view: `element` is shown, `update` gets each overview, `close` ends what goes on.
 
-import { get, jsonLines } from "./api.js";
-import { restart, rollBack, scale, setAvailability } from "./actions.js";
-import { addressLinks, ago, badge, link, make, patch, percent, size, Table } from "./elements.js";
+import { get } from "./api.js";
+import { rollBack, serviceButtons, setAvailability } from "./actions.js";
+import { actionButton, addressLinks, ago, badge, link, make, patch, percent, size, Table } from "./elements.js";
 import { Graphs } from "./graphs.js";
-import { historyOf } from "./history.js";
 import { Logs } from "./logs.js";
 import { picture } from "./picture.js";
 import { named, serviceState } from "./rules.js";
+import { timelineOf } from "./timeline.js";
 
 // A column of what a service or task uses. An older leader does not say whether it has measured.
 const usage = (name, value, text) => ({
@@ -37,7 +37,7 @@ async function absence(kind, which, overview) {
 }
 
 export const serviceColumns = (name) => [
-  { name: "Service", value: (row) => row.Name, text: (row) => link("service", row.Name, name(row)) },
+  { name: "Service", class: "name", value: (row) => row.Name, text: (row) => link("service", row.Name, name(row)) },
   { name: "State", number: true, value: (row) => (row.Job ? -(row.Job === "failed") : row.Running - row.Desired), text: (row) => badge(...serviceState(row)) },
   { name: "Address", value: (row) => (row.URLs ?? []).join(" "), text: (row) => addressLinks(row.URLs ?? []) },
   CPU,
@@ -45,7 +45,7 @@ export const serviceColumns = (name) => [
   { ...usage("Traffic", (row) => row.Received + row.Sent, (bytes) => `${size(bytes)}/s`), wide: true },
   { name: "Restarts", number: true, wide: true, value: (row) => row.Restarts, text: (row) => String(row.Restarts) },
   { name: "Image", wide: true, value: (row) => row.Image },
-  { name: "What happens", why: true, value: (row) => row.Why.join(" ") || (row.Update === "completed" ? "" : row.Update) || row.Load },
+  { name: "What happens", why: true, value: (row) => row.Why.join(" ") || (row.Update === "completed" ? "" : row.Update.replace("_", " ")) || row.Load },
 ];
 
 const NODES = [
@@ -90,20 +90,18 @@ export function showProblems(list, problems) {
   patch(list, problems.map(problemItem));
 }
 
-export class Overview {
+export const troubledFirst = (services) => services.toSorted((a, b) => b.Why.length - a.Why.length);
+
+export class Services {
   constructor() {
     this.note = make("p");
-    this.problems = make("ul", { class: "problems", "aria-label": "Problems", hidden: true });
     this.services = new Table(serviceColumns((row) => row.Name), { filter: true, empty: "No services yet." });
-    this.graphs = new Graphs();
-    this.element = make("div", {}, make("h1", {}, "Services"), this.note, this.problems, this.graphs.element, this.services.element);
+    this.element = make("div", {}, make("h1", {}, "Services"), this.note, this.services.element);
   }
 
   update(overview) {
-    this.graphs.update();
     this.note.textContent = overview.Note;
-    showProblems(this.problems, problemsOf(overview));
-    this.services.show([...overview.Services].sort((a, b) => b.Why.length - a.Why.length));
+    this.services.show(troubledFirst(overview.Services));
   }
 }
 
@@ -191,13 +189,7 @@ export class Service {
     this.absent = make("p");
     this.why = make("ul", { class: "problems", "aria-label": "Why", hidden: true });
     this.tasks = new Table(TASKS);
-    this.replicas = make("input", { type: "number", min: 0, max: 10000, required: true, "aria-label": "Replicas", size: 5 });
-    const act = (action) => () => action().catch((error) => alert(error.message));
-    const button = (text, action) => make("button", { type: "button", onclick: act(action) }, text);
-    const scaled = async () => this.replicas.reportValidity() && scale(this.row, this.replicas.valueAsNumber);
-    this.scaling = make("span", {}, this.replicas, " ", button("Scale", scaled));
-    const actions = [this.scaling, button("Restart", () => restart(this.row)), button("Roll back", () => rollBack(this.row))];
-    this.actions = make("div", { class: "actions", "data-needs": "deploy" }, actions);
+    this.actions = make("div", { class: "actions" });
     this.load = make("p", { "aria-label": "Load" });
     this.hosts = make("div", { "aria-label": "Addresses" });
     this.details = make("div");
@@ -207,16 +199,13 @@ export class Service {
   // Graphs and log belong to one id.
   begin(row) {
     this.close();
-    this.logs = new Logs();
+    this.logs = new Logs(row.Stack);
     this.which = row.Name;
     this.query = `?service=${row.ID}`;
-    this.replicas.value = row.Desired;
     this.graphs = new Graphs({ service: row.ID });
     const name = encodeURIComponent(row.Name);
-    const to = (href, text, needs) => make("a", { href, "data-needs": needs }, text);
-    const trace = make("span", { "data-needs": "diagnose" }, "Trace a packet ", to(`#/paths/${name}`, "from here"), " or ", to(`#/paths//${name}`, "to here"), ". ");
-    const links = make("p", {}, trace, historyOf("service", row.Name, "History"), " ", to(`#/terminal/${name}`, "Terminal", "exec"));
-    if (row.Stack) links.append(" ", link("stack", row.Stack, `Stack ${row.Stack}`));
+    const trace = make("span", { "data-needs": "diagnose" }, "Trace a packet ", link("paths", row.Name, "from here"), " or ", make("a", { href: `#/paths//${name}` }, "to here"));
+    const links = make("div", { class: "actions links" }, row.Stack ? link("stack", row.Stack, `Stack ${row.Stack}`) : null, timelineOf("Timeline of this service", "summary", "service", row.Name), trace);
     this.details.replaceChildren(this.why, this.actions, this.load, this.hosts, links, this.graphs.element, make("h2", {}, "Tasks"), this.tasks.element, make("h2", {}, "Log"), this.logs.element);
   }
 
@@ -235,7 +224,7 @@ export class Service {
     this.graphs.update();
     this.logs.update([row]);
     patch(this.hosts, [addressLinks(row.URLs ?? row.Hosts ?? [], { whole: true })]);
-    this.scaling.hidden = row.Mode !== "replicated" || Boolean(row.Load);
+    patch(this.actions, [...serviceButtons(row), actionButton("Return to previous version", "deploy", () => rollBack(this.row.ID))]);
     this.load.textContent = row.Load ?? "";
     this.title.textContent = `${row.Name}: ${row.Job || row.Stopped ? serviceState(row)[0] : `${row.Running} of ${row.Desired} run`}`;
     const reasons = [...row.Why, ...row.Advice];
@@ -265,66 +254,5 @@ export class NetworkMap {
     const heading = (name) => make("h2", {}, name ? link("stack", name, name) : "In no stack");
     const parts = [...Map.groupBy(rows, (row) => row.Stack)].sort().flatMap(([name, services]) => [heading(name), picture(services)]);
     this.element.replaceChildren(make("h1", {}, "Network map"), ...parts);
-  }
-}
-
-export class Events {
-  constructor() {
-    this.log = make("pre", { tabindex: 0, "aria-label": "Events" });
-    this.element = make("div", {}, make("h1", {}, "Events"), this.log);
-    this.ending = new AbortController();
-    const since = Math.floor(Date.now() / 1000) - 600;
-    const { signal } = this.ending;
-    follow(this.log, async function* () {
-      for await (const event of jsonLines(`/events?since=${since}`, signal)) {
-        const { name = event.Actor.ID, exitCode } = event.Actor.Attributes;
-        yield `${new Date(event.time * 1000).toLocaleTimeString()}  ${event.Type} ${name}: ${event.Action}${exitCode ? ` (exit code ${exitCode})` : ""}\n`;
-      }
-    });
-  }
-
-  update() {}
-
-  close() {
-    this.ending.abort();
-  }
-}
-
-export class Changes {
-  constructor() {
-    this.table = new Table(
-      [
-        { name: "When", value: (row) => row.Time, text: (row) => new Date(row.Time).toLocaleString() },
-        { name: "Who", value: (row) => row.User },
-        { name: "From", wide: true, value: (row) => row.Address },
-        { name: "What", value: (row) => `${row.Action} ${row.Kind} ${row.Name}` },
-        { name: "Difference", why: true, value: (row) => row.Differences.join("; ") },
-      ],
-      { filter: true },
-    );
-    this.element = make("div", {}, make("h1", {}, "Audit log"), this.table.element);
-    this.index = null;
-  }
-
-  async update(overview) {
-    if (overview.Index === this.index) return;
-    this.index = overview.Index;
-    this.table.show((await get("/shoal/audit?limit=500")).reverse());
-  }
-}
-
-const MAX_TEXT = 200000;
-
-// Add lines to a log as they come; the view stays at its end unless the user has scrolled up.
-async function follow(log, lines) {
-  try {
-    for await (const line of lines()) {
-      const atEnd = log.scrollHeight - log.scrollTop - log.clientHeight < 30;
-      log.append(line);
-      if (log.textContent.length > MAX_TEXT) log.textContent = log.textContent.slice(-MAX_TEXT / 2);
-      if (atEnd) log.scrollTop = log.scrollHeight;
-    }
-  } catch (error) {
-    if (error.name !== "AbortError") log.append(`${error.message}\n`);
   }
 }

@@ -9,6 +9,8 @@ from selenium.common.exceptions import NoSuchElementException, StaleElementRefer
 from selenium.webdriver import ActionChains, Chrome
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.remote.webelement import WebElement
+from selenium.webdriver.support.select import Select
 
 from cluster.extensions.canary import CANARY
 from shoal.client import Client, Release
@@ -63,8 +65,19 @@ def follow(driver: Chrome, words: str) -> None:
     eventually(f"there is a link {words!r}", clicked)
 
 
-def press(driver: Chrome, words: str) -> None:
-    driver.find_element(By.XPATH, f"//button[normalize-space()='{words}']").click()
+def press(driver: Chrome, words: str, within: str = "") -> None:
+    """Click a button as soon as it is enabled."""
+    path = f"{within}//button[normalize-space()='{words}' and not(@disabled)]"
+    eventually(f"there is a button {words!r}", lambda: driver.find_elements(By.XPATH, path))[0].click()
+
+
+def agree(driver: Chrome, words: str) -> None:
+    press(driver, words, "//dialog")
+    eventually("the question is answered", lambda: not text(driver, "dialog"))
+
+
+def field(driver: Chrome) -> WebElement:
+    return eventually("it asks", lambda: driver.find_elements(By.CSS_SELECTOR, "dialog[open] input"))[0]
 
 
 def test_from_a_fault_to_its_cause_and_its_cure(cluster: Cluster, page: tuple[Chrome, str]) -> None:
@@ -79,15 +92,13 @@ def test_from_a_fault_to_its_cause_and_its_cure(cluster: Cluster, page: tuple[Ch
     driver.get(f"{address}#/")
     follow(driver, "web")
     eventually("the service is shown", lambda: "web: 2 of 2 run" in text(driver, "h1"))
-    number = driver.find_element(By.CSS_SELECTOR, "input[type=number]")
-    number.clear()
     press(driver, "Scale")
-    assert not driver.find_elements(By.CSS_SELECTOR, "dialog[open]"), "an empty field does not mean 0"
-    number.send_keys("3")
-    press(driver, "Scale")
+    field(driver).send_keys(Keys.END + Keys.BACKSPACE)
+    assert not driver.find_elements(By.CSS_SELECTOR, "dialog .primary:enabled"), "an empty field is not 0"
+    field(driver).send_keys("3")
     eventually("the plan is shown", lambda: "1 task would start" in text(driver, "dialog"))
     assert len(cluster.tasks("web", **{"desired-state": "running"})) == 2  # nothing is done before one agrees
-    press(driver, "Apply")
+    agree(driver, "Scale to 3")
     cluster.running("web", 3)
     press(driver, "Restart")
     eventually("it asks", lambda: "Restart the tasks" in text(driver, "dialog"))
@@ -114,9 +125,9 @@ def test_by_keyboard_and_on_a_phone(cluster: Cluster, page: tuple[Chrome, str]) 
         "nodes": "host3",
         "stacks": "Network map",
         "map": "web 1/1",
-        "releases": "The last releases of each stack",
+        "releases": "Timeline",
         "events": "service web: create",
-        "changes": "create",
+        "changes": "create service web",
         "volumes": "shoal backup setup",
         "certificates": "No service has an HTTPS host name",
         "": "peak",
@@ -130,11 +141,11 @@ def test_a_canary_is_aborted_and_the_next_is_promoted(cluster: Cluster, page: tu
     driver, address = page
     cluster.run("web", "--label", f"{CANARY}=1", "--stop-grace-period", "0s", replicas=2)
     driver.get(f"{address}#/rollouts")
-    for button, hostname in (("Abort", None), ("Promote", "new")):
+    for button, hostname in (("Abort the update", None), ("Promote the canary", "new")):
         cluster.update("web", "--hostname", "new")
         eventually("the canary is shown", lambda: "canary: 1" in text(driver, ".card"))
         press(driver, button)
-        press(driver, "Apply")
+        agree(driver, button)
         eventually("the trial has ended", lambda: not driver.find_elements(By.CSS_SELECTOR, ".card"))
         (service,) = json.loads(cluster.docker("service", "inspect", "web"))
         assert service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Hostname") == hostname
@@ -143,7 +154,7 @@ def test_a_canary_is_aborted_and_the_next_is_promoted(cluster: Cluster, page: tu
 def test_a_refresh_keeps_what_the_user_has_selected(cluster: Cluster, page: tuple[Chrome, str]) -> None:
     driver, address = page
     cluster.run("web")
-    driver.get(address)
+    driver.get(f"{address}#/services")
     eventually("it is listed", lambda: "1/1" in text(driver, "tbody"))
     driver.execute_script("getSelection().selectAllChildren(document.querySelector('tbody a'))")
     cluster.update("web", "--replicas", "0")
@@ -156,9 +167,7 @@ def test_who_changed_a_service_and_what_differs_now(cluster: Cluster, page: tupl
     cluster.run("painter", "--label", "com.docker.stack.namespace=shop")
     cluster.update("painter", "--hostname", "red")
     cluster.update("painter", "--hostname", "blue")
-    driver.get(address)
-    follow(driver, "painter")
-    follow(driver, "History")
+    driver.get(f"{address}#/history/service/painter")
 
     def rows() -> list[str]:
         return driver.execute_script(
@@ -168,16 +177,15 @@ def test_who_changed_a_service_and_what_differs_now(cluster: Cluster, page: tupl
     blue, red, new = eventually("all three versions are shown", lambda: len(rows()) == 3 and rows())
     assert "red → blue" in blue
     assert "→ red" in red
-    assert int(new.split()[0]) < int(red.split()[0])
+    assert "create service painter" in new
     who = json.loads(cluster.playground.run("host1", ["shoal", "history", "painter", "--json"]).stdout)
     assert who[1]["User"] in red
 
-    follow(driver, red.split()[0])
+    driver.find_elements(By.LINK_TEXT, "update service painter")[1].click()
     eventually("what differs since", lambda: "red → blue" in text(driver, "main ul"))
     driver.get(f"{address}#/stacks")
     follow(driver, "shop")
-    follow(driver, "History")
-    eventually("the stack's history", lambda: "update service painter" in text(driver, "tbody"))
+    eventually("the stack's history", lambda: "update service painter" in text(driver, ".timeline"))
     assert not [line for line in driver.get_log("browser") if line["level"] == "SEVERE"]
 
 
@@ -202,8 +210,8 @@ def test_releases_and_the_way_back(cluster: Cluster, page: tuple[Chrome, str]) -
                 deploy(commit, Mode={"Replicated": {"Replicas": 0}}, Labels={"of": commit})
             )
         driver.get(f"{address}#/releases")
-        eventually("the releases are listed", lambda: f"aaaaaaa {subject} deployed" in text(driver, "tbody"))
-        follow(driver, "gallery")
+        eventually("the releases are listed", lambda: f"deployed\naaaaaaa {subject}" in text(driver, "tbody"))
+        driver.get(f"{address}#/release/gallery")
         way_back = "shoal rollback --stack gallery returns to release 1."
         eventually("the way back is named", lambda: way_back in text(driver, "main"))
         nowhere = {"ContainerSpec": container, "Placement": {"Constraints": ["node.labels.disk==none"]}}
@@ -242,7 +250,7 @@ def test_an_applications_page(cluster: Cluster, page: tuple[Chrome, str]) -> Non
     driver.set_window_size(390, 800)
     driver.get(f"{address}#/stacks")
     follow(driver, "notes")
-    eventually("the job is done", lambda: "migrate done" in text(driver, "[aria-label=Services]"))
+    eventually("the job is done", lambda: "migrate\ndone" in text(driver, "[aria-label=Services]"))
     assert not driver.find_elements(By.CSS_SELECTOR, "[aria-label=Services] .bad")
     eventually(
         "variables are named", lambda: "COLOUR idle, migrate" in text(driver, "[aria-label=Variables]")
@@ -253,12 +261,17 @@ def test_an_applications_page(cluster: Cluster, page: tuple[Chrome, str]) -> Non
     assert driver.execute_script(links) == ["notes.example.org"]
     assert driver.execute_script("return document.documentElement.scrollWidth <= innerWidth")
 
-    eventually("its log is text", lambda: re.search("(?s)<b>applied</b>.*migrate done", text(driver, "pre")))
+    eventually(
+        "its log is text", lambda: re.search(r"(?s)<b>applied</b>.*\(done\) done", text(driver, "pre"))
+    )
     assert "healthz" not in text(driver, "pre")
     driver.find_element(By.CSS_SELECTOR, "[type=checkbox]").click()
     eventually("probes are shown", lambda: "healthz" in text(driver, "pre"))
-    driver.find_element(By.CSS_SELECTOR, "[type=search]").send_keys("APPLIED" + Keys.ENTER)
-    eventually("one line is found", lambda: re.fullmatch(".* migrate <b>applied</b>", text(driver, "pre")))
+    driver.find_element(By.CSS_SELECTOR, "[aria-label=Logs] [type=search]").send_keys("APPLIED" + Keys.ENTER)
+    eventually(
+        "one line is found",
+        lambda: re.fullmatch(r".* migrate\S* \w{5} \(done\) <b>applied</b>", text(driver, "pre")),
+    )
     driver.execute_script(
         "arguments[0].value = '2001-01-01T00:00'",
         driver.find_element(By.CSS_SELECTOR, "[type=datetime-local]"),
@@ -266,20 +279,64 @@ def test_an_applications_page(cluster: Cluster, page: tuple[Chrome, str]) -> Non
     press(driver, "Search")
     eventually("nothing is so old", lambda: "No lines found" in text(driver, "[aria-label=Logs]"))
 
-    press(driver, "Roll back")
+    press(driver, "Return to release 1")
     eventually(
         "the preview is there", lambda: driver.find_elements(By.CSS_SELECTOR, "dialog .primary:enabled")
     )
     assert "notes_idle" in text(driver, "dialog")
     assert colour() == ["COLOUR=ochre"]
-    press(driver, "Apply")
+    agree(driver, "Return to release 1")
     eventually(
-        "it is rolled back", lambda: "deployed, rollback to 1" in text(driver, "[aria-label=Releases]")
+        "it is rolled back", lambda: "deployed, rollback to 1" in text(driver, "[aria-label=Timeline]")
     )
     assert colour() == ["COLOUR=mauve"]
     shoal(cluster, "stack", "rm", "--volumes", "--yes", "notes")
     eventually("it is gone", lambda: "no such stack" in text(driver, "main"))
     assert not [line for line in driver.get_log("browser") if line["level"] == "SEVERE"]
+
+
+def test_a_stacks_actions_are_for_those_with_the_right(cluster: Cluster, page: tuple[Chrome, str]) -> None:
+    driver, address = page
+    labels = ("com.docker.stack.namespace=blog", "shoal.http.host=blog.example.org", "shoal.http.port=80")
+    script = "trap 'echo Shutting down; exit' TERM; httpd; echo Listening; sleep 1000 & wait"
+    cluster.run("blog_web", *(f"--label={each}" for each in labels), "--", "sh", "-c", script)
+    driver.get(address)
+    follow(driver, "blog")
+    press(driver, "Restart")
+    agree(driver, "Restart blog_web")
+    eventually("the old task is marked", lambda: "(stopped) Shutting down" in text(driver, "pre"))
+    Select(driver.find_element(By.CSS_SELECTOR, "[aria-label=Task]")).select_by_value("running")
+    eventually(
+        "the new one is alone", lambda: re.fullmatch(r".* web\.1 \w{5} Listening", text(driver, "pre"))
+    )
+
+    def offered() -> set[str]:
+        script = "return [...document.querySelectorAll('button[data-needs]')]"
+        return set(
+            driver.execute_script(script + ".filter((b) => b.checkVisibility()).map((b) => b.textContent)")
+        )
+
+    deploys = {"Restart", "Scale", "Start maintenance"}
+    assert offered() == deploys | {"Open console", "Back up now"}
+    for role, buttons in (("viewer", set()), ("deployer", deploys)):
+        user = shoal(cluster, "user", "create", "bo", "--role", role, "--stack", "blog")
+        try:
+            driver.execute_script(
+                "sessionStorage.setItem('shoal-token', arguments[0])", *re.findall(r"shoal-[\w-]{16,}", user)
+            )
+            driver.refresh()
+            eventually("all is read", lambda: "Network map" in text(driver, "main"))
+            assert offered() == buttons
+            if buttons:
+                press(driver, "Start maintenance")
+                field(driver).send_keys("<b>Back soon</b>")
+                agree(driver, "Show the maintenance page")
+                eventually("it is on", lambda: "<b>Back soon</b>" in text(driver, ".notice"))
+                press(driver, "End maintenance")
+                agree(driver, "Serve visitors again")
+                eventually("it is off", lambda: not text(driver, ".notice"))
+        finally:
+            cluster.playground.run("host1", ["shoal", "user", "rm", "bo"])
 
 
 def test_a_packets_way_as_the_command_tells_it(cluster: Cluster, page: tuple[Chrome, str]) -> None:
@@ -420,7 +477,7 @@ def test_a_viewer_sees_volumes_but_no_actions(cluster: Cluster, page: tuple[Chro
             driver.get(f"{address}#/{view}")
             eventually(f"{view} is shown", lambda words=words: words in text(driver, "main"))
             eventually("he is named", lambda: "vic, viewer" in text(driver, "#who"))
-            assert not re.search(r"\b(Scale|Restart|Roll back|Terminal|Drain|Changes)\b", text(driver))
+            assert not re.search(r"\b(Scale|Restart|Return to|Open console|Drain)\b", text(driver))
         assert "web none" in text(driver, "tbody")
     finally:
         cluster.playground.run("host1", ["shoal", "user", "rm", "vic"])
@@ -431,7 +488,7 @@ def test_a_terminal_opens_for_those_with_the_right(cluster: Cluster, page: tuple
     cluster.run("web")
     driver.get(address)
     follow(driver, "web")
-    follow(driver, "Terminal")
+    press(driver, "Open console")
     eventually("it is connected", lambda: "Connected to web.1" in text(driver, ".terminal"))
     ActionChains(driver).send_keys(r"printf '<b>%sx\b\033[K</b>\n' $((6*7)); exit 3" + Keys.ENTER).perform()
     eventually("the output is text", lambda: "<b>42</b>" in text(driver, ".window"))

@@ -133,6 +133,7 @@ PARTS = (
             "playground/test_ansible_changes.py",
             "playground/test_crash.py",
             "playground/test_floating_address.py",
+            "playground/test_graphs.py",
             "playground/test_least_privilege.py",
             "playground/test_maintenance.py",
             "playground/test_replicated_volumes.py",

@@ -125,3 +125,30 @@ def test_many_deployments_are_few_marks() -> None:
     marks = [{"Time": 1000 + 10 * number} for number in range(30)] + [{"Time": 4600}]
     (groups,) = results("groupMarks", [marks, 1000, 3600, 10])
     assert [(group["at"], len(group["marks"])) for group in groups] == [(0.05, 30), (0.95, 1)]
+
+
+def test_only_an_admin_is_offered_a_backup() -> None:
+    (abilities,) = results("abilities", [{"Role": "admin", "Stacks": [], "Rights": []}])
+    assert "administer" in abilities
+
+
+def test_old_addresses_lead_to_the_timeline() -> None:
+    moved = {f"#/{name}": f"#/timeline/{name}" for name in ("releases", "rollouts", "events", "changes")}
+    moved |= {"": "#/", "#/stacks": "#/", "#/history/stack/shop/7": "#/timeline/changes/stack/shop/7"}
+    moved |= {kept: kept for kept in ("#/release/shop/3", "#/stack/events")}
+    assert results("currentAddress", *([old] for old in moved)) == list(moved.values())
+
+
+def test_the_summary_keeps_changes_that_no_release_made() -> None:
+    before, start, end, after = (f"2026-01-0{day}T00:00:00Z" for day in (1, 2, 3, 4))
+    release = {"Stack": "shop", "User": "ci", "CreatedAt": start, "EndedAt": end}
+    step = {"Name": "shop_web", "User": "ci", "Time": end}
+    others = [{"Name": "shopping_web"}, {"User": "ann"}, {"Time": before}, {"Time": after}]
+    calls = ([step | other, [release]] for other in ({}, *others))
+    assert results("isPartOfRelease", *calls) == [True, False, False, False, False]
+
+
+def test_a_line_names_its_task_and_its_text_cannot() -> None:
+    text = "x,com.docker.swarm.task.id=other hello"
+    lines = [f"a=b,com.docker.swarm.task.id=t1,z=1 {text}", "no details"]
+    assert results("splitDetails", *([line] for line in lines)) == [["t1", text], ["", "no details"]]

@@ -14,9 +14,10 @@ from cluster.protocol.usage import NodeUsage, RequestUsage, TaskUsage
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
 from cluster.states import TaskState
+from manager.store import Event
 from manager.trends.day import MAX_SERIES, POINTS, STEP, Day, Sample
 from manager.trends.recorder import Recorder
-from manager.trends.samples import Reading, samples
+from manager.trends.samples import Reading, is_restart, samples
 from tests.fakes.clock import ManualClock
 from tests.unit.api.conftest import api  # noqa: F401
 from tests.unit.api.manager import Api
@@ -112,6 +113,14 @@ async def test_a_leader_counts_restarts_before_its_first_reading(
     await store.update(lambda tx: tx.update(replace(tx.get(Task, "t1"), desired_state=TaskState.SHUTDOWN)))
     for id in ("web", "n"):
         assert sum(filter(None, recorder.current().copy([id]).total(clock.now()).restarts)) == leading
+
+
+@pytest.mark.parametrize(("state", "counts"), [(TaskState.FAILED, True), (TaskState.SHUTDOWN, False)])
+def test_a_crash_that_is_reported_after_the_rollback_counts_once(state: TaskState, counts: bool) -> None:
+    stopping = replace(TASK, desired_state=TaskState.SHUTDOWN)
+    ended = replace(stopping, status=TaskStatus(state=state))
+    assert is_restart(Event(stopping, ended)) == counts
+    assert not is_restart(Event(ended, replace(ended, desired_state=TaskState.REMOVE)))
 
 
 async def test_crashes_count_though_their_releases_are_rolled_back(tmp_path: Path) -> None:
