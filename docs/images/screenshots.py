@@ -116,7 +116,7 @@ def deploy_application(cluster: Cluster) -> None:
         for number, subject in enumerate(("Keep notes", "Send reminders", "Add tags to notes"), 1):
             subprocess.run([*git, "commit", "-q", "--allow-empty", "-m", subject], check=True)
             os.environ["RELEASE"] = str(number)
-            shoal(cluster, "deploy", "-p", "notes", "--yes")
+            shoal(cluster, "deploy", "-p", "notes", "--yes", "--resolve-image=never")
     for _ in range(3):
         cluster.from_client("curl", "-H", "Host: notes.example.org", f"http://{cluster.address('host1')}/")
 

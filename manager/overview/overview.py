@@ -23,7 +23,7 @@ from manager.orchestrator.jobs.job import never_ran
 from manager.orchestrator.jobs.job_outcome import problems
 from manager.overview.reasons import Reasons, service_reasons, with_job_reasons
 from manager.overview.rows import JobState, NodeRow, Overview, ServiceRow, StackRow, TaskRow
-from manager.overview.stacks import stack_rows
+from manager.overview.stacks import in_maintenance, stack_rows
 from manager.problems import explainer
 from manager.problems.backups import backup_notes
 from manager.problems.last_lines import Logs
@@ -96,6 +96,7 @@ class Overviews:
             floating_addresses=tuple(addresses),
             problem_details=problem_rows(self.problems),
             stacks=self._stacks,
+            in_maintenance=in_maintenance(view, who),
         )
 
     async def _reasons(self, snapshot: Snapshot, logs: Logs) -> dict[str, Reasons]:

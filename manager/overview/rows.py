@@ -131,3 +131,5 @@ class Overview(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """Each of `problems` has its fields at the same place here."""
     stacks: tuple[StackRow, ...] = ()
     """These stacks have releases."""
+    in_maintenance: tuple[str, ...] = ()
+    """These stacks are in maintenance."""

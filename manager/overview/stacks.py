@@ -1,10 +1,10 @@
-"""The overview lists each stack's last releases."""
+"""The overview lists each stack's last releases, and the stacks in maintenance."""
 
 from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from cluster.objects import Deployment
+from cluster.objects import Deployment, Stack
 from manager.deployments.releases import history, last_good
 from manager.deployments.report import row
 from manager.overview.rows import StackRow
@@ -17,6 +17,11 @@ def stack_rows(view: View, who: tuple[str, ...]) -> tuple[StackRow, ...]:
     """Return the stacks that have releases, for a caller who has the stacks `who`, or all."""
     names = {each.stack for each in view.all(Deployment) if not who or each.stack in who}
     return tuple(_stack_row(history(view, name)) for name in sorted(names))
+
+
+def in_maintenance(view: View, who: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the names of the stacks in maintenance, for a caller who has the stacks `who`, or all."""
+    return tuple(each.id for each in view.all(Stack) if each.maintenance and (not who or each.id in who))
 
 
 def _stack_row(releases: Sequence[Deployment]) -> StackRow:

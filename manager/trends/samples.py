@@ -58,18 +58,19 @@ def present_samples(view: View, used: Mapping[str, Used], time: int) -> dict[str
 
 
 def is_restart(event: Event) -> bool:
-    """Return whether a task that has ended by itself is given up for another, of whichever version.
+    """Return whether a service's task has crashed, or another that ended by itself is started again.
 
     Two readings of the tasks' own counts would not do: a rollback between them sets those back to zero.
     """
     old, new = event.old, event.new
     if not (isinstance(new, Task) and new.status.state in ENDED_BY_ITSELF and isinstance(old, Task)):
         return False
-    job_done = new.job_iteration is not None and new.status.state is TaskState.COMPLETE
-    # A rollback may give a task up before its node reports the crash.
-    fails_now = new.status.state is TaskState.FAILED and not old.status.state.terminal
-    given_up = new.desired_state.stops and (fails_now or not old.desired_state.stops)
-    return given_up and bool(new.service_id) and not (job_done or new.not_replaced or new.one_off)
+    of_job, completed = new.job_iteration is not None, new.status.state is TaskState.COMPLETE
+    if new.one_off or not new.service_id or (of_job and completed):
+        return False
+    if of_job or completed:
+        return new.desired_state.stops and not old.desired_state.stops and not new.not_replaced
+    return not old.status.state.terminal  # its restart policy or a rollback may replace it later
 
 
 def _runs(view: View, service_id: str) -> bool:

@@ -16,7 +16,7 @@ const SERIES = [
   { key: "Memory", name: "Memory", text: size, least: 2 ** 20 },
   { key: "Requests", name: "Requests", text: rate, least: 0.1, routed: true },
   { key: "Errors", name: "Errors (5xx)", text: rate, least: 0.1, fault: true, routed: true },
-  { key: "Restarts", name: "Restarts", text: String, least: 1, fault: true, count: true },
+  { key: "Restarts", name: "Crashes, restarts", text: String, least: 1, fault: true, count: true },
 ];
 const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
 

@@ -19,10 +19,11 @@ function stacksOf(overview) {
   const problems = Map.groupBy(problemsOf(overview), (problem) => problem.Stack);
   const rows = new Map((overview.Stacks ?? []).map((row) => [row.Name, row]));
   const names = [...new Set([...services.keys(), ...rows.keys()])].filter(Boolean).sort();
-  return names.map((Name) => ({ Name, Releases: [], ...rows.get(Name), services: services.get(Name) ?? [], problems: problems.get(Name) ?? [] }));
+  return names.map((Name) => ({ Name, Releases: [], ...rows.get(Name), services: services.get(Name) ?? [], problems: problems.get(Name) ?? [], inMaintenance: overview.InMaintenance?.includes(Name) }));
 }
 
-function health({ services, problems }) {
+function health({ services, problems, inMaintenance }) {
+  if (inMaintenance) return ["maintenance", "warn"];
   const count = problems.filter(alarms).length;
   if (count) return [`${count} problem${count === 1 ? "" : "s"}`, "bad"];
   const colours = services.map((row) => serviceState(row)[1]);
@@ -157,7 +158,9 @@ export class Stack {
   // Maintenance is a matter of HTTP routes. `maintenance` is null if the managers don't know it.
   showActions(stack, maintenance) {
     const on = maintenance?.Enabled;
-    this.maintenance.textContent = on ? `In maintenance: visitors get status 503${maintenance.Message ? ` and “${maintenance.Message}”` : "."}` : "";
+    const { User, Message, Warnings } = maintenance ?? {};
+    const lines = on ? [`${User} has started maintenance. Visitors get status 503${Message ? ` and “${Message}”` : "."}`, ...Warnings.map((text) => `Warning: ${text}`)] : [];
+    patch(this.maintenance, lines.map((line) => make("div", {}, line)));
     const [text, action] = on ? ["End maintenance", endMaintenance] : ["Start maintenance", startMaintenance];
     const hidden = !on && !(maintenance && urls(stack).length);
     const backUpNow = () => backUp().then(() => (this.askedForBackup = true));

@@ -73,7 +73,7 @@ def test_the_graphs_show_a_known_load_and_known_crashes(archive: Path) -> None:
                 driver.get(f"http://127.0.0.1:{port}/ui/#/stack/shop")
                 shown = eventually("the graphs are drawn", lambda: driver.execute_script(FIGURES))
 
-    assert shown["Restarts"] == "3"
+    assert shown["Crashes, restarts"] == "4"
     assert float(shown["Requests"].removesuffix("/s")) == pytest.approx(5, rel=0.15)
     assert float(shown["Errors (5xx)"].removesuffix("/s")) == pytest.approx(1, rel=0.3)
     assert float(shown["CPU"].removesuffix(" %")) == pytest.approx(10, abs=2)

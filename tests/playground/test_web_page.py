@@ -250,7 +250,7 @@ def test_an_applications_page(cluster: Cluster, page: tuple[Chrome, str]) -> Non
     driver.set_window_size(390, 800)
     driver.get(f"{address}#/stacks")
     follow(driver, "notes")
-    eventually("the job is done", lambda: "migrate\ndone" in text(driver, "[aria-label=Services]"))
+    eventually("the job is done", lambda: "migrate done" in text(driver, "[aria-label=Services]"))
     assert not driver.find_elements(By.CSS_SELECTOR, "[aria-label=Services] .bad")
     eventually(
         "variables are named", lambda: "COLOUR idle, migrate" in text(driver, "[aria-label=Variables]")
@@ -332,6 +332,7 @@ def test_a_stacks_actions_are_for_those_with_the_right(cluster: Cluster, page: t
                 field(driver).send_keys("<b>Back soon</b>")
                 agree(driver, "Show the maintenance page")
                 eventually("it is on", lambda: "<b>Back soon</b>" in text(driver, ".notice"))
+                eventually("its state says so", lambda: text(driver, "h1") == "blog maintenance")
                 press(driver, "End maintenance")
                 agree(driver, "Serve visitors again")
                 eventually("it is off", lambda: not text(driver, ".notice"))
@@ -477,7 +478,7 @@ def test_a_viewer_sees_volumes_but_no_actions(cluster: Cluster, page: tuple[Chro
             driver.get(f"{address}#/{view}")
             eventually(f"{view} is shown", lambda words=words: words in text(driver, "main"))
             eventually("he is named", lambda: "vic, viewer" in text(driver, "#who"))
-            assert not re.search(r"\b(Scale|Restart|Return to|Open console|Drain)\b", text(driver))
+            assert not re.search(r"Scale|Restart|Return to|Open console|Drain", text(driver))
         assert "web none" in text(driver, "tbody")
     finally:
         cluster.playground.run("host1", ["shoal", "user", "rm", "vic"])

@@ -106,11 +106,11 @@ async def test_the_first_requests_and_cpu_time_of_a_service_count(api: Api) -> N
 async def test_a_leader_counts_restarts_before_its_first_reading(
     api: Api, tmp_path: Path, leading: bool
 ) -> None:  # noqa: F811
-    failed = replace(TASK, status=TaskStatus(state=TaskState.FAILED), desired_state=TaskState.RUNNING)
-    await api.put(Node(id="n"), Service(id="web"), failed)
+    await api.put(Node(id="n"), Service(id="web"), TASK)
+    failed = TaskStatus(state=TaskState.FAILED)
     store, clock = api.manager.store, api.manager.clock
     recorder = Recorder(store, clock, tmp_path / "day", lambda: leading, dict, AsyncMock())
-    await store.update(lambda tx: tx.update(replace(tx.get(Task, "t1"), desired_state=TaskState.SHUTDOWN)))
+    await store.update(lambda tx: tx.update(replace(tx.get(Task, "t1"), status=failed)))
     for id in ("web", "n"):
         assert sum(filter(None, recorder.current().copy([id]).total(clock.now()).restarts)) == leading
 
@@ -135,8 +135,8 @@ async def test_crashes_count_though_their_releases_are_rolled_back(tmp_path: Pat
             await live.deploy(migration(image), service("web", image, replicas=replicas))
         await live.deploy(migration("crash"), service("web", "v2"))
         assert restarts() == 0, "updates, scaling and jobs that are not tried again restart nothing"
-        for _ in range(2):
-            await live.deploy(service("web", "crash"))
+        for condition in ("any", "none"):
+            await live.deploy(service("web", "crash", Template={"RestartPolicy": {"Condition": condition}}))
             assert live.images() == {"web": {"v2"}}
         assert live.starts["web", "crash"] >= 2
         assert restarts() == live.starts["web", "crash"]
