@@ -1,10 +1,11 @@
 """Adapters for controllers. The first release had one orchestrator for each mode of service."""
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from cluster.extensions.canary import release
-from cluster.objects import Cluster, Service
+from cluster.objects import Cluster, Service, Task
 from cluster.spec import ClusterSpec
 from cluster.spec.effective import task_history_limit
 from manager.controller.base import Controller
@@ -17,6 +18,7 @@ from manager.orchestrator.replicated import is_replicated
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot
 from manager.orchestrator.updates import canary
 from manager.store import View
+from manager.trends.day import Sample
 
 
 class ServiceOrchestrator(orchestrator.Orchestrator):
@@ -79,3 +81,27 @@ def more(plan: Plan, situation: ServiceSnapshot, slots: Sequence[Slot]) -> int:
     if len(tried) >= first:
         plan.notes["release"] = f"{len(tried)} of {len(slots)} tasks have the new version"
     return max(0, first - len(tried))
+
+
+def first_restarts(view: View, since: int) -> dict[str, Sample]:
+    """Return the restarts from `since` (Unix time, ns) to a leader's first reading, by service and node."""
+    counts: Counter[str] = Counter()
+    earlier = _latest(task for task in view.all(Task) if task.created_at < since)
+    for slot, task in _latest(view.all(Task)).items():
+        old = earlier.get(slot)
+        # Without the earlier task, only the last restart is known to be new.
+        count = _added(old, task) if old else min(1, task.restarts.count)
+        counts.update({task.service_id: count, (old or task).node_id: count})
+    return {id: Sample(restarts=count) for id, count in counts.items() if id and count}
+
+
+def _added(old: Task | None, new: Task) -> int:
+    if old is None or old.spec != new.spec:  # another spec counts from zero
+        return new.restarts.count
+    return max(0, new.restarts.count - old.restarts.count)
+
+
+def _latest(tasks: Iterable[Task]) -> dict[tuple[str, int | str], Task]:
+    """Return the newest task of each slot; a global service has a slot on each node."""
+    tasks = sorted(tasks, key=lambda task: (task.created_at, task.restarts.count))
+    return {(task.service_id, task.slot or task.node_id): task for task in tasks if task.one_off is None}

@@ -319,7 +319,7 @@ def test_a_stacks_actions_are_for_those_with_the_right(cluster: Cluster, page: t
     deploys = {"Restart", "Scale", "Start maintenance"}
     assert offered() == deploys | {"Open console", "Back up now"}
     for role, buttons in (("viewer", set()), ("deployer", deploys)):
-        user = shoal(cluster, "user", "create", "bo", "--role", role, "--stack", "blog")
+        user = shoal(cluster, "user", "create", "bo", "--role", role)
         try:
             driver.execute_script(
                 "sessionStorage.setItem('shoal-token', arguments[0])", *re.findall(r"shoal-[\w-]{16,}", user)

@@ -104,8 +104,10 @@ async def test_the_first_requests_and_cpu_time_of_a_service_count(api: Api) -> N
 
 @pytest.mark.parametrize("leading", [True, False])
 async def test_a_leader_counts_restarts_before_its_first_reading(
-    api: Api, tmp_path: Path, leading: bool
-) -> None:  # noqa: F811
+    api: Api,  # noqa: F811
+    tmp_path: Path,
+    leading: bool,
+) -> None:
     await api.put(Node(id="n"), Service(id="web"), TASK)
     failed = TaskStatus(state=TaskState.FAILED)
     store, clock = api.manager.store, api.manager.clock
