@@ -15,8 +15,11 @@ PLAIN: Final = "plain"
 MAX_OBJECTS = 10_000
 MAX_BYTES = 4 << 20
 """The managers take no larger request."""
+MAX_NOTES = 500
+"""A release remembers so many notes. Plans repeat the others."""
 MAX_TIMEOUT_SECONDS = 366 * 86400
 _Short = Annotated[str, msgspec.Meta(max_length=200)]
+_Digest = Annotated[str, msgspec.Meta(max_length=16)]
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=MAX_TIMEOUT_SECONDS)]
 
 
@@ -140,7 +143,8 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     With it, `shoal restore` sends the backup's record of the stack in `Remembered`, which is opaque.
     With `Partial`, the stack's other services stay as they are and belong to the release, so that a rollback
     to it gives the whole stack. Without `Expires`, the stack's expiry ends. With `NoBackup`, no backup
-    is taken before a service with data gets another image.
+    is taken before a service with data gets another image. `ToldNotes` are the client's digests of the notes
+    that its user has seen; later plans return them.
     """
 
     services: list[WantedService] = []
@@ -162,6 +166,7 @@ class WantedStack(Request, frozen=True, forbid_unknown_fields=True):
     expires: WantedExpiry | None = None
     no_backup: bool = False
     inputs: InputReport | None = None
+    told_notes: Annotated[tuple[_Digest, ...], msgspec.Meta(max_length=MAX_NOTES)] | None = None
 
     @property
     def objects(self) -> int:
@@ -329,6 +334,7 @@ class Preview(_Message, frozen=True):
     no longer would. `Corrects`: it changes the checks for which a release waits, and would end that release.
     `Obstacles` refuse the stack as a whole; without the query `gather` they are an error.
     `ImageLines` are those of `Lines` about logins and pins, which replace no task.
+    `ToldNotes` are those of the last good release.
     """
 
     revision: str
@@ -348,3 +354,4 @@ class Preview(_Message, frozen=True):
     obstacles: list[Refusal] = []
     image_lines: list[str] = []
     inputs: InputVerdict | None = None
+    told_notes: list[str] = []

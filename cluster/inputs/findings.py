@@ -78,6 +78,7 @@ def verdict_of(
         notes=list(map(_sentence, noted)),
         warnings=[*map(_sentence, warned), *ignored],
         kept_objects=sorted(kept_objects),
+        kept_notes=list(map(_sentence, _by_input(findings, Outcome.KEPT))),
     )
 
 

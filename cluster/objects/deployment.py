@@ -123,6 +123,8 @@ class Deployment(StoreObject, frozen=True):
     restore_point: RestorePoint | None = None
     fault: str = ""
     """This failure of a controller holds it up. It is stored so that any manager can tell its clients."""
+    told_notes: tuple[str, ...] | None = None
+    """Its user has seen the notes with these digests. None: its client tells no notes."""
 
     @property
     def rolls_back(self) -> bool:

@@ -12,6 +12,8 @@ from importlib import import_module
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from types import CodeType, ModuleType
 
+from cluster.released.neighbours import share_name
+
 _modules: dict[str, str] = {}  # old path -> new path
 _names: dict[str, list[tuple[str, str, str]]] = {}  # old attribute -> (its module, verb, target)
 _owners: set[str] = set()  # the modules whose attributes have lines
@@ -26,6 +28,10 @@ def install(package: str) -> None:
         # First, or the files of a moved package would be executed again under its old path.
         sys.meta_path.insert(0, _Finder)
     _adopt(sys.modules[package])
+    if package != "shoal":  # a folder of that name is a clone
+        share_name(
+            sys.modules[package], lambda name: name in _modules or name in _owners or bool(_file(name))
+        )
 
 
 def skip_adapters() -> None:

@@ -31,6 +31,7 @@ from manager.deployments.judging.changed_passwords import password_warnings
 from manager.deployments.judging.commits import confirm_commit
 from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.earlier_images import downgrade_warnings, with_earlier_images
+from manager.deployments.judging.notes import confirm_notes
 from manager.deployments.judging.way_out import way_out
 from manager.deployments.planner import Planner
 from manager.deployments.releases import (
@@ -109,6 +110,7 @@ async def plan(
         commit=wanted.commit,
         commit_time=wanted.commit_time,
         subject=wanted.subject,
+        told_notes=wanted.told_notes,
         request=wanted.id,
         digest=await pace.compute(partial(_digest, wanted), size),
         safe=deploys_safely(view, stack, wanted, is_rollback=bool(restores)),
@@ -256,7 +258,8 @@ def _repeated(view: View, releases: Sequence[Deployment], steps: Sequence[Deploy
 def _digest(wanted: WantedStack) -> str:
     services = [replace(each, spec=_without_platforms(each.spec), written=None) for each in wanted.services]
     same = replace(wanted, id="", revision="", timeout=0, supersede=False, services=services)
-    same = replace(same, checkout=None, commit_time=0)  # another clone, or an earlier client, wants the same
+    # Another clone, or an earlier client, wants the same.
+    same = replace(same, checkout=None, commit_time=0, told_notes=None)
     return hashlib.sha256(msgspec.json.encode(same, order="deterministic")).hexdigest()
 
 
@@ -384,6 +387,7 @@ async def renew(store: Store, planned: Planned, wanted: WantedStack, now: int) -
         restore_remembered(tx, planned.deployment.stack, wanted)
         ownership.claim(tx, planned.deployment, wanted.checkout)
         confirm_commit(tx, planned.deployment.stack, wanted)
+        confirm_notes(tx, planned.deployment.stack, wanted)
         settle_defaults(tx, planned.deployment, DeploymentStatus.DEPLOYED)
         expiry.renew(tx, planned.deployment, wanted.expires, now)
         check_stored(tx, caller_in(planned.deployment.caller))

@@ -152,9 +152,15 @@ class _Names:
         return f"{name}@{node if options['no_resolve'] else self._session.node_name(node)}{padding}"
 
 
-def stream_service_logs(session: Session, name: str, options: Mapping[str, Any]) -> None:
+def stream_service_logs(
+    session: Session, name: str, options: Mapping[str, Any], *, as_one_log: bool = False
+) -> None:
     """Print the lines of all tasks of a service, or of one task, each with its task and node. A stream of
-    terminals' output has no lines, and is printed as it is."""
+    terminals' output has no lines, and is printed as it is.
+
+    `--tail` counts for each task, ended ones too, as with docker. With `as_one_log` it counts for the whole
+    service, or with `--follow` for each task that has not been replaced.
+    """
     searches = options["grep"] is not None or options["until"] is not None
     others = [flag for flag in ("follow", "details", "no_resolve") if options[flag]]
     if searches and others:
@@ -169,7 +175,7 @@ def stream_service_logs(session: Session, name: str, options: Mapping[str, Any])
         return
     path, source, terminal = live
     is_task = path.startswith("/tasks/")
-    if not is_task and (searches or (not others and options["tail"] == "all")):
+    if not is_task and (searches or (not others and (as_one_log or options["tail"] == "all"))):
         try:
             _search(session, source["Spec"]["Name"], options)
             return
@@ -186,11 +192,20 @@ def stream_service_logs(session: Session, name: str, options: Mapping[str, Any])
             return
         tasks = [source] if is_task else session.engine.get("/tasks", filters={"service": [source["ID"]]})
         names = _Names(session, options, tasks)
+        skipped = _replaced(tasks) if as_one_log and options["tail"] != "all" else set()
         with closing(LinePrinter(options["raw"])) as lines:
             for stream, line in log_frames(response):
                 parts = ("", b"", line) if options["raw"] else _parts(line, names, options["details"])
-                lines.write(stream, *parts)
-                lines.flush()
+                if parts[0] not in skipped:
+                    lines.write(stream, *parts)
+                    lines.flush()
+
+
+def _replaced(tasks: list[Json]) -> set[str]:
+    """Return the ids of the ended tasks, if another one runs."""
+    states = {task["ID"]: task["Status"]["State"] for task in tasks}
+    ended = {id for id, state in states.items() if state in ("complete", "shutdown", "failed")}
+    return ended if "running" in states.values() else set()
 
 
 def _source(
@@ -238,6 +253,8 @@ def _search(session: Session, service: str, options: Mapping[str, Any]) -> bool:
     logs that the user may not read."""
     tail = tail_count(options["tail"])
     query = {"text": options["grep"], "since": options["since"], "until": options["until"]}
+    if tail and options["grep"] is None and options["until"] is None:
+        query["tail"] = tail  # nodes need not send more of any task
     search = LogSearch(session, service, query)
 
     @cache
@@ -285,7 +302,7 @@ def stream_container_logs(session: Session, container: str, options: Mapping[str
         if not (service := container if _is_service(session, container) else in_project(session, container)):
             raise
         eprint(f"{container} is a service: showing `shoal service logs {service}`")
-        stream_service_logs(session, service, {**_PLAIN, **options})
+        stream_service_logs(session, service, {**_PLAIN, **options}, as_one_log=True)
         return
     warn_of_other(session, container, inspected.get("Name", container).removeprefix("/"))
     with session.engine.stream(

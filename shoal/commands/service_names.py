@@ -33,8 +33,9 @@ def project_stack(session: Session) -> str:
         eprint(f"for this folder's project, {error}")
     except Conflict as error:
         eprint(str(error))
-    except ShoalError:
-        pass
+    except ShoalError as error:
+        if session.project.environment:  # the user means a project, and must hear why it is not found
+            eprint(str(error))
     return ""
 
 

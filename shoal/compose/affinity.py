@@ -1,6 +1,6 @@
 """The first service of an affinity group chooses its node, perhaps before the others exist. Pure."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import msgspec
@@ -9,6 +9,7 @@ from cluster.extensions.affinity import CONSTRAINTS, VOLUMES, affinity
 from cluster.extensions.failover import AFTER
 from cluster.spec import Placement, ServiceSpec
 from cluster.volumes.local_data import local_volumes
+from shoal.compose.notes import ForSeveralNodes
 from shoal.compose.sections.services import Service
 
 
@@ -37,6 +38,15 @@ def with_group_needs(services: Sequence[Service]) -> list[Service]:
         spec = msgspec.structs.replace(service.spec, labels=labels | (service.spec.labels or {}))
         labelled.append(replace(service, spec=spec) if labels else service)
     return labelled
+
+
+def one_node_note(replicas: Mapping[str, int]) -> str:
+    """Return the note for services that their volumes keep together, from their numbers of replicas."""
+    names = ", ".join(f"{name} ({count} replicas)" if count > 1 else name for name, count in replicas.items())
+    return ForSeveralNodes(
+        f"all tasks of {names} run on one node, because they share a volume on its disk. "
+        "To spread them, keep those files on NFS or in object storage"
+    )
 
 
 def _group(spec: ServiceSpec) -> str:

@@ -16,6 +16,7 @@ from cluster.volumes.image_volumes import MARK, anonymous_name, mount_above
 from shoal.client.answers import MountJson, ServiceJson
 from shoal.client.stacks.namespace import IMAGE
 from shoal.client.stacks.state import name_of
+from shoal.compose.notes import Reminder
 from shoal.compose.sections.services import Service
 from shoal.compose.stack import Stack
 
@@ -63,8 +64,10 @@ def with_image_volumes(
         services.append(replace(service, spec=_with(service.spec, added), written=written))
     if unknown:
         notes.append(
-            f"the images of {', '.join(unknown)} can't be inspected now: a volume that only they declare "
-            "starts empty in each task, unless it has a name already or you list its path under `volumes`"
+            Reminder(
+                f"the images of {', '.join(unknown)} can't be inspected now: a volume that only they declare "
+                "starts empty in each task, unless it has a name already or you list its path under `volumes`"
+            )
         )
     return replace(stack, services=tuple(services), warnings=(*stack.warnings, *notes))
 

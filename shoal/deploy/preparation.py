@@ -26,10 +26,11 @@ from shoal.client.answers import (
 )
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine
-from shoal.client.observing import list_services
+from shoal.client.observing import list_services, nodes_by_id
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.state import name_of
 from shoal.client.typed import spec_of
+from shoal.compose.notes import Reminder
 from shoal.compose.project.building import UNBUILT
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
@@ -43,6 +44,7 @@ from shoal.deploy.inputs import build_input, input_report, judged_here
 from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_secrets
 from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.deploy.lease import Lease
+from shoal.deploy.notes import sift
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.refusals import check_plan
 from shoal.deploy.registries import Registries
@@ -86,6 +88,7 @@ class Choices:
     no_backup: bool = False
     name_source: NameSource = NameSource.USER
     dropped_inputs: tuple[str, ...] = ()
+    all_notes: bool = False
 
 
 class Preparation:
@@ -113,6 +116,8 @@ class Preparation:
         self._image_volumes = ImageVolumes(engine, self._namespace, self._registries)
         self._planned: list[SpecJson] = []
         self._warned: list[str] = []
+        self._told_notes: list[str] = []
+        """These are the digests of the last release's notes, and after the plan those of its own."""
         self._prunes = choices.prune or project.removes_orphans
         self._safe = False
         self._inputs = InputVerdict()
@@ -242,7 +247,8 @@ class Preparation:
 
     def _bases(self, deployed: list[ServiceJson], images: dict[str, str]) -> Iterator[str]:
         """Yield notes on the base images of the built services."""
-        yield from base_changes(deployed, images, lambda: again(lambda: self._engine.get("/shoal/images")))
+        changes = base_changes(deployed, images, lambda: again(lambda: self._engine.get("/shoal/images")))
+        yield from map(Reminder, changes)
         unpulled = [key for key, build in self._project.builds.items() if not build.pull]
         if unpulled and self._choices.resolve == ALWAYS:
             yield f"--resolve-image keeps the base images of {', '.join(unpulled)}: `pull: true` renews them"
@@ -265,10 +271,12 @@ class Preparation:
     def _left(self, stack: Stack, deployed: list[ServiceJson]) -> Iterator[str]:
         """Yield notes on the services and configs that the files no longer have."""
         spared = self._spared(stack, deployed)
-        yield from left_configs(stack, deployed, self._inputs.kept_objects)
+        yield from map(Reminder, left_configs(stack, deployed, self._inputs.kept_objects))
         others = self._others(stack)
         for name in others:
-            yield f"service {name} is not deployed now, but gets the secrets and configs that change"
+            yield Reminder(
+                f"service {name} is not deployed now, but gets the secrets and configs that change"
+            )
         kept = {*spared, *others, *(each.spec.name for each in stack.services)}
         for name in () if self._prunes else sorted(map(name_of, deployed)):
             if name not in kept:
@@ -297,17 +305,27 @@ class Preparation:
         project_config.claim(self._engine, self._project.name, self._checkout)
 
     def _present(
-        self, stack: Stack, deployed: list[ServiceJson], specs: list[SpecJson], plan: PlanJson
+        self,
+        stack: Stack,
+        deployed: list[ServiceJson],
+        specs: list[SpecJson],
+        plan: PlanJson,
+        hints: Sequence[str] = (),
     ) -> None:
-        """Show the result's plan of these specs, between the notes and the warnings about data."""
+        """Show the result's plan of these specs, between the notes and the warnings about data.
+
+        `hints` are notes that the result has among the lines of its plan.
+        """
         result, project = self._result, self._project
         images = {spec["Name"]: spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in specs}
         left = (*self._left(stack, deployed), *self._bases(deployed, images))
+        inputs = (each if each in self._inputs.kept_notes else Reminder(each) for each in self._inputs.notes)
         notes = dict.fromkeys(
-            (*self._verdict.notes, *project.notes, *stack.warnings, *left, *self._inputs.notes)
+            (*map(Reminder, self._verdict.notes), *project.notes, *stack.warnings, *left, *inputs)
         )
         result.warnings += self._inputs.warnings
-        result.notes = [note for note in notes if note not in project.warnings]
+        own = [note for note in notes if note not in project.warnings]
+        result.notes = list(map(str, own))
         self._planned, self._warned = specs, []
         self._warned = [
             *project.warnings,
@@ -315,11 +333,24 @@ class Preparation:
             *self._unkept(),
             *self._data_warnings(stack, deployed),
         ]
-        result.plan += [f"Warning: {warning}." for warning in self._warned]
+        warnings = [f"Warning: {warning}." for warning in self._warned]
+        lines = [*self._note_lines([*own, *hints]), *result.plan, *warnings]
+        result.plan += [*(f"Note: {hint}" for hint in hints), *warnings]
         self._show(f"Plan for stack {project.name}:")
-        for line in (*(f"Note: {note}" for note in result.notes), *result.plan):
+        for line in lines:
             self._show(f"  {line}")
         self._warn_ahead(stack, plan)
+
+    def _note_lines(self, notes: Sequence[str]) -> list[str]:
+        """Return the plan's lines for these notes, and remember them as told."""
+        lines, digests = sift(
+            notes,
+            self._told_notes,
+            lambda: len(again(lambda: nodes_by_id(self._engine))),
+            show_all=self._choices.all_notes,
+        )
+        self._told_notes = sorted({*digests, *self._told_notes}) if self._choices.services else digests
+        return lines
 
     def _data_warnings(self, stack: Stack, deployed: list[ServiceJson]) -> list[str]:
         """Return the warnings about data that the managers' plan lacks."""

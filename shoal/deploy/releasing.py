@@ -9,6 +9,7 @@ from typing import Literal, cast
 from msgspec.structs import replace
 
 from cluster.api.deployments import (
+    MAX_NOTES,
     PLAIN,
     SAFE,
     Preview,
@@ -100,6 +101,8 @@ class Releasing(Preparation):
                 return
             if changes:
                 self._ask(DEPLOY)
+            if self._knows_stacks:
+                wanted = replace(wanted, told_notes=tuple(self._told_notes[:MAX_NOTES]))
             self._follow(stack, self._post(replace(wanted, revision=preview.revision)), changes=changes)
 
     def _chosen(self, stack: Stack) -> set[str] | None:
@@ -218,9 +221,9 @@ class Releasing(Preparation):
             result.warnings += warnings
         result.plan += again(lambda: list(self._stopped_runs(outcome, deployed)))
         result.plan += [preview.expiry] if preview.expiry else []
-        if not self._safe and not self._project.defaults:
-            result.plan.append(f"Note: {_OPT_IN}.")
-        self._present(stack, deployed, [spec_json(each.spec) for each in wanted.services], outcome)
+        hints = [] if self._safe or self._project.defaults else [f"{_OPT_IN}."]
+        self._told_notes = preview.told_notes
+        self._present(stack, deployed, [spec_json(each.spec) for each in wanted.services], outcome, hints)
         self._check_data(stack, deployed, outcome)
         self._check_obstacles()
         return changes

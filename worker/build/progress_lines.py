@@ -1,4 +1,4 @@
-"""Tells a build's progress in one line for each step, and keeps the last lines of those that run or fail."""
+"""Tells a build's progress in one line for each step that makes files, and keeps the steps' last lines."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -10,6 +10,8 @@ from worker.build.syntax.stages import Stage
 from worker.images.progress import Progress
 
 _LAST_LINES, _LIVE_LINES, _LAST_BYTES, _WIDTH = 20, 6, 8 << 10, 100
+_TOLD = ("FROM", "RUN", "COPY", "ADD")
+"""The other instructions only change settings, and are named if they fail."""
 
 
 class ProgressLines:
@@ -81,7 +83,7 @@ class _Steps:
         text = " ".join(instruction.source.split())
         self._number, self._line = self._number + 1, instruction.line
         self._step = text if len(text) <= _WIDTH else f"{text[: _WIDTH - 1]}…"
-        self._told, self._output = False, b""
+        self._told, self._output = not text.upper().startswith(_TOLD), b""
         self.active = self._number > 1  # FROM only waits for another stage
 
     def cached(self) -> None:

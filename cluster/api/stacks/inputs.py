@@ -34,8 +34,10 @@ class InputReport(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", fo
 class InputVerdict(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """`Notes` say what is kept, and `Warnings` what is given up.
 
-    The secrets and configs in `KeptObjects` stay in use, although the client has not sent them."""
+    The secrets and configs in `KeptObjects` stay in use, although the client has not sent them.
+    `KeptNotes` are those of `Notes` by which nothing changes."""
 
     notes: list[str] = []
     warnings: list[str] = []
     kept_objects: list[str] = []
+    kept_notes: list[str] = []

@@ -99,4 +99,5 @@ def _shown(view: View, image: ClusterImage) -> Json:
         "Volumes": image.volumes,
         "Pending": [hostname(nodes, each) for each in pending(image)],
         "Problem": f"{problem.text}. {problem.advice}" if problem else "",
+        "SingleNode": view.count(Node) == 1,
     }

@@ -31,6 +31,7 @@ from manager.deployments.images.digests import waiting_pulls
 from manager.deployments.inputs import DeploymentInputs
 from manager.deployments.judging.commits import running_commit
 from manager.deployments.judging.corrections import corrects_checks
+from manager.deployments.judging.notes import told_notes
 from manager.deployments.judging.survey import final_standing
 from manager.deployments.plan_text import plan_lines
 from manager.deployments.releases import history, is_unfinished, last_good, newest, revision, services_of
@@ -161,6 +162,7 @@ async def _preview(request: web.Request, planned: submission.Planned, irreversib
         warnings=list(deployment.warnings),
         restores=deployment.restores,
         running_commit=running,
+        told_notes=told_notes(planned.before, deployment.stack),
         irreversible=irreversible,
         outcome=await _outcome(request, planned) if simulates else None,
     )

@@ -28,6 +28,7 @@ from shoal.commands import here
 from shoal.commands.project.advice import compose_line
 from shoal.commands.project.deployed import Deployed
 from shoal.commands.project.unsupported import no_dry_run, no_stop_timeout, refused
+from shoal.commands.services.one_node import one_node_notes
 from shoal.commands.stacks.volumes import remove_stacks, unused_volumes
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.selection import check_one_writer, replica_counts
@@ -134,6 +135,8 @@ def scale(session: Session, targets: tuple[str, ...], no_deps: bool, wait_timeou
     for name in counts:
         now = get_service(session.engine, deployed.services[name]["ID"])  # autoscaling may overrule
         deployed.report(name, f"Scaled to {replicas(now)}")
+        for note in one_node_notes(session.engine, [dict(now["Spec"])]):
+            eprint(note)
 
 
 @click.command(cls=Command)

@@ -16,6 +16,8 @@ from shoal.client.stacks import deployments
 from shoal.client.stacks.expiry import expiry_text
 from shoal.client.stacks.namespace import Namespace
 from shoal.commands import here
+from shoal.commands.service_names import services_of
+from shoal.commands.services.one_node import one_node_notes
 from shoal.deploy.addresses import address_lines, maintenance_text
 
 _CONTROLLER_FAILS = "controller-fails"
@@ -71,6 +73,8 @@ def status(session: Session, as_json: bool) -> None:
         ["SERVICE", "STATE", "RESTARTS", "IMAGE"],
         [[descope(e["Name"]), service_state(e), str(e["Restarts"]), e["Image"]] for e in services],
     )
+    if notes := one_node_notes(engine, (each["Spec"] for each in services_of(engine, stack).values())):
+        print_line("", *notes)
     if waits:
         print_advice("", "Not ready yet:", *(f"  {descope(name)}: {why}" for name, why in waits.items()))
     print_line("", "Problems:" if problems else "No other problems." if waits else "No problems.")

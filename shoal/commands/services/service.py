@@ -17,7 +17,7 @@ from cluster.values.quantities import whole
 from shoal.cli.formats import inspect_option, pretty_option
 from shoal.cli.forms import Group
 from shoal.cli.inspecting import show_objects
-from shoal.cli.output import print_line
+from shoal.cli.output import eprint, print_line
 from shoal.cli.progress import wait_for_service
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, empty_volumes_option, pass_session
@@ -33,6 +33,7 @@ from shoal.commands.logs import service_log_options, stream_service_logs
 from shoal.commands.service_names import named_service, only_as_typed, resolved, service_name, warn_of_other
 from shoal.commands.services import service_spec
 from shoal.commands.services.explain import service_explain
+from shoal.commands.services.one_node import one_node_notes
 from shoal.commands.services.references import configs, credential, network_id, networks, secrets
 from shoal.commands.services.service_changes import updated
 from shoal.commands.services.service_options import create_options, update_options, wait_options
@@ -253,6 +254,8 @@ def scale(session: Session, targets: tuple[str, ...], detach: bool, quiet: bool)
     for name, current, replicas in changes:
         session.client.scale_service(current, replicas, allow_empty_volumes=session.allow_empty_volumes)
         print_line(f"{name} scaled to {replicas}")
+    for note in one_node_notes(session.engine, specs):
+        eprint(note)
     for _, current, _ in changes:
         _wait(session, current.id, detach, quiet)
 

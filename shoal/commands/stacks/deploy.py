@@ -28,6 +28,7 @@ from shoal.commands.stacks import renamed
 from shoal.compose.project.loading import Project
 from shoal.deploy.addresses import address_lines
 from shoal.deploy.following import print_failure
+from shoal.deploy.notes import ALL_NOTES
 from shoal.deploy.preparation import Choices, Preparation, again
 from shoal.deploy.releasing import Releasing, is_safe
 from shoal.deploy.result import Result, Status
@@ -82,6 +83,7 @@ def _lifetime(text: str) -> int:
 @project_options
 @flag("-y --yes", "Don't ask for confirmation")
 @flag("--dry-run", "Build and show the plan, but change no service")
+@flag(ALL_NOTES, "Also show the notes that are unchanged, or only matter with several nodes")
 @flag("--json as_json", "Print only the result on standard output, as JSON")
 @flag("--prune --remove-orphans", "Remove services that the files no longer have")
 @flag(TAKE_OVER, "Make the stack this project's, with its values and volumes")

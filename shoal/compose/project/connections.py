@@ -6,6 +6,7 @@ from typing import Final
 
 from cluster.extensions.publish import LABEL as PUBLISH
 from shoal.client.stacks.order import Circle, start_order
+from shoal.compose.notes import ForSeveralNodes
 from shoal.compose.project.translation import Translation
 from shoal.compose.sections import ports
 from shoal.compose.sections.networks import DEFAULT, PREDEFINED, used
@@ -160,14 +161,16 @@ def _ports(work: Translation, name: str, given: LongService) -> None:
         for label in ports.address_labels([{**port, "host_ip": "::"}]):
             places.setdefault(label, {})[ports.address_labels([port]).get(label, "")] = None
         if port.get("mode", "ingress") == "ingress":
-            note = "ports are published on every node, through the routing mesh"
+            note: str = ForSeveralNodes("ports are published on every node, through the routing mesh")
             if "published" not in port:
                 note = "the cluster chooses the published port: `shoal service ls` shows it"
             work.note(name, "ports", note)
         if "name" in port or "app_protocol" in port:
             work.note(name, "ports", "name and app_protocol of a port have no effect")
         if port.pop("host_ip", "") not in ("", "0.0.0.0", "::"):
-            work.note(name, "ports", "a port with an address is open on the nodes that have it")
+            work.note(
+                name, "ports", ForSeveralNodes("a port with an address is open on the nodes that have it")
+            )
     for label, addresses in places.items():
         if "" not in addresses and label.startswith(PUBLISH):
             given.setdefault("deploy", {}).setdefault("labels", {}).setdefault(label, ",".join(addresses))
@@ -177,7 +180,9 @@ def _network(work: Translation, key: str, network: LongNetwork) -> None:
     if network.get("driver") == "bridge":
         del network["driver"]
         work.note(
-            key, work.files.at("networks", key, "driver"), "becomes an overlay network, across all nodes"
+            key,
+            work.files.at("networks", key, "driver"),
+            ForSeveralNodes("becomes an overlay network, across all nodes"),
         )
     options = network.get("driver_opts", {})
     for option in [each for each in options if each.startswith(_BRIDGE)]:

@@ -123,7 +123,8 @@ class Environments:
         if (self.declared or name.endswith(_ANY)) and not key and name not in PRODUCTION:
             raise InvalidArgument(
                 f"there is no environment {name}: the files have {', '.join(self.declared) or 'none'}. "
-                f"Add it under `{X_SHOAL}: {{{KEY}: …}}` at the top of {self._usual.files[0].name}"
+                f"Once one is declared, all must be, also those that run already: add `{name}: {{}}` under "
+                f"`{X_SHOAL}: {{{KEY}: …}}` at the top of {self._usual.files[0].name}"
             )
         stem, folder, project = (key or name).removesuffix(_ANY), self._usual.folder, name_in(self._usual)
         stems = PRODUCTION[::-1] if name in PRODUCTION else (stem,)

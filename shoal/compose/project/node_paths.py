@@ -5,6 +5,7 @@ from pathlib import PurePosixPath
 from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.affinity import affinity
 from cluster.extensions.options import NAMESPACE
+from shoal.compose.notes import ForSeveralNodes
 from shoal.compose.project.translation import Translation
 from shoal.compose.syntax.long_form import LongBind, LongMount, LongService
 from shoal.compose.syntax.reading import X_SHOAL
@@ -28,9 +29,13 @@ def bind_options(work: Translation, name: str, mount: LongMount) -> LongMount:
         work.note(name, node, "the node's files get no new SELinux label")
     if given.get("create_host_path"):
         options["create_mountpoint"] = True
-        note = "this path is created empty on each node that lacks it: constrain the service to one node"
+        note: str = ForSeveralNodes(
+            "this path is created empty on each node that lacks it: constrain the service to one node"
+        )
     elif mount["source"].endswith(_SOCKET):
-        note = "this is the socket of the task's node, which lists only that node's containers"
+        note = ForSeveralNodes(
+            "this is the socket of the task's node, which lists only that node's containers"
+        )
     elif PurePosixPath(mount["source"]).is_relative_to(_DOCKER_ROOT):
         note = f"tasks start only where this path exists: give nodes the setting docker-root={_DOCKER_ROOT}"
     else:

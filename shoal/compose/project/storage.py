@@ -23,6 +23,8 @@ from cluster.inputs.specs import bound_files, mount_at
 from cluster.volumes import bound_folder
 from cluster.volumes.image_volumes import anonymous_name, short_hash, slug
 from shoal.client.stacks.order import Circle, start_order
+from shoal.compose.affinity import one_node_note
+from shoal.compose.notes import ForSeveralNodes, Reminder
 from shoal.compose.project.bound_files import MAX_FILES, BoundFile, read_bound
 from shoal.compose.project.file_modes import set_owner
 from shoal.compose.project.inputs.noted import Inputs
@@ -49,7 +51,6 @@ _READABLE = (
     "admins and the stack's deployers can read the bound files that become configs: "
     "`chmod o-r` makes a file a secret that only its owner and group may read"
 )
-_NEW_NODES = "nodes of earlier releases get no task"
 _NAMED = 5
 """A note names so many files."""
 _MOUNT_SIZE = 1024
@@ -259,8 +260,9 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
         kind = f"secret, as {cause}" if secret else "config"
         writes = "; the program can't write it" * writable
         if not mounted:
-            writes = f"; each task may write its own copy, which ends with it. Without `:ro`, {_NEW_NODES}"
-        work.note(name, node, f"{label} becomes a {kind}{writes}")
+            writes = "; each task may write its own copy, which ends with it. Add `:ro` if it is only read"
+        note = f"{label} becomes a {kind}{writes}"
+        work.note(name, node, note if mounted else Reminder(note))
     elif (files or deployed) and not writable:
         work.note(name, node, f"the files in {label} become configs{secret}")
         if len(empty) > MAX_FILES:
@@ -283,7 +285,7 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
         if len(files) > len(mounted):
             note = (
                 f"the files in {label} are copied into the volume {volume} when they are new or changed; "
-                f"what a task wrote in their place becomes NAME{bound_folder.ASIDE}; {_NEW_NODES}{secret}"
+                f"what a task wrote in their place becomes NAME{bound_folder.ASIDE}{secret}"
             )
         elif files:
             note = (
@@ -432,8 +434,7 @@ def _groups(work: Translation) -> list[set[str]]:
     groups: list[set[str]] = []
     for key, names in users.items():
         one = work.services[min(names)]
-        count = one.get("deploy", {}).get("replicas", one.get("scale", 1))
-        replicas = count > 1 or "scale.max" in one.get(X_SHOAL, {})
+        replicas = _replicas(one) > 1 or "scale.max" in one.get(X_SHOAL, {})
         if len(names) > 1 or (replicas and "{{" not in work.config["volumes"][key].get("name", "")):
             joined = names.union(*(group for group in groups if group & names))
             groups = [*(group for group in groups if not group & names), joined]
@@ -444,17 +445,23 @@ def _keep_together(work: Translation, groups: list[set[str]]) -> None:
     """Put the tasks that share a volume of a node on one node: elsewhere each would have its own."""
     for name, given in work.services.items():
         if _is_global(given) and _local_sources(work, given):
-            work.note(name, "volumes", "each node has its own copy of a local volume")
+            work.note(name, "volumes", ForSeveralNodes("each node has its own copy of a local volume"))
     for group in groups:
-        for name in sorted(group & work.services.keys()):
-            given = work.services[name]
-            if AFFINITY.removeprefix(NAMESPACE) not in given.get(X_SHOAL, {}):
-                given.setdefault("deploy", {}).setdefault("labels", {}).setdefault(AFFINITY, min(group))
-                note = (
-                    f"tasks that share local volumes share a node, in the affinity group {min(group)}; "
-                    "data that is on other nodes does not follow"
-                )
-                work.note(name, "volumes", note)
+        members = {name: work.services[name] for name in sorted(group & work.services.keys())}
+        free = [
+            name
+            for name, given in members.items()
+            if AFFINITY.removeprefix(NAMESPACE) not in given.get(X_SHOAL, {})
+        ]
+        for name in free:
+            members[name].setdefault("deploy", {}).setdefault("labels", {}).setdefault(AFFINITY, min(group))
+        if free:
+            counts = {name: _replicas(members[name]) for name in free}
+            work.note(free[0], "volumes", one_node_note(counts))
+
+
+def _replicas(given: LongService) -> int:
+    return given.get("deploy", {}).get("replicas", given.get("scale", 1))
 
 
 def _is_local(work: Translation, key: str) -> bool:

@@ -51,7 +51,7 @@ class Publisher:
     ) -> str:
         """Return the image's pinned reference once two nodes hold it. Raises ShoalError, OSError.
 
-        If no second node can take it, `tell` gets a sentence that says so, and the reference is returned.
+        If other nodes exist and none takes it, `tell` hears of that, and the reference is returned.
         """
         caller.require(UserRole.DEPLOYER)
         caller.require_stack(stack, "publish images of the stack")
@@ -64,7 +64,7 @@ class Publisher:
                 pause = min(pause * 5 // 4, _MAX_PAUSE)
         finally:
             ASKS.reset(asks)
-        if image["Copies"] < COPIES:
+        if image["Copies"] < COPIES and not image.get("SingleNode"):
             tell(image["Problem"])
         return reference
 

@@ -135,3 +135,16 @@ def test_no_match_in_a_removed_service_is_no_error(flags: list[str], logs: FakeE
     result = run("service", "logs", *flags, "gone")
     assert (result.status, result.out, result.err) == (0, "", "")
     assert "no service or task never" in run("service", "logs", *flags, "never").err
+
+
+def test_the_tail_of_shoal_logs_counts_for_the_whole_service(logs: FakeEngine, run: Run) -> None:
+    _found(logs, *(FoundLine(at, 1, f"a.1.{at}", "n", b"x\n") for at in (1, 2, 3)))
+    assert run("logs", "plain", "--tail", "2").out == "a.1.2@n    | x\na.1.3@n    | x\n"
+
+
+def test_a_followed_tail_leaves_out_replaced_tasks(logs: FakeEngine, run: Run) -> None:
+    states = ("shutdown", "running")
+    logs.on("GET", "/tasks", [TASKS[1] | {"ID": each, "Status": {"State": each}} for each in states])
+    frames = (_frame(f"com.docker.swarm.task.id={each} x\n") for each in states)
+    logs.on("GET", "/services/id-plain/logs", b"".join(frames))
+    assert run("logs", "plain", "-f", "--tail", "2").out == "web.1.running@host2    | x\n"

@@ -356,3 +356,11 @@ async def test_the_limits_of_kept_values(live):
     assert await status({"A": ""} | {f"V{each}": "" for each in range(MAX_VARIABLES - 1)}) == 204
     for wrong in ({"MORE": ""}, {"A": "\0"}, {"A B": ""}, {"COMPOSE_PROJECT_NAME": "x"}):
         assert await status(wrong) == 400
+
+
+async def test_a_running_environment_that_is_not_declared_is_told_how_to_go_on(shoal):
+    await ok(shoal, f"{DEPLOY} -e staging")
+    declare("{production: {}}")
+    assert "add `staging: {}`" in await refused(shoal, "service ps web", SHOAL_ENVIRONMENT="staging")
+    declare("{production: {}, staging: {}}")
+    await ok(shoal, "service ps web", SHOAL_ENVIRONMENT="staging")

@@ -103,3 +103,17 @@ def test_the_client_names_a_scripts_own_cluster_and_does_not_run_it(tmp_path: Pa
 def test_the_client_works_beside_files_with_the_names_of_the_other_packages(tmp_path: Path) -> None:
     done = run_client_beside(tmp_path, ["worker.py", "manager.py", "netplane.py"])
     assert done.stdout == "Client\n", done.stderr
+
+
+@pytest.mark.parametrize("name", ["worker", "cluster"])
+def test_an_applications_folder_without_init_stays_importable(tmp_path: Path, name: str) -> None:
+    (tmp_path / name).mkdir()
+    (tmp_path / name / "mails.py").write_text("print('mails')")
+    (tmp_path / name / "api.py").touch()
+    home = str(Path(collisions.__file__).parents[3])
+    script = f"import sys; sys.path.append({home!r}); import {name}.mails; from shoal.client import Client"
+    done = subprocess.run(
+        [sys.executable, "-c", script], cwd=tmp_path, capture_output=True, text=True, check=True
+    )
+    assert done.stdout == "mails\n"
+    assert f"hides your {name}.api: " in done.stderr

@@ -1,0 +1,38 @@
+"""A plan leaves out the notes that the last release has told. The cluster keeps their digests."""
+
+import hashlib
+import re
+from collections.abc import Callable, Collection, Sequence
+from typing import NamedTuple
+
+from shoal.compose.notes import ForSeveralNodes, Reminder
+
+ALL_NOTES = "--all-notes"
+_FILE_AND_LINE = re.compile(r"\A.+?:\d+: ")
+
+
+class Sifted(NamedTuple):
+    """A plan has these lines for its notes, and the next one need not repeat the notes of these digests."""
+
+    lines: list[str]
+    digests: list[str]
+
+
+def sift(
+    notes: Sequence[str], told: Collection[str], count_nodes: Callable[[], int], *, show_all: bool
+) -> Sifted:
+    """Choose the notes to show. `told` has the digests of the last release."""
+    relevant: Sequence[str] = [each for each in notes if not isinstance(each, ForSeveralNodes)]
+    if len(relevant) < len(notes) and count_nodes() > 1:
+        relevant = notes
+    digests = {each: _digest(each) for each in relevant if not isinstance(each, Reminder)}
+    shown = notes if show_all else [each for each in relevant if digests.get(each) not in told]
+    lines = [f"Note: {each}" for each in shown]
+    if (hidden := len(relevant) - len(shown)) > 0:
+        lines.append(f"{hidden} note{'s' * (hidden > 1)} as before: see {ALL_NOTES}")
+    return Sifted(lines, sorted(set(digests.values())))
+
+
+def _digest(note: str) -> str:
+    """A note stays the same when its key moves to another line, or its file to another folder."""
+    return hashlib.sha256(_FILE_AND_LINE.sub("", note).encode(errors="replace")).hexdigest()[:12]
