@@ -18,6 +18,8 @@ from shoal.deploy.result import Failure, Result, Status
 
 _WAIT_SECONDS = 1.0
 """A wait is told once it has had the same reason for so long."""
+_USUAL_SECONDS = 10.0
+"""An ordinary start, with its watch for crashes, is over within this time."""
 _UPGRADE_SECONDS = 10.0
 """A start that takes longer than this may be an upgrade of data."""
 _MAX_WAITS = 10
@@ -75,6 +77,26 @@ class News:
             cause = release.message.partition("\n")[0]
             yield -1, f"release {release.number} is being rolled back: {cause}"
         yield from ((position, line) for _, position, line in sorted(waiting)[:_MAX_WAITS])
+
+
+class BriefNews(News):
+    """This tells of a step's waits only once it takes longer than usual, or goes back."""
+
+    def __init__(self, line_of: Callable[[StepReport], str] | None = None) -> None:
+        super().__init__(line_of)
+        self._began: dict[tuple[str, str, Progress], float] = {}
+        self._now = 0.0
+
+    def of(self, release: Release, now: float) -> Iterator[str]:
+        """Yield the new lines; `now` is in seconds."""
+        self._now = now
+        return super().of(release, now)
+
+    def wait_line(self, step: StepReport, seconds: float) -> str:
+        """Return the line of a step that has had its message for so long, or ""."""
+        began = self._began.setdefault((step.kind, step.name, step.progress), self._now)
+        starts = step.kind == "service" and step.progress in (Progress.PENDING, Progress.RUNNING)
+        return "" if starts and self._now - began < _USUAL_SECONDS else super().wait_line(step, seconds)
 
 
 def _upgrade_line(release: Release, step: StepReport) -> str:

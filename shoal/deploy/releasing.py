@@ -31,7 +31,7 @@ from shoal.client.stacks.state import name_of
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
 from shoal.deploy.checkout.commits import commit_of, compare
-from shoal.deploy.following import News, follow, no_line, stack_lines
+from shoal.deploy.following import BriefNews, News, follow, no_line, stack_lines
 from shoal.deploy.preparation import DEPLOY, NOTHING, Choices, Preparation, again
 from shoal.deploy.refusals import note_preview
 from shoal.deploy.result import Planned, Result, Status
@@ -310,7 +310,7 @@ class Releasing(Preparation):
             release,
             result,
             until=lambda now: detach,
-            news=News(stack_lines(self._engine, stack, release.steps)),
+            news=BriefNews(stack_lines(self._engine, stack, release.steps)),
         )
         if result.status is Status.DEPLOYED and not changes:
             result.status = Status.UNCHANGED

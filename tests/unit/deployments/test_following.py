@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from cluster.api.deployments import Progress, Release, StepReport
 from cluster.objects import Node, Task, TaskStatus
 from cluster.states import Availability, TaskState
-from shoal.deploy.following import News
+from shoal.deploy.following import BriefNews, News
 from shoal.deploy.result import Status
 from tests.unit.deployments.following import deploy, problems
 from tests.unit.deployments.live import Live, migration, service
@@ -81,3 +81,13 @@ async def test_the_platforms_of_its_image_make_no_other_deployment(live: Live) -
     first = await live.post(service("web"))
     copied = {"Placement": {"Platforms": [{"Architecture": "amd64", "OS": "linux"}]}}
     assert (await live.post(service("web", Template=copied)))["Number"] == first["Number"]
+
+
+def test_a_wait_is_told_once_the_start_takes_longer_than_usual():
+    news, told = BriefNews(), []
+    for now, message in ((0, "starting"), (4, "starting"), (8, "no port"), (10, "no port")):
+        step = StepReport(
+            kind="service", name="web", action="update", progress=Progress.RUNNING, message=message
+        )
+        told += news.of(Release(stack="shop", number=1, status="running", active=True, steps=[step]), now)
+    assert told == ["service web: no port"]
