@@ -9,8 +9,8 @@ from cluster.extensions.affinity import CONSTRAINTS, VOLUMES, affinity
 from cluster.extensions.failover import AFTER
 from cluster.spec import Placement, ServiceSpec
 from cluster.volumes.local_data import local_volumes
-from shoal.compose.notes import ForSeveralNodes
 from shoal.compose.sections.services import Service
+from shoal.compose.syntax.notes import ForSeveralNodes
 
 
 def with_group_needs(services: Sequence[Service]) -> list[Service]:

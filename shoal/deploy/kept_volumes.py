@@ -16,9 +16,9 @@ from cluster.volumes.image_volumes import MARK, anonymous_name, mount_above
 from shoal.client.answers import MountJson, ServiceJson
 from shoal.client.stacks.namespace import IMAGE
 from shoal.client.stacks.state import name_of
-from shoal.compose.notes import Reminder
 from shoal.compose.sections.services import Service
 from shoal.compose.stack import Stack
+from shoal.compose.syntax.notes import Reminder
 
 Declared = Callable[[Service], Collection[str] | None]
 """This returns the paths of the volumes of a service's image, or None if they are not known."""

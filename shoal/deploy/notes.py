@@ -1,14 +1,12 @@
 """A plan leaves out the notes that the last release has told. The cluster keeps their digests."""
 
 import hashlib
-import re
 from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 
-from shoal.compose.notes import ForSeveralNodes, Reminder
+from shoal.compose.syntax.notes import ForSeveralNodes, Note, Reminder
 
 ALL_NOTES = "--all-notes"
-_FILE_AND_LINE = re.compile(r"\A.+?:\d+: ")
 
 
 class Sifted(NamedTuple):
@@ -34,5 +32,5 @@ def sift(
 
 
 def _digest(note: str) -> str:
-    """A note stays the same when its key moves to another line, or its file to another folder."""
-    return hashlib.sha256(_FILE_AND_LINE.sub("", note).encode(errors="replace")).hexdigest()[:12]
+    identity = (note.identity if isinstance(note, Note) else "") or note
+    return hashlib.sha256(identity.encode(errors="replace")).hexdigest()[:12]

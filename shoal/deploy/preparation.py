@@ -30,10 +30,10 @@ from shoal.client.observing import list_services, nodes_by_id
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.state import name_of
 from shoal.client.typed import spec_of
-from shoal.compose.notes import Reminder
 from shoal.compose.project.building import UNBUILT
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
+from shoal.compose.syntax.notes import Reminder
 from shoal.deploy.addresses import dns_warnings, maintenance_text
 from shoal.deploy.bases import base_changes
 from shoal.deploy.building import build_images, missing_copies, taken_files, taken_secrets

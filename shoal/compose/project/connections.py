@@ -6,13 +6,13 @@ from typing import Final
 
 from cluster.extensions.publish import LABEL as PUBLISH
 from shoal.client.stacks.order import Circle, start_order
-from shoal.compose.notes import ForSeveralNodes
 from shoal.compose.project.translation import Translation
 from shoal.compose.sections import ports
 from shoal.compose.sections.networks import DEFAULT, PREDEFINED, used
 from shoal.compose.syntax.long_form import LongNetwork, LongService
 from shoal.compose.syntax.merging import conditions
 from shoal.compose.syntax.node import ComposeError
+from shoal.compose.syntax.notes import ForSeveralNodes
 
 _OF_ONE_NODE = ("host", "none", "bridge")
 _BRIDGE = "com.docker.network.bridge."

@@ -5,9 +5,9 @@ from pathlib import PurePosixPath
 from cluster.extensions.affinity import LABEL as AFFINITY
 from cluster.extensions.affinity import affinity
 from cluster.extensions.options import NAMESPACE
-from shoal.compose.notes import ForSeveralNodes
 from shoal.compose.project.translation import Translation
 from shoal.compose.syntax.long_form import LongBind, LongMount, LongService
+from shoal.compose.syntax.notes import ForSeveralNodes
 from shoal.compose.syntax.reading import X_SHOAL
 
 _RECURSIVE: dict[str, LongBind] = {

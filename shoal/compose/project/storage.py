@@ -24,7 +24,6 @@ from cluster.volumes import bound_folder
 from cluster.volumes.image_volumes import anonymous_name, short_hash, slug
 from shoal.client.stacks.order import Circle, start_order
 from shoal.compose.affinity import one_node_note
-from shoal.compose.notes import ForSeveralNodes, Reminder
 from shoal.compose.project.bound_files import MAX_FILES, BoundFile, read_bound
 from shoal.compose.project.file_modes import set_owner
 from shoal.compose.project.inputs.noted import Inputs
@@ -39,6 +38,7 @@ from shoal.compose.syntax.long_form import (
     PayloadPart,
 )
 from shoal.compose.syntax.node import Remarks
+from shoal.compose.syntax.notes import ForSeveralNodes, Reminder
 from shoal.compose.syntax.reading import X_SHOAL
 
 _FILE_ENDINGS = re.compile(

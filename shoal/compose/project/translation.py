@@ -45,7 +45,7 @@ class Translation:
 
     def note(self, owner: str, node: Node | str, text: str) -> None:
         """Remember how something of a service or network was translated; a text in place of a node is a key
-        of the service. The same text is told once. It may be of a kind in `shoal.compose.notes`."""
+        of the service. The same text is told once. It may be of a kind in `shoal.compose.syntax.notes`."""
         place = self.at(owner, node) if isinstance(node, str) else node
         self._notes.setdefault(text, {}).setdefault(owner, place)
 
@@ -64,4 +64,4 @@ class Translation:
             others = list(self._notes[text])[1:]
             more = f" and {len(others) - _NAMED} more" if len(others) > _NAMED else ""
             also = f" (also {', '.join(others[:_NAMED])}{more})" if others else ""
-            yield type(text)(node.place + text + also)
+            yield node.note(text, also)

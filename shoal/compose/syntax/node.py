@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from cluster.errors import InvalidArgument
+from shoal.compose.syntax.notes import Note
 
 MAX_EXPANDED = 64 << 20
 """The files of a project stand for at most so many characters more than they hold."""
@@ -56,6 +57,12 @@ class Node(msgspec.Struct, frozen=True, gc=False):
     def place(self) -> str:
         """Messages about the value begin with this text: `compose.yml:7: services.web.ports[0]: `."""
         return f"{self.file}:{self.line}: " + (f"{self.path}: " if self.path else "")
+
+    def note(self, text: str, ending: str = "") -> Note:
+        """Return a note that begins with this place, and is of the same kind as `text`."""
+        note = (type(text) if isinstance(text, Note) else Note)(self.place + text + ending)
+        note.identity = f"{self.path}: {text}{ending}"
+        return note
 
     @property
     def kind(self) -> str:
@@ -141,7 +148,7 @@ class Remarks:
 
     def warn(self, node: Node, warning: str) -> None:
         """Remember a warning of what stands at a place."""
-        self.tell(node.place + warning)
+        self.tell(node.note(warning))
 
     def check(self) -> None:
         """Raise ComposeError for all mistakes so far, if there are any."""
