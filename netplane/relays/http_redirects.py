@@ -1,5 +1,6 @@
 """Decides which host names of routes with TLS are not redirected to HTTPS yet. It does no I/O."""
 
+import math
 from collections.abc import Container, Iterable
 
 from cluster.extensions.http import ACME, HttpRoute, acme_secret
@@ -20,30 +21,34 @@ UNLESS_PLAIN = " !{ var(txn.plain) -m str 1 }"
 
 
 class Redirects:
-    """A name's redirect begins soon after its first certificate, and lasts while a route has TLS for it."""
+    """A route that this daemon serves by plain HTTP stays so, when it gets TLS, until it has a certificate.
+
+    Every other route with TLS redirects. So neither a restart nor a missing certificate exposes a site.
+    """
 
     def __init__(self) -> None:
-        self._begins: dict[str, float] = {}
-        self._delay = 0.0  # the certificates that a restarted daemon finds are not new
-        self.pending = False
-        """If set, the mere passing of time will change the `flags`."""
+        self._plain_until: dict[tuple[str, str], float] = {}  # by host name and path
+
+    @property
+    def pending(self) -> bool:
+        """Return whether the mere passing of time will change the `flags`."""
+        return any(map(math.isfinite, self._plain_until.values()))
 
     def flags(self, routes: Iterable[HttpRoute], secrets: Container[str], now: float) -> dict[str, str]:
         """Return entries of the map STATE. `secrets` names the node's certificates; `now` is in seconds."""
-        needed = [
-            (host, acme_secret(host) if route.tls == ACME else route.tls.lower())
-            for route in routes
-            if route.tls
-            for host in route.hosts
-        ]
-        self._begins = {
-            host: self._begins.get(host, now + self._delay)
-            for host, secret in needed
-            if secret in secrets or host in self._begins
-        }
-        self._delay = DELAY_SECONDS
-        secure = {host for host, begin in self._begins.items() if begin <= now}
-        self.pending = len(secure) < len(self._begins)
-        plain = {host for host, _ in needed} - secure
+        before, self._plain_until = self._plain_until, {}
+        waiting, secure = set(), set()
+        for route in routes:
+            for host in route.hosts:
+                key = host, route.path
+                if not route.tls:
+                    self._plain_until[key] = math.inf
+                elif (until := before.get(key, now)) > now:
+                    secret = acme_secret(host) if route.tls == ACME else route.tls.lower()
+                    self._plain_until[key] = min(until, now + DELAY_SECONDS) if secret in secrets else until
+                    waiting.add(host)
+                else:
+                    secure.add(host)
+        plain = waiting - secure
         exempt = {host + PLAIN: "0" for host in secure if f"*.{host.partition('.')[2]}" in plain}
         return exempt | {host + PLAIN: "1" for host in plain}

@@ -349,7 +349,7 @@ def test_the_cluster_gets_certificates_and_goes_on_after_the_leader_died(
         "one", "--label", "shoal.http.host=one.example.org", *labels, *constraint, image=f"{OPEN}/test/web:1"
     )
     eventually(
-        "HTTP serves until there is a certificate", lambda: ask(cluster, first, "one.example.org")[0] == 200
+        "a request in clear is sent on", lambda: ask(cluster, first, "one.example.org", "/a?b=c")[0] == 308
     )
     authority.start(cluster.playground)  # the first attempts have reached nobody
 
@@ -358,9 +358,6 @@ def test_the_cluster_gets_certificates_and_goes_on_after_the_leader_died(
 
     for host in cluster.hosts:
         eventually(f"{host} has the certificate", lambda host=host: served("one.example.org", host), 90)
-    eventually(
-        "a request in clear is sent on", lambda: ask(cluster, first, "one.example.org", "/a?b=c")[0] == 308
-    )
     (secret,) = cluster.client(first).api.secrets()
     assert secret["Spec"]["Name"] == "acme.one.example.org"
     cluster.create(

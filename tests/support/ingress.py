@@ -75,10 +75,10 @@ class Node:
         self.balancers.routing += 1
         await self.ingress.follow()
 
-    async def join(self, *services: Routed, certificates: dict[str, str] | None = None) -> None:
+    async def join(self, *services: Routed) -> None:
         """Apply the managers' first assignment, and wait for the process that it starts."""
         former = self.pid
-        self.ingress.certify(certificates or {}, "")
+        self.ingress.certify({}, "")
         await self.route(*services)
         await self.ingress.know()
         await self.replaced(former)

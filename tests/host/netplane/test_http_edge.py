@@ -4,7 +4,6 @@ import asyncio
 import json
 import socket
 import struct
-import time
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +13,6 @@ from cluster.extensions.http import ACME, HttpRoute
 from cluster.objects.ingress import Edge, NodeIngress
 from netplane.model import Routed
 from netplane.relays.http_edge import UNKNOWN
-from tests.support.certificates import certificate
 from tests.support.ingress import Client, Node, Story, Task, ask, run_alone, until
 
 pytestmark = pytest.mark.host
@@ -52,8 +50,7 @@ CLAIMS = (
 
 async def serving(run_dir: Path) -> tuple[Node, Task]:
     task, node = await Task(TASK).start(), Node(run_dir)
-    own = {"acme.safe.example.org": certificate("safe.example.org", time.time_ns())}
-    await node.join(*SITES, certificates=own)
+    await node.join(*SITES)
     return node, task
 
 

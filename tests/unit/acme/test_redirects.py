@@ -13,6 +13,7 @@ ROUTE = HttpRoute(hosts=("a.test",), tls="acme")
 
 def test_a_redirect_begins_after_the_certificate_and_outlasts_it() -> None:
     redirects = Redirects()
+    assert redirects.flags([HttpRoute(hosts=("a.test",))], (), 0) == {}
     assert redirects.flags([ROUTE], (), 0) == {"a.test/plain": "1"}
     assert not redirects.pending
     assert redirects.flags([ROUTE], {"acme.a.test"}, 10) == {"a.test/plain": "1"}
@@ -24,7 +25,10 @@ def test_a_redirect_begins_after_the_certificate_and_outlasts_it() -> None:
 
 def test_neither_a_restart_nor_a_waiting_wildcard_ends_a_redirect() -> None:
     routes = [ROUTE, HttpRoute(hosts=("*.test",), tls="acme")]
-    assert Redirects().flags(routes, {"acme.a.test"}, 0) == {"*.test/plain": "1", "a.test/plain": "0"}
+    redirects = Redirects()
+    assert redirects.flags(routes, (), 0) == {}
+    redirects.flags([ROUTE, HttpRoute(hosts=("*.test",))], (), 1)
+    assert redirects.flags(routes, {"acme.a.test"}, 2) == {"*.test/plain": "1", "a.test/plain": "0"}
 
 
 def test_a_route_with_a_password_is_never_plain() -> None:
