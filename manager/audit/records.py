@@ -21,6 +21,7 @@ from cluster.objects import (
     ReplicatedVolume,
     Secret,
     Service,
+    Stack,
     StoreObject,
     Task,
     User,
@@ -44,7 +45,7 @@ from manager.audit.previous_specs import (
     let_specifications_go,
     specification,
 )
-from manager.audit.stacks import as_audited
+from manager.audit.stacks import as_audited, maintenance_change
 from manager.audit.volumes import audited
 from manager.store import Transaction
 from manager.store.entry import MAX_CHANGES
@@ -96,6 +97,8 @@ def record_changes(tx: Transaction, caller: Caller, rng: Random, since: int = 0)
     begin = tx.touched
     for old, new in list(tx.written(since)):
         _record(tx, new_id(rng), caller, *as_audited(tx, old, new))
+        if isinstance(stack := new or old, Stack) and (detail := maintenance_change(old, new)):
+            _record_maintenance(tx, caller, rng, stack.id, detail)
     _let_old_go(tx, MAX_CHANGES - tx.touched)
     _let_large_go(tx, begin, MAX_CHANGES - tx.touched)
 
@@ -149,7 +152,7 @@ def record_removal(
         _let_old_go(tx, 2)
 
 
-def record_maintenance(tx: Transaction, caller: Caller, rng: Random, stack: str, detail: str) -> None:
+def _record_maintenance(tx: Transaction, caller: Caller, rng: Random, stack: str, detail: str) -> None:
     """Add a record that a stack's maintenance was switched."""
     tx.create(
         AuditRecord(
@@ -163,7 +166,6 @@ def record_maintenance(tx: Transaction, caller: Caller, rng: Random, stack: str,
             stack=stack,
         )
     )
-    _let_old_go(tx, 2)
 
 
 def _let_old_go(tx: Transaction, limit: int) -> None:

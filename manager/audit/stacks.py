@@ -1,4 +1,4 @@
-"""Of a `Stack`, the audit log records the names of changed variables. Its releases record the rest."""
+"""Of a `Stack`, the audit log records maintenance and changed variables' names. Releases record the rest."""
 
 from cluster.objects import Stack, StackExpiry, StoreObject, Variables
 from manager.stacks.records import read_stack
@@ -14,6 +14,14 @@ def as_audited(
         return _variables(tx.base, obj.id), _variables(tx, obj.id)
     was_migrated = isinstance(obj, Variables) and tx.get(Stack, obj.id) is not None
     return (None, None) if was_migrated or isinstance(obj, StackExpiry) else (old, new)
+
+
+def maintenance_change(old: StoreObject | None, new: StoreObject | None) -> str:
+    """Describe how a stack's maintenance was switched; "" if it was not."""
+    before, after = (each.maintenance if isinstance(each, Stack) else None for each in (old, new))
+    if before == after:
+        return ""
+    return "maintenance on" + (after.message and f": {after.message!r}") if after else "maintenance off"
 
 
 def _variables(view: View, stack: str) -> Variables | None:

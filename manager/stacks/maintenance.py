@@ -21,18 +21,16 @@ _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 _SHOWN_PORTS = 5
 
 
-def switch(tx: Transaction, name: str, wanted: Maintenance | None) -> bool:
-    """Begin a stack's maintenance, change its message or end it. Return whether that is a change."""
+def switch(tx: Transaction, name: str, wanted: Maintenance | None) -> None:
+    """Begin a stack's maintenance, change its message or end it."""
     stack = read_stack(tx, name)
     if stack.maintenance is None and not tx.has_in_stack(Service, name):
         raise NotFound(f"stack {name} is not deployed")
     if wanted is not None:
         _check(tx, name, wanted.message)
         wanted = replace(stack.maintenance or wanted, message=wanted.message)
-    if wanted == stack.maintenance:
-        return False
-    write_stack(tx, replace(stack, maintenance=wanted))
-    return True
+    if wanted != stack.maintenance:
+        write_stack(tx, replace(stack, maintenance=wanted))
 
 
 def _check(view: View, name: str, message: str) -> None:

@@ -12,9 +12,7 @@ from manager.api.answer import answer
 from manager.api.caller import caller, writes
 from manager.api.reads import read
 from manager.api.workloads.deployments import stack_in
-from manager.audit.records import record_maintenance
 from manager.stacks.maintenance import state_of, switch
-from manager.store import Transaction
 
 
 @documented(returns=MaintenanceState)
@@ -31,11 +29,5 @@ async def switch_maintenance(request: web.Request) -> web.Response:
     access, who = request.app[ACCESS], caller(request)
     message = asked.message.replace("\r\n", "\n").strip()
     wanted = Maintenance(message=message, user=who.name, since=access.clock.now()) if asked.enabled else None
-    detail = "maintenance on" + (message and f": {message!r}") if asked.enabled else "maintenance off"
-
-    def write(tx: Transaction) -> None:
-        if switch(tx, stack, wanted):
-            record_maintenance(tx, who, access.rng, stack, detail)
-
-    await writes(request).update_retrying(write)
+    await writes(request).update_retrying(lambda tx: switch(tx, stack, wanted))
     return answer(state_of(access.store.view(), stack))

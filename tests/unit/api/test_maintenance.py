@@ -4,11 +4,12 @@ import pytest
 
 from cluster.objects import AuditRecord, Node
 from cluster.objects.node import NodeDescription
-from cluster.rbac import STACK
+from cluster.rbac import STACK, UserRole
 from manager.removals.lifetime import Presence, remembered
 from manager.stacks.records import read_stack
-from tests.unit.api.manager import Api, service_body
+from tests.unit.api.manager import Api, knowing, service_body
 from tests.unit.api.upgrades import FOURTH
+from tests.unit.api.users import as_
 
 PATH = "/shoal/stacks/shop/maintenance"
 ROUTED = {STACK: "shop", "shoal.http.host": "a.test", "shoal.http.port": "80"}
@@ -20,6 +21,7 @@ async def create(api: Api, **fields: object) -> None:
 
 
 async def test_each_change_is_audited_once(api: Api) -> None:
+    await knowing(api)
     await create(api, EndpointSpec={"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]})
     state = await api.ok("POST", PATH, ON)
     assert state["Warnings"] == ["maintenance does not cover the published ports of shop_web: 8080"]
@@ -29,6 +31,20 @@ async def test_each_change_is_audited_once(api: Api) -> None:
     records = api.manager.store.view().all(AuditRecord)
     told = [each.differences for each in records if each.object_kind == "stack"]
     assert told == [("maintenance on: 'Back at six'",), ("maintenance off",)]
+
+
+async def test_a_stacks_own_deployer_switches_it(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("manager.audit.records.KEPT", 1)  # so that others' records have to go
+    await knowing(api)
+    await create(api)
+    await api.service("other")
+    for stranger in (as_(UserRole.VIEWER, "shop"), as_(UserRole.DEPLOYER, "blog")):
+        assert (await api("POST", PATH, ON, **stranger))[0] == 403
+    for enabled in (True, False):
+        state = await api.ok("POST", PATH, {"Enabled": enabled}, **as_(UserRole.DEPLOYER, "shop"))
+        assert state["Enabled"] is enabled
+    (record,) = api.manager.store.view().all(AuditRecord)
+    assert (record.user, record.differences) == ("ann", ("maintenance off",))
 
 
 async def test_it_goes_with_the_stack(api: Api) -> None:
