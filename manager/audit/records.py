@@ -168,6 +168,11 @@ def _record_maintenance(tx: Transaction, caller: Caller, rng: Random, stack: str
     )
 
 
+def is_maintenance(record: AuditRecord) -> bool:
+    """Return whether a record says that a stack's maintenance was switched."""
+    return (record.action, record.object_kind) == ("update", "stack")
+
+
 def _let_old_go(tx: Transaction, limit: int) -> None:
     if (surplus := min(tx.count(AuditRecord) - KEPT, limit)) > 0:
         for id in tx.oldest_ids(AuditRecord, surplus):

@@ -65,7 +65,7 @@ export class Timeline {
     const ids = [...names.keys()];
     const results = await Promise.allSettled([
       scope.stack ? getOr(`${stackPath(scope.stack)}/deployments`, {}).then((list) => list.Releases) : whole && overview.Stacks?.flatMap((each) => each.Releases),
-      get(`/shoal/${whole && may("operate") ? "audit" : "history"}?${new URLSearchParams({ ...scope, limit: MAX_RECORDS })}`),
+      get(`/shoal/${whole && may("operate") ? "audit?" : "history?maintenance=1&"}${new URLSearchParams({ ...scope, limit: MAX_RECORDS })}`),
       whole ? get("/services") : ids.length && get(filtered("/services", { id: ids })),
       ids.length && getOr(filtered("/tasks", { service: ids }), []),
     ]);

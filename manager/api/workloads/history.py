@@ -7,7 +7,7 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from cluster.api.documented import LIMIT, SINCE, UNTIL, Query, documented
-from cluster.api.request import moment
+from cluster.api.request import flag, moment
 from cluster.api.spec_json import spec_json
 from cluster.engine_json import Json
 from cluster.errors import InvalidArgument, NotFound
@@ -23,7 +23,7 @@ from manager.api.caller import caller
 from manager.api.pacing import computed, list_answer, pace
 from manager.api.reads import read, seen
 from manager.audit.previous_specs import VERSIONED
-from manager.audit.records import describe_change
+from manager.audit.records import describe_change, is_maintenance
 from manager.history.past import changes, past, time_of, version_at
 from manager.rbac.visible import may_see
 from manager.store import View
@@ -32,9 +32,10 @@ from manager.store.tables import name_of, stack_of
 
 _SERVICE = Query("service", "Only this service")
 _STACK = Query("stack", "Only what belongs to this stack")
+_MAINTENANCE = Query("maintenance", "Also list when stacks' maintenance was switched", bool)
 
 
-@documented(_SERVICE, _STACK, SINCE, UNTIL, LIMIT, returns=list[Json])
+@documented(_SERVICE, _STACK, _MAINTENANCE, SINCE, UNTIL, LIMIT, returns=list[Json])
 async def list_versions(request: web.Request) -> web.Response:
     """List the revision history, the oldest change first."""
     view, who = (await read(request)).view, caller(request)
@@ -44,10 +45,11 @@ async def list_versions(request: web.Request) -> web.Response:
     limit = whole(request.query.get("limit", "0"))
     if limit is None:
         raise InvalidArgument("invalid limit: give a number of versions")
+    switches = flag(request, "maintenance")
     records = [
         record
         for record in view.all(AuditRecord)
-        if record.object_kind in VERSIONED
+        if (record.object_kind in VERSIONED or (switches and is_maintenance(record)))
         and since <= record.created_at
         and (not until or record.created_at <= until)
         and (not who.stacks or record.stack in who.stacks)

@@ -31,6 +31,13 @@ async def test_each_change_is_audited_once(api: Api) -> None:
     records = api.manager.store.view().all(AuditRecord)
     told = [each.differences for each in records if each.object_kind == "stack"]
     assert told == [("maintenance on: 'Back at six'",), ("maintenance off",)]
+    for query, team, kinds in (
+        ("", "shop", ["service"]),
+        ("?maintenance=1", "shop", ["service", "stack", "stack"]),
+        ("?maintenance=1", "blog", []),
+    ):
+        history = await api.ok("GET", f"/shoal/history{query}", **as_(UserRole.VIEWER, team))
+        assert [each["Kind"] for each in history] == kinds
 
 
 async def test_a_stacks_own_deployer_switches_it(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
