@@ -64,7 +64,7 @@ def shared(request: pytest.FixtureRequest) -> Iterator[Shared]:
 @pytest.fixture(autouse=True)
 def renewal(request: pytest.FixtureRequest, shared: Shared) -> Iterator[None]:
     yield
-    shared.after(passed=request.node.stash[_PASSED])
+    shared.after(passed=request.node.stash.get(_PASSED, False))  # an interrupted test has no result
 
 
 @pytest.fixture

@@ -5,11 +5,9 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from selenium.common.exceptions import NoSuchElementException, StaleElementReferenceException
 from selenium.webdriver import ActionChains, Chrome
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
-from selenium.webdriver.remote.webelement import WebElement
 from selenium.webdriver.support.select import Select
 
 from cluster.extensions.canary import CANARY
@@ -17,6 +15,7 @@ from shoal.client import Client, Release
 from tests.support.browser import at_loopback, browser, browser_program, into_host
 from tests.support.cluster import Cluster, eventually
 from tests.support.shoal_command import shoal
+from tests.support.web_page import agree, field, follow, press, text
 
 pytestmark = [
     pytest.mark.playground,
@@ -43,41 +42,6 @@ def page(cluster: Cluster, chromium: Chrome) -> Iterator[tuple[Chrome, str]]:
         chromium.close()
     chromium.switch_to.window(first_tab)
     chromium.set_window_size(size["width"], size["height"])
-
-
-def text(driver: Chrome, selector: str = "body") -> str:
-    try:
-        return driver.find_element(By.CSS_SELECTOR, selector).text
-    except (NoSuchElementException, StaleElementReferenceException):  # it is being drawn just now
-        return ""
-
-
-def follow(driver: Chrome, words: str) -> None:
-    """Click a link as soon as it is there; its row may move meanwhile."""
-
-    def clicked() -> bool:
-        try:
-            driver.find_element(By.LINK_TEXT, words).click()
-        except (NoSuchElementException, StaleElementReferenceException):
-            return False
-        return True
-
-    eventually(f"there is a link {words!r}", clicked)
-
-
-def press(driver: Chrome, words: str, within: str = "") -> None:
-    """Click a button as soon as it is enabled."""
-    path = f"{within}//button[normalize-space()='{words}' and not(@disabled)]"
-    eventually(f"there is a button {words!r}", lambda: driver.find_elements(By.XPATH, path))[0].click()
-
-
-def agree(driver: Chrome, words: str) -> None:
-    press(driver, words, "//dialog")
-    eventually("the question is answered", lambda: not text(driver, "dialog"))
-
-
-def field(driver: Chrome) -> WebElement:
-    return eventually("it asks", lambda: driver.find_elements(By.CSS_SELECTOR, "dialog[open] input"))[0]
 
 
 def test_from_a_fault_to_its_cause_and_its_cure(cluster: Cluster, page: tuple[Chrome, str]) -> None:
@@ -319,7 +283,7 @@ def test_a_stacks_actions_are_for_those_with_the_right(cluster: Cluster, page: t
     deploys = {"Restart", "Scale", "Start maintenance"}
     assert offered() == deploys | {"Open console", "Back up now"}
     for role, buttons in (("viewer", set()), ("deployer", deploys)):
-        user = shoal(cluster, "user", "create", "bo", "--role", role)
+        user = shoal(cluster, "user", "create", "bo", "--role", role, "--stack", "blog")
         try:
             driver.execute_script(
                 "sessionStorage.setItem('shoal-token', arguments[0])", *re.findall(r"shoal-[\w-]{16,}", user)

@@ -30,6 +30,7 @@ def _program(name: str, package: str = "") -> Need:
 
 DEBOOTSTRAP = _program("debootstrap")
 QEMU_ARM = _program("qemu-system-aarch64", "qemu-system-arm")
+CHROMIUM = _program("chromedriver", "chromium-driver")
 MICROMAMBA = Need("micromamba", "command -v micromamba")
 CRIU = Need("a CRIU that passes `criu check`", 'test -n "$(./setup/criu)"')
 RUN = ".venv/bin/python -m tests.run"
@@ -156,6 +157,7 @@ PARTS = (
     _apps("apps-restores", "restore", "dump_restore"),
     Part("apps-large-volume", f"MEBIBYTES=1024 {RUN} --tier 2 tests/apps/test_plain_volume.py"),
     Part("to-https", _tier_3("tests", "apps/real/test_to_https.py"), (MICROMAMBA,)),
+    Part("front-door", _tier_3("tests", "apps/real/test_front_door.py"), (MICROMAMBA, CHROMIUM)),
     Part(
         "checkouts",
         _tier_3("tests", "host/manager/test_clients_and_checkouts.py", "apps/real/test_checkouts.py"),
