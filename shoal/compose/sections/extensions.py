@@ -57,7 +57,9 @@ def _form(key: str) -> Form | None:
 
 def _header(name: str, item: Node) -> str:
     """Return a mapping's entry as one line, so that a value's line break starts no other header."""
-    return " ".join([f"{name}:", *(line.strip() for line in reading.word(item).strip().split("\n"))])
+    # YAML has already turned 1.10 into 1.1, and 010 into 8, so numbers need quotes.
+    value = reading.word(item) if isinstance(item.value, bool) else reading.text(item)
+    return " ".join([f"{name}:", *(line.strip() for line in value.strip().split("\n"))])
 
 
 def _leaves(node: Node, path: str) -> Iterator[Node]:
