@@ -16,9 +16,8 @@ from typing import NamedTuple
 from cluster.objects.ingress import Edge
 from netplane.relays.http_backends import Backend, Options, sections
 from netplane.relays.http_edge import HOST, connection_lines, request_lines
-from netplane.relays.http_layout import AUTHORITY, UNAVAILABLE, Layout, map_text, place, with_spares
+from netplane.relays.http_layout import AUTHORITY, CLOSED, UNAVAILABLE, Layout, map_text, place, with_spares
 from netplane.relays.http_pages import file_name, page_script
-from netplane.relays.http_responses import compression_script
 
 KNOWN, STEERED, RETIRING, ACCOUNT = "known", "steered", "retiring", "account"
 """The map STATE has these keys: the node has the managers' routes; the process has had the changes that came
@@ -74,6 +73,9 @@ if {_CHALLENGE} {{ str(account),map_str("${{STATE}}") -m found }}
 _INVALID_TOKEN = f"""\
   http-request return status 404 content-type text/plain string "This is no ACME challenge.\\n" \
 if !{_CHALLENGE}
+"""
+_IN_MAINTENANCE = """\
+  http-request return status 503 content-type text/plain string "Down for maintenance.\\n" hdr Retry-After 60
 """
 # A request without a route names no backend, and so gets the default one.
 # The last rule never runs: HAProxy loads only the maps that a rule names.
@@ -131,6 +133,7 @@ def frame(edge: Edge = _DIRECT) -> str:
         _bind(name, _BY_TLS) for name in ("HTTPS", "HTTPS6")
     )
     own = sections(AUTHORITY, Options(_ANSWER + _INVALID_TOKEN)) + sections(UNAVAILABLE, Options())
+    own += sections(CLOSED, Options(_IN_MAINTENANCE))
     return "".join((_GLOBAL, binds, connection_lines(edge), _HANDOVER, request_lines(edge), _ROUTING, own))
 
 
@@ -151,7 +154,7 @@ def assembled(
     files = {file_name(page): page for page in pages}
     more = max([0, *(each.header_bytes - _ROUTE_HEADER_BYTES for each in options.values())])
     tuning = f"global\n  tune.bufsize {_BUFFER_BYTES + more}\n  tune.maxrewrite {_RESERVED_BYTES + more}\n"
-    if script := compression_script(text) + page_script(pages):
+    if script := page_script(pages):
         files["SCRIPT"], tuning = script, tuning + _SCRIPT
     routes = map_text(layout.routes)
     return Configuration(

@@ -22,6 +22,8 @@ from netplane.relays.http_backends import (
 
 AUTHORITY, UNAVAILABLE = "acme", "unavailable"
 """These backends answer an ACME server, and with 503 for a route that has no backend."""
+CLOSED = "closed"
+"""This backend answers for a route in maintenance until a process has loaded its page."""
 ROUTES, OWNERS, STATE = "ROUTES", "OWNERS", "STATE"
 """The maps have the backend of each name, the service's id of each backend, and the process's flags."""
 
@@ -88,7 +90,11 @@ def place(layout: Layout, wanted: Sequence[Backend], *, challenges: bool) -> Pla
             placed[backend] = each
         else:
             homeless.append(each)
-    routes = {name: UNAVAILABLE for each in wanted for name in each.names}
+    routes = {
+        name: CLOSED if name.startswith(MAINTENANCE) else UNAVAILABLE
+        for each in wanted
+        for name in each.names
+    }
     routes |= {name: at for at, each in placed.items() for name in each.names}
     for each in homeless:
         for name in each.names:

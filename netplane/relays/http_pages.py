@@ -8,13 +8,14 @@ after a failed attempt, a small page shows the large one in a frame.
 """
 
 import html
+import re
 from collections.abc import Iterable
 from functools import lru_cache
 from hashlib import sha256
 
 from cluster.extensions.http import HttpRoute
 
-PLACEHOLDER = "{{message}}"
+_PLACEHOLDER = re.compile(r"\{\{\s*message\s*\}\}", re.IGNORECASE)
 MAX_DIRECT_BYTES = 32 << 10
 _MAX_PLACEHOLDERS = 3
 _FRAMED_PATH = ".shoal-error/"
@@ -23,7 +24,7 @@ _HEAD = '<!doctype html><meta charset="utf-8"><meta name="viewport" content="wid
 _MAINTENANCE = f"""{_HEAD}<meta name="color-scheme" content="light dark"><title>Down for maintenance</title>
 <body style="font: 1.1rem/1.5 system-ui, sans-serif; max-width: 36rem; margin: 20vh auto; padding: 0 1rem">
 <h1>Down for maintenance</h1>
-<p style="white-space: pre-line">{PLACEHOLDER}</p>
+<p style="white-space: pre-line">{{{{message}}}}</p>
 """
 _FRAME = f"""{_HEAD}<title>Error {{status}}</title>
 <iframe src="{{path}}" title="Error {{status}}"
@@ -73,7 +74,7 @@ def error_rules(route: HttpRoute) -> tuple[str, tuple[str, ...]]:
     """Return the last lines of a route's backend, and the pages that they name."""
     lines, last, pages = [], [], []
     for status, template in route.pages.items():
-        pages.append(page := template.replace(PLACEHOLDER, ""))
+        pages.append(page := _PLACEHOLDER.sub("", template))
         reply = _reply(status, page)
         if _is_large(page):
             path = f"{_FRAMED_PATH}{status}"
@@ -96,10 +97,10 @@ def error_rules(route: HttpRoute) -> tuple[str, tuple[str, ...]]:
 def maintenance_rules(route: HttpRoute, message: str) -> tuple[str, tuple[str, ...]]:
     """Return the same for a route in maintenance. Its own 503 page serves if it can show the message."""
     page = route.pages.get(503, "")
-    if not page or (message and PLACEHOLDER not in page):
+    if not page or (message and not _PLACEHOLDER.search(page)):
         page, message = _MAINTENANCE, message or "Please try again later."
-    parts = page.split(PLACEHOLDER, _MAX_PLACEHOLDERS)
-    page = html.escape(message).join(part.replace(PLACEHOLDER, "") for part in parts)
+    parts = _PLACEHOLDER.split(page, _MAX_PLACEHOLDERS)
+    page = html.escape(message).join(_PLACEHOLDER.sub("", part) for part in parts)
     retry = "  http-after-response set-header Retry-After 60 if { status 503 }\n"
     return retry + _answer(503, page), (page,)
 

@@ -17,38 +17,16 @@ _TYPES = (
     "application/xml application/xhtml+xml application/rss+xml application/atom+xml application/ld+json "
     "application/manifest+json application/wasm image/svg+xml font/ttf font/otf"
 )
-# Before HAProxy 2.9, the compressor may hold a chunk's last bytes back until the next, which stalls a stream.
-# There a response of unknown length is marked as encoded. Only a `tcp-response` rule runs before the
-# compressor decides, and only Lua can add a header then. A request can't be sent again after such a rule, so
-# each gets a new connection, as a POST does.
 _COMPRESSION = f"""\
   compression algo gzip
   compression type {_TYPES}
   http-after-response del-header Accept-Ranges if {{ res.comp }}
-.if version_before(2.9)
-  retry-on conn-failure
-  option http-server-close
-  tcp-response inspect-delay 10m
-  tcp-response content lua.mark_stream if {{ res.hdr_cnt(content-length) eq 0 }} \
-{{ res.hdr_cnt(content-encoding) eq 0 }} {{ status 200:203 }}
-  http-response del-header Content-Encoding if {{ res.hdr(content-encoding) -m str identity }}
-.endif
-"""
-_MARK_STREAM = """\
-core.register_action("mark_stream", {"tcp-res"}, function(txn)
-  txn.http:res_add_header("content-encoding", "identity")
-end)
 """
 
 
 def response_rules(route: HttpRoute) -> str:
     """Return the first lines of a route's backend. They also hold for HAProxy's own redirects and errors."""
     return _COMPRESSION * route.compress + "".join(_headers(route))
-
-
-def compression_script(rules: str) -> str:
-    """Return the Lua program that these rules need, or ""."""
-    return _MARK_STREAM if _COMPRESSION in rules else ""
 
 
 def header_bytes(route: HttpRoute) -> int:

@@ -36,9 +36,13 @@ async def application(request: web.BaseRequest) -> web.StreamResponse:
         return socket
     headers = {"Content-Type": request.query.get("type", "text/html"), "Accept-Ranges": "bytes"}
     if request.path == "/stream":
+        headers["Cache-Control"] = request.query.get("cache", "no-cache")
         await (stream := web.StreamResponse(headers=headers)).prepare(request)
         await stream.write(b"data: the first of many, the first of many\n")
         await asyncio.Event().wait()
+    if request.path == "/chunked":
+        (response := web.Response(body=TEXT.encode(), headers=headers)).enable_chunked_encoding()
+        return response
     body = TEXT[: int(request.query.get("size", len(TEXT)))].encode()
     return web.Response(body=body, status=int(request.query.get("status", 200)), headers=headers)
 
@@ -92,10 +96,10 @@ async def headers(run_dir: Path) -> None:
 
 async def compression(run_dir: Path) -> None:
     await started(run_dir, service("a", compress="true"), service("broken", (BROKEN,), compress="true"))
-    response = await get("a")
-    assert response.headers["Content-Encoding"] == "gzip"
-    assert "Accept-Ranges" not in response.headers
-    assert await response.text() == TEXT
+    for response in (await get("a"), await get("a", "/chunked")):
+        assert response.headers["Content-Encoding"] == "gzip"
+        assert "Accept-Ranges" not in response.headers
+        assert await response.text() == TEXT
     assert await ask("a") == (200, TEXT)
     assert (await get("broken")).status == 502
     for size in range(0, 80_000, 997):
@@ -105,7 +109,7 @@ async def compression(run_dir: Path) -> None:
         assert "Content-Encoding" not in response.headers
         assert response.headers["Accept-Ranges"] == "bytes"
     async with aiohttp.ClientSession(headers={"Host": "a"}) as session, asyncio.timeout(20):
-        for kind in ("text/event-stream", "text/html", "application/json"):
+        for kind in ("text/event-stream", "application/x-ndjson", "text/html&cache=no-transform"):
             async with session.get(f"{PROXY}/stream?type={kind}") as stream:
                 assert (await stream.content.readline()).endswith(b"many\n")
         async with session.ws_connect(f"{PROXY}/socket") as socket:
@@ -144,7 +148,7 @@ async def maintenance(run_dir: Path) -> None:
     node.ingress.certify({}, "account")
     former = node.pid
     await node.route(*(replace(each, maintenance="") for each in services))
-    assert (await ask("x.b"))[0] == 503
+    assert (await get("x.b")).headers["Retry-After"] == "60"
     await node.replaced(former)
     response = await get("a.test", **HTTPS)
     assert "Down for maintenance" in await response.text()
@@ -164,7 +168,7 @@ async def any_text_stays_text(run_dir: Path) -> None:
     services = [Routed("refused", HttpRoute(hosts=("refused",), headers=(("a b c", "d"),)), ())]
     for at, (value, text) in enumerate(texts.items()):
         services.append(service(f"h{at}", (), headers=f"X-A: {value}", error_page=text))
-        services.append(replace(service(f"m{at}", error_503="<p>{{message}}"), maintenance=text))
+        services.append(replace(service(f"m{at}", error_503="<p>{{ message }}"), maintenance=text))
     await started(run_dir, *services)
     for at, (value, text) in enumerate(texts.items()):
         response = await get(f"h{at}")
