@@ -52,7 +52,7 @@ MESSAGE, MESSAGE_AS_HTML = "<b>90% done</b> & more", "&lt;b&gt;90% done&lt;/b&gt
 
 # By the stack's name.
 MAX_LINES = {"photos": 22, "blog": 11}  # with room for four waits; six lines are Django's build
-COMPRESSIBLE = {"photos": "/photos/", "blog": "/wp-includes/js/jquery/jquery.js"}
+COMPRESSIBLE = {"photos": "/photos/", "blog": "/"}
 START_LINE = {"photos": "Listening at", "blog": "resuming normal operations"}
 COUNT_UPLOADS = {
     "photos": "python manage.py shell -c "
