@@ -130,6 +130,10 @@ class HttpRoute(Record, frozen=True):
             return tuple(map(acme_secret, self.hosts))
         return (self.tls,) if self.tls else ()
 
+    def secret_for(self, host: str) -> str:
+        """Return the name of the secret with a host name's certificate, in lower case; "" without TLS."""
+        return acme_secret(host) if self.tls == ACME else self.tls.lower()
+
 
 class HttpKeys(Record, frozen=True):
     """A node that takes HTTP requests needs these keys besides the routes.
@@ -137,11 +141,18 @@ class HttpKeys(Record, frozen=True):
     `secrets` are the ids of those that have certificates, for nodes that take HTTPS only. `acme_account` is
     the thumbprint of the cluster's key there: whoever knows it can answer for it (RFC 8555, 8.1).
     `passwords` has the users of each valid password secret with their hashes, by its name in lower case.
+    `stand_ins` has one of `secrets` for each host name that keeps its former certificate for now.
     """
 
     secrets: tuple[str, ...] = ()
     acme_account: str = ""
     passwords: dict[str, dict[str, str]] = {}
+    stand_ins: dict[str, str] = {}
+
+
+def stand_in_name(host: str) -> str:
+    """Return the name under which a node keeps a host name's former certificate. No secret can have it."""
+    return f"{host}/former"
 
 
 def acme_secret(host: str) -> str:

@@ -109,6 +109,16 @@ class Served(Record, frozen=True):
     has_health_check: bool = False  # only the node knows the check of an image
 
 
+class StandIn(Record, frozen=True):
+    """A host name was served with `secret`, or by plain HTTP, before its route asked for secret `awaited`."""
+
+    host: str
+    awaited: str
+    unusable_id: str = ""  # a version of `awaited` that had expired, or was for another name
+    secret: str = ""
+    access: tuple[str, ...] = ()  # the values of the labels that said who may use `secret`
+
+
 class Service(StoreObject, frozen=True, metaclass=Adaptable):
     """A service declares what runs. `spec_version` is the Raft index at which the spec last changed."""
 
@@ -134,6 +144,7 @@ class Service(StoreObject, frozen=True, metaclass=Adaptable):
     stopped: bool = False  # it runs no task, whatever its spec asks: manager.orchestrator.stopping
     started_version: int = 0  # it was last started in the state of this version
     served: Served | None = None  # what its tasks served, kept when it was scaled to zero
+    stand_ins: tuple[StandIn, ...] = ()  # see manager.allocator.stand_ins
 
     @property
     def login(self) -> str:

@@ -39,6 +39,7 @@ from manager.admission.writers import check_one_server, check_writers
 from manager.allocator import check_conflicts, check_routes
 from manager.allocator.network_policy import check_enforced, wall_warnings
 from manager.allocator.shared_ports import check_taking_back
+from manager.allocator.stand_ins import with_stand_ins
 from manager.data.gathering import check_together
 from manager.data.inner_volumes import inner_volumes
 from manager.data.pinning import pinning
@@ -174,6 +175,8 @@ def admit(
             )
     if old is not None:
         new = with_problems(tx, old, new, now)
+        if changed and origin in _MANUAL:
+            new = with_stand_ins(unscoped(tx), old, new, now)
         if changed and new.registry_auth:  # an earlier release may have stored it without its registry
             new = replace(new, registry_auth=bound(new.registry_auth, old.spec.task_template.image))
     if origin in _MANUAL:

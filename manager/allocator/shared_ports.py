@@ -4,17 +4,22 @@ The ingress listens behind the routing mesh, and gets new connections whenever t
 the port. So the port changes hands, in either direction, without ever being closed.
 """
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
 from cluster.errors import FailedPrecondition, InvalidArgument
-from cluster.extensions.http import is_routed
-from cluster.objects import Node, Service
+from cluster.extensions.http import http_routes, is_routed
+from cluster.objects import Node, Secret, Service
 from cluster.objects.formats import SHARED_PORTS, Format, format_of
 from cluster.objects.ingress import Ingress
+from cluster.spec import PortConfig
 from manager.allocator.ports import check_ingress_ports, ports_of
+from manager.allocator.stand_ins import is_usable, waiting
 from manager.constraint.ingress import ingress_of, selects
 from manager.store import View
 from manager.store.format import check_allows
+from manager.store.node_keys import HTTP, HTTPS
 from manager.store.service_keys import port_key
 from manager.store.tables import stack_of
 
@@ -60,6 +65,48 @@ def check_taking_back(view: View, old: Service | None, new: Service) -> None:
                 f"port '{port}' can't be published again: the routes of other stacks need it now. "
                 "Deploy this version with a route in place of the port"
             )
+
+
+def as_routed(view: View, service: Service) -> Service:
+    """Return a service that takes a shared port back with its former routes, until the port is allocated."""
+    before = service.previous_spec
+    if before is None or service.endpoint is None or is_routed(service.spec.labels):
+        return service
+    pending = _tcp(service.spec.ports) - _tcp(service.endpoint.ports)
+    takes_back = any(port in pending for port, _ in ingress_of(view.cluster()).shared_ports)
+    return replace(service, spec=before) if takes_back else service
+
+
+def handover_warnings(view: View, old: Service | None, new: Service, now: int) -> list[str]:
+    """Return a warning if a site is down after its route has replaced a published port. `now` in ns."""
+    ingress, routes = ingress_of(view.cluster()), http_routes(new.spec)
+    dropped = _tcp(old.spec.ports) - _tcp(new.spec.ports) if old and routes else set()
+    if not (port := min(dropped & {80, 443, *ingress.ports}, default=0)):
+        return []
+    if not (ingress.enabled or view.has_node_with(HTTP) or view.has_node_with(HTTPS)):
+        return [
+            f"the whole site goes down, as it gives up port {port} and the ingress is off. "
+            "To avoid that, run `shoal ingress enable` first"
+        ]
+    served = waiting(view, new)
+    down = {
+        host
+        for route in routes
+        for host in route.hosts
+        if route.acme_hosts
+        and not (host in served and (served[host].secret or not route.password))
+        and not is_usable(view.by_name(Secret, route.secret_for(host)), host, now)
+    }
+    if not down or 443 in _tcp(new.spec.ports):  # then the service itself goes on serving HTTPS
+        return []
+    return [
+        f"requests for {', '.join(sorted(down))} fail from the removal of port {port} until the certificate "
+        "is issued. To go on serving plain HTTP, deploy the route without `tls` first"
+    ]
+
+
+def _tcp(ports: Iterable[PortConfig]) -> set[int]:
+    return {each.published_port for each in ports if (each.protocol or "tcp") == "tcp"}
 
 
 def _publishes(service: Service, port: int) -> bool:

@@ -255,7 +255,8 @@ def _keys_for(node: Node | None, index: DataplaneIndex) -> HttpKeys:
     """Keys go to nodes that use them, and to no others."""
     if node is None or not (node.description.http_port or node.description.https_port):
         return HttpKeys()
-    return index.http_keys if node.description.https_port else replace(index.http_keys, secrets=())
+    keys = index.http_keys
+    return keys if node.description.https_port else replace(keys, secrets=(), stand_ins={})
 
 
 def _encrypted(index: DataplaneIndex, network_id: str) -> bool:

@@ -33,6 +33,8 @@ from cluster.values.htpasswd import users_of
 from cluster.values.ports import Protocol
 from cluster.values.quantities import whole
 from cluster.volumes.host_names import has_data
+from manager.allocator.shared_ports import as_routed
+from manager.allocator.stand_ins import former_certificates
 from manager.dispatcher.gaps import holds_clients, is_single
 from manager.dispatcher.versions import (
     asks_for,
@@ -44,6 +46,7 @@ from manager.dispatcher.versions import (
     untried_names,
 )
 from manager.store import View
+from manager.store.service_keys import STAND_IN
 from manager.store.tables import stack_of
 
 
@@ -238,6 +241,7 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
     settings = scaling(service.spec)
     awaited = settings is not None and not settings.least
     holds, single = holds_clients(view, service), is_single(service)
+    routed = as_routed(view, service)
     by_id = {}
     for network_id in {**vips, **aliases}:
         ingress = (network := view.get(Network, network_id)) is not None and network.spec.ingress
@@ -251,8 +255,8 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
             awaited=awaited,
             holds=holds,
             single=single,
-            http=main_route(service) if ingress else None,
-            routes=split_routes(service) if ingress else (),
+            http=main_route(routed) if ingress else None,
+            routes=split_routes(routed) if ingress else (),
             untried=untried_names(service) if ingress else (),
             stack=(service.spec.labels or {}).get(STACK, ""),
             allow=network_policy(service.spec.labels),
@@ -278,11 +282,17 @@ def http_keys(view: View, routes: Iterable[HttpRoute]) -> HttpKeys:
                 passwords[name] = users_of(payload_bytes(stored.spec.data))
     names = {name for route in routes for name in route.secrets}
     secrets = (view.by_name(Secret, name) for name in names)
+    stand_ins = {
+        host: secret.id
+        for service in sorted(view.services_with(STAND_IN), key=lambda each: each.id)
+        for host, secret in former_certificates(view, service).items()
+    }
     cluster = view.cluster()
     return HttpKeys(
-        secrets=tuple(sorted(secret.id for secret in secrets if secret is not None)),
+        secrets=tuple(sorted({each.id for each in secrets if each is not None}.union(stand_ins.values()))),
         acme_account=cluster.acme.thumbprint if cluster is not None else "",
         passwords=passwords,
+        stand_ins=stand_ins,
     )
 
 

@@ -12,6 +12,7 @@ from cluster.pki.http_certificates import certificate_of, covers
 from cluster.spec.payload import payload_bytes
 from manager.allocator.routes import password_fault
 from manager.allocator.shared_ports import withheld_ports
+from manager.allocator.stand_ins import former_certificates, waiting
 from manager.certificate_status import is_for_another, public_part
 from manager.constraint.ingress import BLOCKED, FAILED, OFF, ingress_of, node_state
 from manager.controller.board import CERTIFICATES, Board
@@ -47,7 +48,7 @@ def http_faults(view: View, service: Service, board: Board | None = None) -> Ite
     """Yield why requests don't reach the service."""
     routes = http_routes(service.spec)
     for route in routes:
-        yield from _of_route(view, route, board)
+        yield from _of_route(view, service, route, board)
         yield from _withheld(view, service, route)
     for route in routes:
         if route.password and (fault := password_fault(view, route.password)):
@@ -86,7 +87,7 @@ def _too_old(view: View, lacking: str) -> HttpFault:
     return HttpFault(HttpCause.ROUTE, f"node {name} is too old for {lacking}")
 
 
-def _of_route(view: View, route: HttpRoute, board: Board | None) -> list[HttpFault]:
+def _of_route(view: View, service: Service, route: HttpRoute, board: Board | None) -> list[HttpFault]:
     if not view.has_node_with(HTTPS if route.tls else HTTP):
         why = f"no node takes {'HTTPS' if route.tls else 'HTTP'} requests for {route.hosts[0]}"
         return [HttpFault(HttpCause.NO_INGRESS, why, _ingress_advice(view, by_tls=bool(route.tls)))]
@@ -108,9 +109,20 @@ def _of_route(view: View, route: HttpRoute, board: Board | None) -> list[HttpFau
     reasons = board.reasons[CERTIFICATES] if board is not None else {}
     because = {host: f": {reasons[host]}" if host in reasons else "" for host in hosts}
     return [
-        HttpFault(HttpCause.NO_CERTIFICATE, f"there is no certificate for {host} yet{reason}")
+        HttpFault(HttpCause.NO_CERTIFICATE, f"there is no certificate for {host} yet{meanwhile}{reason}")
         for host, reason in because.items()
+        for meanwhile in (_meanwhile(view, service, route, host),)
     ]
+
+
+def _meanwhile(view: View, service: Service, route: HttpRoute, host: str) -> str:
+    """Return a remark on what is served until a route has its certificate for `host`, or ""."""
+    host = host if host in route.hosts else route.hosts[0]  # it waits for a wildcard
+    if former := former_certificates(view, service).get(host):
+        return f" (the one in secret {former.spec.name} is served until then)"
+    if (note := waiting(view, service).get(host)) and not (note.secret or route.password):
+        return " (plain HTTP is served until then, or until shoald restarts)"
+    return ""
 
 
 def _ingress_advice(view: View, *, by_tls: bool) -> str:

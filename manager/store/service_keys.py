@@ -19,6 +19,8 @@ from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.file_servers import is_file_server
 from cluster.volumes.task_data import mount_key
 
+STAND_IN = "stand-in"
+"""A service has this key if a former certificate may stand in for one of its host names."""
 GLOBAL = "global"
 REBALANCED = "rebalanced"
 AUTOSCALED = "autoscaled"
@@ -95,6 +97,9 @@ def claim_keys(service: Service) -> set[str]:
     keys = {key for spec in specs for key in _keys(spec)}
     for port in service.endpoint.ports if service.endpoint else ():
         keys.add(port_key(port.protocol, port.published_port, port.publish_mode))
+    keys.update(
+        key for each in service.stand_ins if each.secret for key in (STAND_IN, secret_key(each.secret))
+    )
     stack, *others = {(spec.labels or {}).get(STACK, "") for spec in specs}
     if not others:
         keys |= {in_stack(key, stack) for key in keys}

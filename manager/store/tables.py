@@ -118,7 +118,8 @@ def _service_claims(service: Service) -> Iterable[str]:
 def _claiming(service: Service) -> object:
     """Return what `_service_claims` follow from; addresses are no part of that."""
     ports = service.endpoint.ports if service.endpoint else ()
-    return service.spec, service.last_good, service.previous_spec, ports, bool(service.registry_auth)
+    specs = service.spec, service.last_good, service.previous_spec
+    return specs, ports, bool(service.registry_auth), service.stand_ins
 
 
 def _updating(service: Service) -> Iterable[str]:

@@ -21,6 +21,7 @@ from cluster.spec import ConfigSpec, ContainerSpec, Labels, SecretSpec, ServiceS
 from cluster.spec.payload import payload_bytes
 from cluster.values.htpasswd import users_of
 from manager.admission.services import Origin, admit
+from manager.allocator.stand_ins import former_certificates
 from manager.rbac.visible import loses
 from manager.store import Transaction, View
 from manager.store.service_keys import previous_key, secret_key
@@ -386,4 +387,5 @@ def _by_route(view: View, payload: Secret | Config) -> list[Service]:
             for route in http_routes(spec)
             for name in (*route.secrets, route.password)
         )
+        or any(each.id == payload.id for each in former_certificates(view, service).values())
     ]

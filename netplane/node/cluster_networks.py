@@ -232,6 +232,7 @@ class ClusterNetworks:
             if self.tunnel is None:
                 raise NetworkNotReady("this node is in no cluster: it can't take cluster networks")
             beginning = self._records.beginning(changes) if not changes.full else set()
+            hands_over = any(map(self._gives_up_shared_port, changes.services))
             self._touched.add(self._records.apply(changes))
             self.shared.names.use_applied()
             if beginning and self.spare:
@@ -243,6 +244,10 @@ class ClusterNetworks:
             self._withdrawn.difference_update(
                 [each for each in self._withdrawn if each not in here and not self._records.knows(each)]
             )
+            if hands_over:  # the proxy needs the routes before the port's rule goes
+                keys = ((each.network_id, each.service_id) for each in changes.services)
+                routed = (self._records.routed(key, self._withdrawn, self.fresh) for key in keys)
+                await self.http.prepare({vip: route for each in routed for vip, route in each.items()})
             try:
                 await self._settle()
             finally:
@@ -252,6 +257,13 @@ class ClusterNetworks:
                 await self._prune()
         if not self._sandboxes.changing:
             await self.own.leave_unused_parts()
+
+    def _gives_up_shared_port(self, new: ServiceRecord) -> bool:
+        old = self._records.service((new.network_id, new.service_id))
+        if old is None or old.ports == new.ports:
+            return False
+        dropped = {each.published for each in old.ports} - {each.published for each in new.ports}
+        return bool(dropped & self.http.settings.shared_ports)
 
     async def visited(self) -> Collection[str]:
         """Return the scale-to-zero services that had traffic since the last call."""

@@ -29,6 +29,7 @@ log = logging.getLogger("shoal.netplane")
 _TRY_AGAIN_SECONDS, _MAX_PAUSE_SECONDS = 1.0, 30.0
 _TIDY_SECONDS, _WATCH_SECONDS = 0.5, 2.0
 _HUNG_SECONDS = 10.0
+_PREPARE_SECONDS = 5.0
 _HUNG = "its HTTP proxy does not answer"
 
 
@@ -120,6 +121,7 @@ class HttpIngress:
         self._passwords: Passwords = {}
         self._error_changed = troubled
         self._changed = asyncio.Event()
+        self._in_line = asyncio.Event()
         self._withdrawal = asyncio.Event()
         self._told = False
         self._known = asyncio.Event()
@@ -188,6 +190,16 @@ class HttpIngress:
             self._routing, self._services = self._balancers.routing, dict(self._balancers.routes)
             await self._steer()
             self._changed.set()
+
+    async def prepare(self, coming: Mapping[str, Routed]) -> None:
+        """Add routes ahead of `follow`, and wait some seconds at most for their certificates and options."""
+        if self.trouble or not self._ports or not self._known.is_set():
+            return
+        self._routing, self._services = -1, {**self._services, **coming}
+        self._in_line.clear()
+        self._changed.set()
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._in_line.wait(), _PREPARE_SECONDS)
 
     async def know(self) -> None:
         """Note that all records were applied. If the managers sent them, other names get 404 from now on,
@@ -365,6 +377,8 @@ class HttpIngress:
                     raise
                 self._refuse(error)
             else:
+                if not self._changed.is_set():
+                    self._in_line.set()
                 return head
 
     def _refuse(self, error: OptionsRefused) -> None:

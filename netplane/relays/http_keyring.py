@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Mapping
 from cryptography import x509
 
 from cluster.errors import InvalidArgument
-from cluster.extensions.http import ACME, HttpRoute, acme_secret
+from cluster.extensions.http import HttpRoute, stand_in_name
 from cluster.pki.http_certificates import certificate_of, covering, listed_names, rewritten
 from netplane.model import Routed
 
@@ -94,7 +94,8 @@ def served_hosts(
     bare: set[str] = set()
     for route in routes:
         for host in route.hosts:
-            secret = acme_secret(host) if route.tls == ACME else route.tls.lower()
+            former = stand_in_name(host)
+            secret = former if former in certificates and route.acme_hosts else route.secret_for(host)
             if secret in certificates:
                 served.setdefault(secret, set()).add(host)
             else:

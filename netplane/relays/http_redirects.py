@@ -3,7 +3,7 @@
 import math
 from collections.abc import Container, Iterable
 
-from cluster.extensions.http import ACME, HttpRoute, acme_secret
+from cluster.extensions.http import HttpRoute
 from netplane.relays.http_edge import HOST
 
 DELAY_SECONDS = 2.0
@@ -44,7 +44,7 @@ class Redirects:
                 if not route.tls:
                     self._plain_until[key] = math.inf
                 elif (until := before.get(key, now)) > now:
-                    secret = acme_secret(host) if route.tls == ACME else route.tls.lower()
+                    secret = route.secret_for(host)
                     self._plain_until[key] = min(until, now + DELAY_SECONDS) if secret in secrets else until
                     waiting.add(host)
                 else:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
-from cluster.extensions.http import HttpKeys
+from cluster.extensions.http import HttpKeys, stand_in_name
 from cluster.objects import Config, NodeDescription, Secret, Task, TaskStatus
 from cluster.objects.ingress import NodeIngress
 from cluster.protocol import peer_digests
@@ -385,6 +385,9 @@ class Agent:
         if keys is not None and self.certify is not None:
             secrets = (self.secrets.get(id) for id in keys.secrets)
             pems = {secret.spec.name: _text(secret) for secret in secrets if secret is not None}
+            for host, id in keys.stand_ins.items():
+                if (former := self.secrets.get(id)) is not None:
+                    pems[stand_in_name(host)] = _text(former)
             self.certify(pems, keys.acme_account)
         if not message.dataplane.empty:
             self._peers_sure = False

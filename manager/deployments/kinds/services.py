@@ -20,6 +20,7 @@ from manager.admission.references import resolve
 from manager.admission.revisions import login_warnings, picked_up, with_credential
 from manager.admission.services import Origin, admit
 from manager.allocator.routes import https_warnings
+from manager.allocator.shared_ports import handover_warnings
 from manager.data.databases import second_server
 from manager.data.upgrades import is_back
 from manager.deployments.context import DONE, Context, Standing
@@ -66,7 +67,8 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
     else:  # a rollback runs no migration, so its services wait for none
         tx.create(replace(service, may_start=0) if deployment.restores else service)
     subject = f"service {step.name}"
-    told = (*warnings, *login_warnings(service, old), *https_warnings(service, old))
+    outages = handover_warnings(unscoped(tx), old, service, context.now)
+    told = (*warnings, *outages, *login_warnings(service, old), *https_warnings(service, old))
     return [each if each.startswith(subject) else f"{subject}: {each}" for each in told]
 
 

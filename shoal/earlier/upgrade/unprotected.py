@@ -29,7 +29,7 @@ BOOKKEEPING = {
     ),
     "Service": (
         "allows_empty_volumes former_logins job_status previous_sent_objects previous_spec rollout "
-        "sent_objects served update_status"
+        "sent_objects served stand_ins update_status"
     ),
     "StackRemoval": "*",
     "Task": "*",
