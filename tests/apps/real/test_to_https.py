@@ -166,6 +166,7 @@ def test_no_request_fails_on_the_way_to_https(name: str, hosts: int, tmp_path: P
         usual = [Edit("nginx.conf", recipe, USUAL_HEADERS)] if name == "django" else []
         deploy(project, Edit("compose.yml", route, PORT), *usual)
         project.set_up()
+        project.ask(application.write(0), project.addresses[0])  # two first uploads race to make their folder
         trust = ssl.create_default_context(cafile=authority.root)
         visitors = Visitors(project, trust)
 
