@@ -32,6 +32,18 @@ def with_command(error: ShoalError, arguments: Sequence[str] | None = None) -> s
     return f"{error}:\n" + "\n".join(f"`{command}`" for command in commands)
 
 
+def in_environment(name: str) -> str:
+    """Return the typed command for an environment. Only before a command's name does -e always mean that.
+
+    The arguments are left out if they may hold a secret, or an -e that was meant as the environment.
+    """
+    context = click.get_current_context()
+    arguments = context.meta.get(ARGUMENTS, ())
+    if not arguments or "-e" in arguments or SECRET.search(" ".join(arguments)):
+        return f"shoal -e {name}{context.command_path.removeprefix(context.find_root().command_path)} …"
+    return shlex.join(["shoal", "-e", name, *arguments])
+
+
 def _without_option(arguments: Sequence[str], option: str) -> list[str]:
     pairs = pairwise(["", *arguments])
     return [word for before, word in pairs if option not in (before, word.partition("=")[0])]

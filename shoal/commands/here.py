@@ -35,6 +35,10 @@ __all__ = [
 class NoEnvironment(InvalidArgument):
     """The project's files ask for an environment, and none is named."""
 
+    def __init__(self, message: str, choices: list[str]) -> None:
+        super().__init__(message)
+        self.choices = choices
+
 
 def _choose(context: click.Context, parameter: click.Parameter, given: Any) -> None:
     if given:
@@ -200,7 +204,7 @@ def check_owner(
     checkout = ownership.checkout_of(place, stack, environment(session))
     _, verdict = ownership.judged(session.engine, stack, place, checkout, purpose, completed)
     if verdict.needs_environment:
-        raise NoEnvironment(verdict.objections[0])
+        raise NoEnvironment(verdict.objections[0], ["NAME"])  # the objection has the name
     ownership.check(verdict)
 
 
@@ -256,7 +260,10 @@ def _check_declared(session: Session) -> None:
     except InvalidArgument:
         return  # what reads the files says more
     if not chosen.name and declared.keys() & PRODUCTION:
-        raise NoEnvironment(f"say which environment, with -e or SHOAL_ENVIRONMENT: {', '.join(declared)}")
+        raise NoEnvironment(
+            f"say which environment, with -e or SHOAL_ENVIRONMENT: {', '.join(declared)}",
+            [name for name in declared if not name.endswith("*")],
+        )
     for name in (Path(each).name.removeprefix(".env.") for each in chosen.env_files):
         if name in declared or f"{name}-*" in declared:
             raise Conflict(f".env.{name} has the values of an environment: name that with -e instead")

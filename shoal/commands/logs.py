@@ -25,7 +25,7 @@ from shoal.cli.text import plain
 from shoal.client.engine.requests import EngineError, Json, OlderEngine, json_batches, log_frames
 from shoal.client.streams import TASK_LABEL, log_source, split_details
 from shoal.commands.listing.tasks import task_name
-from shoal.commands.service_names import in_project, resolved, warn_of_other
+from shoal.commands.service_names import meant_by, resolved, warn_of_other
 
 _OWN = ("com.docker.swarm.node.id", "com.docker.swarm.service.id", TASK_LABEL)
 _PLAIN = dict.fromkeys(("details", "no_resolve", "no_task_ids", "no_trunc", "raw", "grep", "until"))
@@ -299,7 +299,7 @@ def stream_container_logs(session: Session, container: str, options: Mapping[str
     try:
         inspected = session.engine.get(f"/containers/{container}/json")
     except NotFound:
-        if not (service := container if _is_service(session, container) else in_project(session, container)):
+        if not (service := container if _is_service(session, container) else meant_by(session, container)):
             raise
         eprint(f"{container} is a service: showing `shoal service logs {service}`")
         stream_service_logs(session, service, {**_PLAIN, **options}, as_one_log=True)

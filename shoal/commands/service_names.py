@@ -23,14 +23,19 @@ def services_of(engine: Engine, stack: str) -> dict[str, Json]:
     return {namespace.descope(each["Spec"]["Name"]): each for each in listed}
 
 
-def project_stack(session: Session) -> str:
-    """Return the stack of the folder's project; "" outside a project, or if its name is in doubt."""
+def project_stack(session: Session, advise: Callable[[str], None] = eprint) -> str:
+    """Return the stack of the folder's project; "" outside a project, or if its name is in doubt.
+
+    `advise` is told how to name the environment, if that is missing.
+    """
+    from shoal.cli.typed_command import in_environment
     from shoal.commands.here import NoEnvironment, stack_name
 
     try:
         return stack_name(session)
     except NoEnvironment as error:
-        eprint(f"for this folder's project, {error}")
+        commands = " or ".join(f"`{in_environment(name)}`" for name in error.choices)
+        advise(f"for this folder's project, {error}. Write {commands}")
     except Conflict as error:
         eprint(str(error))
     except ShoalError as error:
@@ -39,9 +44,9 @@ def project_stack(session: Session) -> str:
     return ""
 
 
-def in_project(session: Session, name: str) -> str:
+def in_project(session: Session, name: str, advise: Callable[[str], None] = lambda advice: None) -> str:
     """Return the full name of the project's service or slot (`web`, `web.2`); "" if it has none."""
-    if not (stack := project_stack(session)):
+    if not (stack := project_stack(session, advise)):
         return ""
     try:
         services = services_of(session.engine, stack)
@@ -49,6 +54,15 @@ def in_project(session: Session, name: str) -> str:
         return ""
     key, dot, place = name.partition(".")
     return f"{services[key]['Spec']['Name']}{dot}{place}" if key in services else ""
+
+
+def meant_by(session: Session, name: str) -> str:
+    """Return `in_project` of a name that has found nothing. Raises NotFound if that takes an environment."""
+
+    def refuse(advice: str) -> None:
+        raise NotFound(f"nothing has the full name {name}; {advice}")
+
+    return in_project(session, name, refuse)
 
 
 def resolved(
@@ -61,7 +75,7 @@ def resolved(
     try:
         result = look_up(name)
     except NotFound:
-        if not (full := in_project(session, name)):
+        if not (full := meant_by(session, name)):
             raise
         result = look_up(full)
         eprint(f"using {full} of this folder's project")
@@ -77,7 +91,7 @@ def warn_of_other(session: Session, typed: str, actual: str) -> None:
     key = typed.partition(".")[0]
     by_id = key != actual.partition(".")[0]
     in_doubt = len(typed) < ID_WIDTH if by_id else "_" not in key and can_redraw()
-    if in_doubt and (full := in_project(session, typed)) and not f"{actual}.".startswith(f"{full}."):
+    if in_doubt and (full := in_project(session, typed, eprint)) and not f"{actual}.".startswith(f"{full}."):
         other = f"begins the id of {actual}" if by_id else "is not of this folder's project"
         eprint(f"warning: {typed} {other}; the project's service is {full}")
 
@@ -98,7 +112,7 @@ def only_as_typed(session: Session, name: str, command: str, act: Callable[[str]
     try:
         return act(name)
     except NotFound as error:
-        if full := in_project(session, name):
+        if full := meant_by(session, name):
             raise NotFound(
                 f"{error}. For this project's, write `shoal {command.replace('{}', full, 1)}`"
             ) from error

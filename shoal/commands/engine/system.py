@@ -11,7 +11,7 @@ from cluster.values.version import shoal_version_in
 from shoal.cli.formats import no_trunc_option, quiet_option
 from shoal.cli.forms import flag
 from shoal.cli.output import ago, eprint, print_json, print_line, size, table, to_terminal
-from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
+from shoal.cli.session import ID_WIDTH, Session, environment_option, format_option, pass_session
 from shoal.client.engine.requests import Json
 from shoal.commands.logs import log_options, stream_container_logs
 from shoal.commands.service_names import project_stack
@@ -120,6 +120,7 @@ def _container_row(container: Json, whole: bool) -> list[str]:
 @click.command()
 @click.argument("container", metavar="CONTAINER|SERVICE", nargs=-1)
 @log_options
+@environment_option
 @pass_session
 def logs(session: Session, /, container: tuple[str, ...], **options: Any) -> None:
     """Show the logs of CONTAINER on this node, or else of the service of that name."""

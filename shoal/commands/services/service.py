@@ -20,7 +20,7 @@ from shoal.cli.inspecting import show_objects
 from shoal.cli.output import eprint, print_line
 from shoal.cli.progress import wait_for_service
 from shoal.cli.removing import remove_each
-from shoal.cli.session import Session, empty_volumes_option, pass_session
+from shoal.cli.session import Session, empty_volumes_option, environment_option, pass_session
 from shoal.client.answers import SpecJson
 from shoal.client.api import scaled, write_service
 from shoal.client.engine.credentials import Credentials
@@ -302,6 +302,7 @@ service.add_command(lists.list_service_tasks)
 @service.command()
 @click.argument("name", metavar="SERVICE|TASK")
 @service_log_options
+@environment_option
 @pass_session
 def logs(session: Session, /, name: str, **options: Any) -> None:
     """Show the output of a service's tasks, or of one task."""

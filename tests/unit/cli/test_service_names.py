@@ -126,9 +126,12 @@ def test_no_environment_is_guessed(shop: Shop, run: Run) -> None:
         assert "Name an environment before the command" in result.err
     assert not written(shop)
     Path("compose.yaml").write_text(COMPOSE + "x-shoal: {environments: {production: {}}}\n")
-    hint, error = run("exec", "web").err.splitlines()
-    assert "say which environment" in hint
-    assert error == "shoal: none"
+    for line in ("exec web", "logs web", "service logs web", "service inspect web", "cp web:/a ."):
+        (error,) = run(*line.split()).err.splitlines()
+        assert "say which environment" in error
+        assert "shop_web" in run(*error.split("`")[1].split()[1:]).err
+    assert "hello" in run("logs", "web", "-e", "production").out
+    assert run("exec", "-e", "A=hush", "web").err.endswith("-e production exec …`\n")
 
 
 def test_ps_hints_at_compose_on_a_terminal(shop: Shop, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
