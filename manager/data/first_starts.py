@@ -53,3 +53,15 @@ def _works_for_server(view: View, task: Task) -> bool:
 
 def _written_sources(task: Task) -> set[str]:
     return {data.source for data in data_of(task) if data.written}
+
+
+def unopened_port(view: View, task: Task) -> str:
+    """Describe the wait for a first task's port that its node has given up; or return ""."""
+    port = task.status.served.awaited_in_vain if task.status.served else 0
+    if not port or first_start(view, task) is not FirstStart.UNFINISHED:
+        return ""
+    return (
+        f"nothing listens on port {port} yet. The task may still be setting "
+        "up its data, so a drain waits for it, and a release would interrupt it. If it is no server, give it "
+        "`x-shoal: {ready: {ports: none}}`"
+    )

@@ -20,6 +20,7 @@ from cluster.states import NodeState
 from cluster.volumes.local_data import local_names
 from manager.constraint.ingress import ingress_of
 from manager.controller.board import Board
+from manager.data.first_starts import unopened_port
 from manager.explain.failover import left_data
 from manager.explain.http import serves_http, unreached
 from manager.orchestrator.jobs.job import is_job
@@ -97,6 +98,10 @@ def _unanswered(view: View, service: Service) -> str:
         for task in tasks
         for port in outer_ports(task.service_labels, task.endpoint.spec if task.endpoint else None)
     }
+    for task in tasks:
+        is_only_fault = task.status.served and closed == {task.status.served.awaited_in_vain} - loopback
+        if closed and is_only_fault and (unopened := unopened_port(view, task)):
+            return unopened  # as the release says it, so that a deployment warns once
     texts = {
         "{} listens only on loopback (127.0.0.1), not on 0.0.0.0": closed & loopback,
         "nothing listens on {} of its tasks so far": (closed & watched) - loopback,

@@ -9,8 +9,8 @@ from cluster.seams import SECOND
 from cluster.states import UpdateState
 from cluster.system.wall_clock import is_recent
 from cluster.values.problem import Area, Kind, Level, Problem
+from manager.data.first_starts import unopened_port
 from manager.data.moving import moves_of
-from manager.deployments.judging.ports import unopened_port
 from manager.deployments.judging.way_out import way_out
 from manager.deployments.releases import newest
 from manager.explain.formatting import sentence

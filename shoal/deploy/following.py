@@ -20,8 +20,8 @@ _WAIT_SECONDS = 1.0
 """A wait is told once it has had the same reason for so long."""
 _USUAL_SECONDS = 10.0
 """An ordinary start, with its watch for crashes, is over within this time."""
-_UPGRADE_SECONDS = 10.0
-"""A start that takes longer than this may be an upgrade of data."""
+_UPGRADE_SECONDS = 60.0
+"""A start that takes longer than this is more than slow: it may be an upgrade of data."""
 _MAX_WAITS = 10
 _MAX_FAILURES = 3
 _WRITTEN = {"create": "created", "update": "updated", "replace": "made anew", "remove": "removed"}
@@ -38,6 +38,7 @@ class News:
         self._written: set[int] = set()
         self._waits: dict[int, tuple[str, float]] = {}
         """The step of each position has waited for this reason since this time."""
+        self._upgrading_since: dict[int, float] = {}
 
     def of(self, release: Release, now: float) -> Iterator[str]:
         """Yield the new lines; `now` is in seconds."""
@@ -70,12 +71,12 @@ class News:
                     self._waits[position] = step.message, now
                 if line := self.wait_line(step, now - self._waits[position][1]):
                     waiting.append((step.progress is Progress.PENDING, position, line))
-                is_long = now - self._waits[position][1] >= _UPGRADE_SECONDS
-                if step.upgrading and release.rolls_back and is_long:
+                since = self._upgrading_since.setdefault(position, now) if step.upgrading else now
+                if release.rolls_back and now - since >= _UPGRADE_SECONDS:
                     yield position, _upgrade_line(release, step)
         if release.status == "rolling-back":
-            cause = release.message.partition("\n")[0]
-            yield -1, f"release {release.number} is being rolled back: {cause}"
+            failed = (f": {step.kind} {step.name} has failed" for step in release.steps if step.error)
+            yield -1, f"release {release.number} is being rolled back{next(failed, '')}"  # its end says why
         yield from ((position, line) for _, position, line in sorted(waiting)[:_MAX_WAITS])
 
 

@@ -380,7 +380,7 @@ class Preparation:
                 result.warnings.append(maintenance_text(self._project.name, maintenance, environment))
             result.warnings += [
                 *dns_warnings(result.addresses, answer.get("Domain", "")),
-                *answer["Warnings"],
+                *(each for each in answer["Warnings"] if each not in result.warnings),
             ]
             result.warnings += self._unkept() if changes else ()  # new tasks may have shown more
 

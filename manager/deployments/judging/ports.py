@@ -8,7 +8,7 @@ from cluster.extensions.readiness import fixed_ports
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import StepState
 from cluster.objects.service import Served
-from manager.data.first_starts import FirstStart, first_start
+from manager.data.first_starts import unopened_port
 from manager.store import View
 from manager.task_versions import dirty
 
@@ -36,18 +36,6 @@ def lost_ports(view: View, deployment: Deployment, *, has_succeeded: bool) -> It
             )
         elif unopened := max((unopened_port(view, task) for task in _new_tasks(view, step)), default=""):
             yield f"service {step.name}: {unopened}"
-
-
-def unopened_port(view: View, task: Task) -> str:
-    """Describe the wait for a first task's port that its node has given up; or return ""."""
-    port = task.status.served.awaited_in_vain if task.status.served else 0
-    if not port or first_start(view, task) is not FirstStart.UNFINISHED:
-        return ""
-    return (
-        f"nothing listens on port {port} yet. The task may still be setting "
-        "up its data, so a drain waits for it, and a release would interrupt it. If it is no server, give it "
-        "`x-shoal: {ready: {ports: none}}`"
-    )
 
 
 def _new_tasks(view: View, step: DeploymentStep) -> list[Task]:

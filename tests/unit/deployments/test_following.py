@@ -91,3 +91,18 @@ def test_a_wait_is_told_once_the_start_takes_longer_than_usual():
         )
         told += news.of(Release(stack="shop", number=1, status="running", active=True, steps=[step]), now)
     assert told == ["service web: no port"]
+
+
+def test_a_slow_start_is_no_upgrade_of_data() -> None:
+    step = StepReport(
+        kind="service", name="web", action="update", progress=Progress.RUNNING, message="why", upgrading=True
+    )
+    release = Release(stack="shop", number=1, status="running", active=True, rolls_back=True, steps=[step])
+    news = News()
+    assert ["upgrading" in "".join(news.of(release, now)) for now in (0, 45, 60)] == [False, False, True]
+
+
+def test_the_cause_of_a_rollback_is_left_to_its_end() -> None:
+    step = StepReport(kind="service", name="web", action="update", progress=Progress.UNDOING, error="why")
+    release = Release(stack="shop", number=2, status="rolling-back", active=True, message="why", steps=[step])
+    assert list(News().of(release, 0)) == ["release 2 is being rolled back: service web has failed"]

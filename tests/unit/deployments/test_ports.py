@@ -286,3 +286,10 @@ async def test_a_wait_that_was_given_up_is_told(live: Live) -> None:
     live.amend = lambda _, status: replace(status, served=Served(awaited_in_vain=80))
     assert "nothing listens on port 80" in (await live.deploy(with_data("db", "deaf")))["Message"]
     assert any("nothing listens on port 80" in each.text for each in (await problems(live)).values())
+
+
+async def test_a_release_and_its_address_have_the_same_warning(live: Live) -> None:
+    live.amend = lambda _, status: replace(status, served=Served(awaited_in_vain=80))
+    mounts = [{"Type": "volume", "Source": "shop_data", "Target": "/data"}]
+    release = await live.deploy(service("db", "deaf", port=8080, Container={"Mounts": mounts}))
+    assert await warnings(live) == [release["Message"]]
