@@ -2,6 +2,7 @@
 
 import { get, post, stackPath } from "./api.js";
 import { actionButton, make } from "./elements.js";
+import { plainWords } from "./words.js";
 
 const dialog = document.getElementById("dialog");
 
@@ -34,6 +35,7 @@ async function ask(title, propose, field = null) {
     } catch (error) {
       if (own !== proposal) return;
       list.replaceChildren();
+      go.hidden = !field; // nothing that the user does here can make it possible
       problem.textContent = error.message;
     }
   };
@@ -59,7 +61,7 @@ const confirm = (title, verb, sentences, act) => ask(title, () => ({ verb, sente
 
 // The proposal to give a service this spec.
 function change(service, verb, spec, query = "") {
-  const sentences = post("/shoal/plan", { Services: [spec] }).then((planned) => planned.Sentences);
+  const sentences = post("/shoal/plan", { Services: [spec] }).then((planned) => planned.Sentences.map(plainWords));
   return { verb, sentences, act: () => post(`/services/${service.ID}/update?version=${service.Version.Index}${query}`, spec) };
 }
 
@@ -67,7 +69,13 @@ async function scale(id) {
   const service = await get(`/services/${id}`);
   const { Spec } = service;
   const input = make("input", { type: "number", min: 0, max: 10000, required: true, value: Spec.Mode.Replicated.Replicas, onfocus: () => input.select() });
-  const propose = () => change(service, `Scale to ${input.valueAsNumber}`, { ...Spec, Mode: { Replicated: { Replicas: input.valueAsNumber } } });
+  const isRouted = Object.keys(Spec.Labels ?? {}).some((label) => label.startsWith("shoal.http."));
+  const outage = `Warning: ${isRouted ? "visitors would get status 503" : "no task would run"} until you scale ${Spec.Name} up again.`;
+  const propose = () => {
+    const Replicas = input.valueAsNumber;
+    const proposal = change(service, `Scale to ${Replicas}`, { ...Spec, Mode: { Replicated: { Replicas } } });
+    return Replicas ? proposal : { ...proposal, sentences: proposal.sentences.then((lines) => [outage, ...lines]) };
+  };
   await ask(`Scale ${Spec.Name}`, propose, make("label", {}, "Replicas", input));
 }
 

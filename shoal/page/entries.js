@@ -2,6 +2,7 @@
 // The summary leaves out what is `routine`: what another entry tells already, or nobody needs to act on.
 
 import { isPartOfRelease } from "./rules.js";
+import { plainWords } from "./words.js";
 
 const RELEASE_COLOURS = { deployed: "good", crashing: "bad", failed: "bad", "rolled-back": "bad" };
 
@@ -34,15 +35,16 @@ export const rolloutEntry = ({ Spec, UpdateStatus: { State, StartedAt, Message, 
 // `record` is of the audit log or of the revision history. Its link compares that version of the stack or service with now.
 export function changeEntry(record, releases, stack) {
   const { Time, User, Address, Action, Kind, Name, Differences, Index, Version = Index } = record;
+  const isMaintenance = Action === "update" && Kind === "stack";
   const compared = stack ? ["stack", stack] : Kind === "service" && ["service", Name];
   return {
     kind: "changes",
     time: Date.parse(Time),
     who: Address && Address !== "unix" ? `${User} from ${Address}` : User,
-    title: `${Action} ${Kind} ${Name}`,
-    href: compared && address("timeline", "changes", ...compared, Version),
-    details: Differences.join("; "),
-    routine: isPartOfRelease(record, releases),
+    title: isMaintenance ? `Maintenance of ${Name}` : `${Action} ${Kind} ${Name}`,
+    href: isMaintenance ? address("stack", Name) : compared && address("timeline", "changes", ...compared, Version),
+    details: Differences.map(plainWords).join("; "),
+    routine: !isMaintenance && isPartOfRelease(record, releases),
   };
 }
 

@@ -28,7 +28,7 @@ class ServiceLog {
   // `task` is an id. A search also names the `slot`, which the managers don't know of a removed task.
   add(time, task, text, slot) {
     const line = { time, task, slot, text: plainLine(text), service: this.row };
-    const list = isProbe(line.text, this.paths) ? this.probes : this.lines;
+    const list = isProbe(line.text, this.paths, this.row.URLs) ? this.probes : this.lines;
     if (list.push(line) > 2 * MAX_LINES) list.splice(0, MAX_LINES - 1);
     this.newest = Math.max(this.newest, time);
   }
@@ -37,6 +37,8 @@ class ServiceLog {
   async read(query, signal) {
     this.notes = new Set();
     try {
+      // Scaling to 0 removes the tasks, and only a search reads the logs of removed tasks.
+      if (!this.paths && !this.row.Desired && !this.row.Job) query ??= { tail: MAX_LINES };
       this.paths ??= probePaths((await get(`/services/${this.row.ID}`)).Spec);
       await (query ? this.search(query, signal) : this.readEnd(signal));
     } catch (error) {
@@ -58,7 +60,9 @@ class ServiceLog {
     const pieces = [];
     for await (const piece of stream(`/services/${this.row.ID}/logs?stdout=1&stderr=1&timestamps=1&details=1&tail=${tail}&since=${since}`, signal)) pieces.push(piece);
     const entries = logEntries(new Uint8Array(await new Blob(pieces).arrayBuffer()));
-    [this.lines, this.probes] = [this.lines, this.probes].map((list) => list.filter((line) => line.time < since * 1000));
+    // The lines of a task that was removed meanwhile don't come again.
+    const repeated = new Set(entries.map(({ text }) => splitDetails(text)[0]));
+    [this.lines, this.probes] = [this.lines, this.probes].map((list) => list.filter((line) => line.time < since * 1000 || !repeated.has(line.task)));
     for (const { time, text } of entries.sort((a, b) => a.time - b.time)) {
       if (time === null) this.notes.add(text);
       else this.add(time, ...splitDetails(text));

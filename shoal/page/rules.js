@@ -59,6 +59,17 @@ export function serviceState({ Job, Stopped, Running, Desired }) {
   return [`${Running}/${Desired}`, Running < Desired ? "bad" : Desired ? "good" : "faint"];
 }
 
+// Whether a service's routes lead to no task, and none is to come. The autoscaler starts one with a `Load` on request.
+export const isSwitchedOff = ({ URLs, Job, Stopped, Desired, Load }) => Boolean(URLs?.length && !Job && (Stopped || !(Desired || Load)));
+
+// The gravest problems come first. Effects stay behind their cause, and count for it.
+export function bySeverity(problems) {
+  const rank = (group) => Math.min(...group.map((each) => ["critical", "warning", "info"].indexOf(each.Severity)));
+  const groups = new Map(problems.map((each) => [each.PartOf || each.Key, []]));
+  for (const each of problems) groups.get(each.PartOf || each.Key).push(each);
+  return [...groups.values()].sort((a, b) => rank(a) - rank(b)).flat();
+}
+
 // Only an http(s) address of one host becomes a link: no other scheme, no wildcard, no user name.
 export const isWebAddress = (url) => /^https?:\/\/[a-z0-9_.-]+(:\d+)?\//i.test(url);
 
@@ -92,12 +103,15 @@ export function probePaths({ Labels: labels, TaskTemplate: task }) {
   return [...paths, ...(page ? [page.match(/\/[^?]*/)?.[0] ?? "/"] : []), ...USUAL_PROBES];
 }
 
-// Whether a log's line tells of a probe that went well. Visitors ask for / too, so that counts only from loopback.
-export function isProbe(line, paths) {
+// Whether a log's line tells of a probe that went well. Shoal also probes the routes, which have these `urls`.
+// Visitors ask for those and for / too, so they count only from loopback.
+export function isProbe(line, paths, urls = []) {
   const words = line.split(/[\s"'=,?]+/);
   if (!words.includes("GET") && !words.includes("HEAD")) return false;
   if (/(HTTP\/[\d.]+"?|status(_code)?"?[:=])\s*"?[45]\d\d\b/i.test(line)) return false;
-  return paths.some((path) => words.includes(path) && (path !== "/" || /127\.0\.0\.1|(?<![\w:])::1\b/.test(line)));
+  const isLocal = /(?<![\w/.])127\.0\.0\.1(?!\.?\d)|(?<![\w:])::1\b/.test(line);
+  const probed = isLocal ? [...paths, "/", ...urls.map((url) => url.replace(/^\w+:\/\/[^/]*/, ""))] : paths.filter((path) => path !== "/");
+  return probed.some((path) => words.includes(path));
 }
 
 // The lines of a service's log with timestamps, as { time (ms), text }; an error of the engine has no time.

@@ -7,7 +7,7 @@ import { releaseState } from "./entries.js";
 import { Graphs } from "./graphs.js";
 import { backupStatus, lastBackup } from "./lists.js";
 import { Logs } from "./logs.js";
-import { byNeed, serviceState, shortName, variableNames } from "./rules.js";
+import { byNeed, isSwitchedOff, serviceState, shortName, variableNames } from "./rules.js";
 import { Timeline } from "./timeline.js";
 import { alarms, problemsOf, serviceColumns, showProblems, troubledFirst } from "./views.js";
 
@@ -25,6 +25,7 @@ function stacksOf(overview) {
 function health({ services, problems, inMaintenance }) {
   if (inMaintenance) return ["maintenance", "warn"];
   const count = problems.filter(alarms).length;
+  if (services.some(isSwitchedOff)) return [services.some((row) => row.URLs?.length && !isSwitchedOff(row)) ? "partly serving" : "not serving", count ? "bad" : "warn"];
   if (count) return [`${count} problem${count === 1 ? "" : "s"}`, "bad"];
   const colours = services.map((row) => serviceState(row)[1]);
   if (colours.includes("bad")) return ["not ready", "warn"];

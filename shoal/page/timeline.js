@@ -5,9 +5,12 @@ import { filtered, get, getOr, jsonLines, stackPath } from "./api.js";
 import { actionButton, badge, link, make, may, patch, stamp, Table } from "./elements.js";
 import { address, changeEntry, eventEntry, failureEntries, releaseEntry, rolloutEntry } from "./entries.js";
 import { rollbackTargets, taskEnd } from "./rules.js";
+import { plainWords } from "./words.js";
 
 const MAX_RECORDS = 500;
 const EVENT_SECONDS = 600;
+// Nothing marks the end of the past events in a stream. They have arrived after this time.
+const REPLAY_MS = 1000;
 const CHOICES = { summary: "Summary", releases: "Releases of stacks", changes: "Who changed what", rollouts: "Last rollout of each service", events: "Failures and recent events", all: "Everything" };
 
 export const timelineOf = (text, ...which) => make("a", { href: address("timeline", ...which) }, text);
@@ -38,10 +41,11 @@ export class Timeline {
       { name: "Who", class: "name", value: (entry) => entry.who ?? "" },
       { name: "", class: "buttons", value: () => "", text: ({ release }) => release && this.wayBack(release) },
     ];
-    this.table = new Table(columns, { filter: true, controls: [this.choice], most, empty: "Nothing to show." });
+    this.table = new Table(columns, { filter: true, controls: [this.choice], most, empty: "Reading …" });
     this.canaries = make("div");
     this.notes = make("div", { class: "warn" });
     this.element = make("div", { class: "timeline" }, this.canaries, this.table.element, this.notes);
+    this.show();
   }
 
   wayBack({ Stack, Number }) {
@@ -87,6 +91,10 @@ export class Timeline {
   // A stream that has ended is opened again at the next drawing, and then repeats its events.
   async follow() {
     const events = [];
+    setTimeout(() => {
+      this.hasEvents = true;
+      this.show();
+    }, REPLAY_MS);
     try {
       for await (const event of jsonLines(`/events?since=${Math.floor(Date.now() / 1000) - EVENT_SECONDS}`, this.ending.signal)) {
         const { ID, Attributes } = event.Actor;
@@ -102,9 +110,15 @@ export class Timeline {
   }
 
   draw() {
-    const chosen = this.choice.value;
     // A stream takes one of the six connections that all tabs share, so a stack's page has none unless asked.
-    if (this.names && (this.whole || ["events", "all"].includes(chosen))) this.following ??= this.follow();
+    if (this.names && (this.whole || ["events", "all"].includes(this.choice.value))) this.following ??= this.follow();
+    this.show();
+  }
+
+  show() {
+    const chosen = this.choice.value;
+    const isRead = this.releases && (this.hasEvents || !this.following);
+    this.table.empty.textContent = isRead ? "Nothing to show." : "Reading …";
     const wanted = (entry) => (chosen === "summary" ? !entry.routine : chosen === "all" || chosen === entry.kind);
     this.table.show([...this.events, ...this.entries].filter(wanted).sort((a, b) => b.time - a.time));
   }
@@ -134,7 +148,7 @@ export class TimelineView extends Timeline {
 
 function differences({ Changes: changes }) {
   const told = changes.flatMap(({ Action, Kind, Name, Differences }) => {
-    if (Action === "update") return Differences.map((words) => `${Kind} ${Name}: ${words}`);
+    if (Action === "update") return Differences.map((words) => `${Kind} ${Name}: ${plainWords(words)}`);
     return [`${Kind} ${Name} is ${Action === "create" ? "new" : "gone"}`];
   });
   return told.length ? told : ["Nothing differs."];

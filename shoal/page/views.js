@@ -6,7 +6,7 @@ import { actionButton, addressLinks, ago, badge, link, make, patch, percent, siz
 import { Graphs } from "./graphs.js";
 import { Logs } from "./logs.js";
 import { picture } from "./picture.js";
-import { named, serviceState } from "./rules.js";
+import { bySeverity, named, serviceState } from "./rules.js";
 import { timelineOf } from "./timeline.js";
 
 // A column of what a service or task uses. An older leader does not say whether it has measured.
@@ -87,7 +87,7 @@ function problemItem({ line, Severity, Since, PartOf }) {
 export function showProblems(list, problems) {
   list.hidden = !problems.length;
   list.className = problems.some(alarms) ? "problems" : "problems planned";
-  patch(list, problems.map(problemItem));
+  patch(list, bySeverity(problems).map(problemItem));
 }
 
 export const troubledFirst = (services) => services.toSorted((a, b) => b.Why.length - a.Why.length);

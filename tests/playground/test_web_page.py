@@ -300,6 +300,15 @@ def test_a_stacks_actions_are_for_those_with_the_right(cluster: Cluster, page: t
                 press(driver, "End maintenance")
                 agree(driver, "Serve visitors again")
                 eventually("it is off", lambda: not text(driver, ".notice"))
+                eventually("the timeline has it", lambda: "maintenance off" in text(driver, ".timeline"))
+                press(driver, "Scale")
+                field(driver).send_keys("0")
+                eventually("it warns", lambda: "visitors would get status 503" in text(driver, "dialog"))
+                agree(driver, "Scale to 0")
+                eventually("the task is removed", lambda: "(ended) Listening" in text(driver, "pre"))
+                driver.refresh()
+                eventually("its log stays", lambda: "(ended) Listening" in text(driver, "pre"))
+                assert text(driver, "h1") == "blog not serving"
         finally:
             cluster.playground.run("host1", ["shoal", "user", "rm", "bo"])
 

@@ -14,8 +14,8 @@ from cluster.protocol.log_lines import FRAME
 pytestmark = pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
 
 
-def results(function: str, *calls: list[Any]) -> Any:
-    source = resources.files("shoal.page").joinpath("rules.js").read_text(encoding="utf-8")
+def results(function: str, *calls: list[Any], file: str = "rules.js") -> Any:
+    source = resources.files("shoal.page").joinpath(file).read_text(encoding="utf-8")
     script = f"{source}console.log(JSON.stringify({json.dumps(calls)}.map((each) => {function}(...each))));"
     ran = subprocess.run(
         ["node", "--input-type=module"], input=script.encode(), capture_output=True, check=True
@@ -152,3 +152,36 @@ def test_a_line_names_its_task_and_its_text_cannot() -> None:
     text = "x,com.docker.swarm.task.id=other hello"
     lines = [f"a=b,com.docker.swarm.task.id=t1,z=1 {text}", "no details"]
     assert results("splitDetails", *([line] for line in lines)) == [["t1", text], ["", "no details"]]
+
+
+def test_a_route_is_probed_only_from_loopback() -> None:
+    lines = {
+        '127.0.0.1 - - "GET / HTTP/1.1" 200': True,
+        '::ffff:127.0.0.1 - - "GET /api/ HTTP/1.1" 200': True,
+        '127.0.0.1 - - "GET /other HTTP/1.1" 200': False,
+        '10.0.0.7 - - "GET /api/ HTTP/1.1" 200 "http://127.0.0.1/"': False,
+    }
+    assert results("isProbe", *([line, [], ["http://a.test/api/"]] for line in lines)) == list(lines.values())
+
+
+def test_a_route_without_tasks_is_off_unless_a_request_starts_one() -> None:
+    rows = [{}, {"Stopped": True, "Desired": 1}, {"Load": "Idle."}, {"Desired": 1}, {"URLs": []}]
+    calls = ([{"URLs": ["http://a.test/"], "Desired": 0} | row] for row in rows)
+    assert results("isSwitchedOff", *calls) == [True, True, False, False, False]
+
+
+def test_critical_problems_come_first_with_their_effects() -> None:
+    warning, critical = ({"Key": each, "Severity": each} for each in ("warning", "critical"))
+    effect = {"Key": "effect", "Severity": "info", "PartOf": "critical"}
+    assert results("bySeverity", [[warning, critical, effect]]) == [[critical, effect, warning]]
+
+
+def test_fields_have_ordinary_names() -> None:
+    texts = {
+        "TaskTemplate.ForceUpdate: 0 → 1": "restarted",
+        "Mode.Replicated.Replicas: 1 → 0": "replicas: 1 → 0",
+        f"TaskTemplate.ContainerSpec.Image: a → a@sha256:{'0' * 64}": "image: a → a@000000000000",
+        "TaskTemplate.ContainerSpec.Labels.MyKey: A → B": "labels.MyKey: A → B",
+        "TaskTemplate.ContainerSpec.Env, UpdateConfig.FailureAction": "variables, update failure action",
+    }
+    assert results("plainWords", *([text] for text in texts), file="words.js") == list(texts.values())
