@@ -107,6 +107,8 @@ def test_bound_files_are_writable_and_edits_are_set_aside(cluster: Cluster, tmp_
     eventually("the entrypoint is done", lambda: "done" in log())
     assert "edited 2\nedited 1\none\nmore\ndone\n" in log()
     assert "shoal: /config/app.ini was written in the volume, and is now app.ini.set-aside" in log()
+    removed = attempt(cluster, "stack", "rm", "--volumes", "--yes", "app")  # frees the name for other tests
+    assert removed.returncode == 0, removed.stderr
 
 
 def test_a_bad_release_of_a_plain_file_is_rolled_back_while_the_good_one_serves(
