@@ -51,6 +51,7 @@ from manager.orchestrator.start_order import check_circle
 from manager.orchestrator.stopping import started
 from manager.rbac.scoped import sees, unscoped, with_references
 from manager.replicated_volumes import sync_admission
+from manager.stacks.maintenance import bypass_warnings
 from manager.store import Transaction, View
 from manager.store.format import check_allows, check_privileges, withheld_warnings
 
@@ -193,6 +194,7 @@ def admit(
             *share_warnings(new, slot_count(new.spec, tx.by_id(Node))),
             *label_warnings(new.spec),
             *_log_warnings(new.spec),
+            *bypass_warnings(unscoped(tx), old, new),
             *precedence_warnings(new.spec),
             *withheld_warnings(tx, new.spec),
             *wall_warnings(unscoped(tx), new.spec, old.spec if old else None),

@@ -15,6 +15,7 @@ from cluster.values.timestamps import rfc3339
 from manager.stacks.older_proxies import check_proxies_know, older_proxies
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction, View
+from manager.store.tables import stack_of
 
 MAX_MESSAGE = 2000
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
@@ -54,6 +55,15 @@ def state_of(view: View, name: str) -> MaintenanceState:
     return MaintenanceState(
         True, stored.message, stored.user, rfc3339(stored.since), [*_uncovered(view, name)]
     )
+
+
+def bypass_warnings(view: View, old: Service | None, new: Service) -> list[str]:
+    """Return a warning if a change, such as a rollback, publishes a port of a stack in maintenance."""
+    published = {each.published_port for each in old.spec.ports} if old else set()
+    opens = any(each.published_port not in published for each in new.spec.ports)
+    if not opens or (stack := view.get(Stack, stack_of(new))) is None or stack.maintenance is None:
+        return []
+    return [f"service {new.spec.name} publishes a new port, where visitors bypass the stack's maintenance"]
 
 
 def _uncovered(view: View, name: str) -> Iterator[str]:

@@ -54,6 +54,18 @@ async def test_a_stacks_own_deployer_switches_it(api: Api, monkeypatch: pytest.M
     assert (record.user, record.differences) == ("ann", ("maintenance off",))
 
 
+async def test_a_rollback_to_a_published_port_warns(api: Api) -> None:
+    async def update(query: str = "") -> str:
+        index = (await api.ok("GET", "/services/shop_web"))["Version"]["Index"]
+        routed = service_body("shop_web") | {"Labels": ROUTED}
+        return str(await api.ok("POST", f"/services/shop_web/update?version={index}{query}", routed))
+
+    await create(api, EndpointSpec={"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]})
+    await api.ok("POST", PATH, ON)
+    assert "bypass" not in await update()
+    assert "bypass the stack's maintenance" in await update("&rollback=previous")
+
+
 async def test_it_goes_with_the_stack(api: Api) -> None:
     await create(api)
     await api.ok("POST", PATH, ON)
