@@ -63,6 +63,10 @@ def _without_data(spec: msgspec.Struct) -> msgspec.Struct:
     return replace(spec, data="") if isinstance(spec, SecretSpec | ConfigSpec) else spec
 
 
+def _has_error_pages(spec: ServiceSpec) -> bool:
+    return any(key.startswith("shoal.http.") and ".error-" in key for key in spec.labels or {})
+
+
 def _check_labels(labels: Mapping[str, str] | None, stored: Mapping[str, str] | None) -> None:
     for key, limit in MAX_OF_LABEL.items():
         value = (labels or {}).get(key, "")
@@ -80,6 +84,8 @@ def _check_whole(kind: str, spec: msgspec.Struct, stored: msgspec.Struct | None)
             return
     largest, place = max(_parts(spec, ""))
     advice = _FEWER_PORTS if place == "EndpointSpec.Ports" else "Put large data into a config"
+    if isinstance(spec, ServiceSpec) and place == "Labels" and _has_error_pages(spec):
+        advice = "Error pages are stored there: make them smaller, or use one `error-page` for all"
     raise InvalidArgument(
         f"the {kind}'s specification has {size} bytes, {largest} of them in {place}; the limit is "
         f"{MAX_SPEC}. {advice}"

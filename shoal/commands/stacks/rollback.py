@@ -80,7 +80,10 @@ def rollback(
         session.project.name = stack
         stack = here.stack_name(session)
     if sum(map(bool, (service, stack, everything))) != 1:
-        raise InvalidArgument("say what to roll back: SERVICE, --stack NAME or --all")
+        raise InvalidArgument(
+            "say what to roll back: SERVICE, --stack NAME or --all. "
+            "For a release of this project, use --release in place of --to"
+        )
     if timeout is not None and not wait:
         raise InvalidArgument("--timeout limits --wait: give both")
     wanted = {"To": to, "Service": service or "", "Stack": stack or "", "All": everything}

@@ -85,6 +85,12 @@ async def test_the_limits_of_responses(api: Api) -> None:
         await api.ok("POST", "/services/create", web)
 
 
+async def test_pages_that_are_too_large_together_are_named(api: Api) -> None:
+    page = "<" * (160 << 10)
+    web = site("web", f"host=a.test error-502={page} error-503={page}")
+    assert "use one `error-page`" in await refusal(api, "POST", "/services/create", web)
+
+
 async def test_the_pages_of_all_routes_are_bounded(api: Api) -> None:
     two_mib = f"error-page={'<' * (128 << 10)} " + " ".join(f"r{at}.path=/{at}" for at in range(15))
     for name in "abcd":
