@@ -13,12 +13,18 @@ HELPERS = """
 import os, shutil, sys
 from pathlib import Path
 from cluster.pki.identity import Identity
+from cluster.system import state_files
 from shoal.daemon.membership import MembershipStore
 
 store = MembershipStore(Path(sys.argv[1]))
 
 def save(text):
     store.save_identity(Identity(text + b" certificate", text + b" key", text + b" root"))
+
+def save_old():
+    save(b"old")
+    # A late sync of a spare copy would have the library write into the folder while the renewal removes it.
+    state_files._background.submit(lambda: None).result()
 
 def text():
     identity = store.identity()
@@ -36,14 +42,14 @@ def disk(tmp_path: Path) -> Disk:
 
 
 def test_after_the_renewal(disk: Disk) -> None:
-    disk.run('save(b"old"); save(b"new")')
+    disk.run('save_old(); save(b"new")')
     power.lose_power(disk.root)
     disk.run('assert text() == b"new"')
 
 
 def test_before_the_new_ones_count(disk: Disk) -> None:
     disk.run("""
-save(b"old")
+save_old()
 shutil.rmtree = Path.replace = lambda *arguments: os._exit(0)
 save(b"new")
 """)
