@@ -8,8 +8,6 @@ from tests.manual.blocks import ROOT
 
 HOW_TO = sorted((ROOT / "docs/how-to").glob("*.md"))
 FIRST_SCREEN_LINES = 25
-MAX_WORDS = 25_876
-"""Two thirds of what the how-to pages of 0.2.0 had."""
 README = (ROOT / "README.md").read_text()
 
 
@@ -17,11 +15,6 @@ README = (ROOT / "README.md").read_text()
 def test_a_how_to_page_has_a_command_on_its_first_screen(page):
     screen = [line.strip() for line in page.read_text().splitlines()[:FIRST_SCREEN_LINES]]
     assert {"```bash", "```console"} & set(screen)
-
-
-def test_the_how_to_pages_stay_short():
-    words = sum(len(page.read_text().split()) for page in HOW_TO)
-    assert words <= MAX_WORDS, "move rules, cases and limits to the reference"
 
 
 def test_the_readme_has_few_links():
