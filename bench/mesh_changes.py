@@ -220,7 +220,7 @@ def under_load(changes: Changes, through: list[str], events: list[Event], rate: 
         for moment, cause in stream["failures"]:
             kind = cause.partition(":")[0]
             if kind == "TimeoutError":
-                moment -= demo_load.TIMEOUT
+                moment -= demo_load.TIMEOUT_SECONDS
             event = _during(events, moment)
             event.failures[kind] += 1
             event.entries[url.split("/")[2].partition(":")[0]] += 1

@@ -20,6 +20,7 @@ from rich.table import Table
 from cluster.children import python
 from shoal.client.engine.requests import Engine
 from shoal.tools.demo import packages, python_image, registry, web_image
+from shoal.tools.demo.load import DELAYED_SECONDS
 from shoal.tools.demo.loading import load
 from shoal.tools.demo.waiting import StepFailed, check, wait
 from shoal.tools.playground.boxes import default_daemon
@@ -35,6 +36,8 @@ FAILED_TASKS = 4
 """The demo gives up after this many tasks have ended by themselves."""
 _REQUESTS = 8
 _MAX_REQUESTS = 25.0
+_CLIENT_TIMEOUT_SECONDS = 30
+"""A shorter timeout would count requests as failed that a browser still gets an answer to."""
 
 
 class Demo:
@@ -196,19 +199,25 @@ class Demo:
         self._print(f"  {elected.name} leads now; writes succeed again after {write:.2f} s")
         self._wait_running(12, engine, but=leader.name)
         moved = time.monotonic() - begun
-        self._print(f"  its tasks run elsewhere after {moved:.1f} s")
+        self._print(f"  the tasks of {leader.name} run on other hosts after {moved:.1f} s")
         wait("requests are answered by both hosts", lambda: self._all_answer(survivors), self._patience)
         result = self._end_load(load)
         answers = sum(stream["answers"] for stream in result.values())
         failures = sorted(failure for stream in result.values() for failure in stream["failures"])
+        delayed = sum(stream["delayed"] for stream in result.values())
+        longest_wait = max(stream["slowest_ms"] for stream in result.values()) / 1000
         self._print(
-            f"  meanwhile {answers} requests to the two surviving hosts were answered, {len(failures)} failed"
+            f"  requests to the two surviving hosts: {answers - delayed} answered at once, "
+            f"{delayed} answered after a delay, {len(failures)} failed"
         )
         check(answers > len(failures), "most requests to the surviving hosts are answered")
         self._figures += [
             ("leader's host loses power → writes succeed", f"{write:.2f} s"),
             ("… → all 12 replicas run again", f"{moved:.1f} s"),
-            ("requests to the survivors meanwhile", f"{answers} answered, {len(failures)} failed"),
+            ("requests answered at once during the failover", str(answers - delayed)),
+            (f"requests delayed by {DELAYED_SECONDS:.0f} s or more, then answered", str(delayed)),
+            (f"requests failed (error, or no answer in {_CLIENT_TIMEOUT_SECONDS} s)", str(len(failures))),
+            ("longest wait of a request", f"{longest_wait:.1f} s"),
         ]
         self._timed(f"Turning {leader.name} on again", lambda: self._turn_on(leader, engine))
 
@@ -312,7 +321,9 @@ class Demo:
         rate = min(_MAX_REQUESTS, 0.1 / self._request_seconds)  # what a slow machine bears
         process = self._playground.popen(
             CLIENT,
-            python("shoal.tools.demo.load", "--rate", f"{rate:.1f}", *urls),
+            python(
+                "shoal.tools.demo.load", f"--rate={rate:.1f}", f"--timeout={_CLIENT_TIMEOUT_SECONDS}", *urls
+            ),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )
