@@ -56,6 +56,10 @@ def test_files_are_what_shoal_reads(page: str, tmp_path: Path) -> None:
         path.write_text(block.text)
         for name in re.findall(r"file: ([\w.]+)", block.text):
             (tmp_path / name).write_text("WRITTEN=by the page's reader")
+        if block.language == "yaml" and page == "README.md":  # a project whose variables are in .env
+            required = dict.fromkeys(re.findall(r"\$\{(\w+):\?", block.text), "example.org")
+            assert load_project(tmp_path, [path.name], name="page", environ=required), block.place
+            continue
         if block.language == "yaml" and re.search(r"^ +build:", block.text, re.MULTILINE):
             assert load_project(tmp_path, [path.name], name="page", environ={}).builds, block.place
             continue  # only `shoal deploy` builds
