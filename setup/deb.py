@@ -26,7 +26,7 @@ Version: {version}
 Architecture: {architecture}
 Maintainer: Shoal's maintainers
 Depends: python{python} | python3 (>= {next_python}~), {needs}, nftables, tini-static | tini
-Recommends: btrfs-progs, haproxy, rsync, docker-cli | docker-ce-cli
+Recommends: btrfs-progs, haproxy, restic, rsync, docker-cli | docker-ce-cli
 Section: admin
 Priority: optional
 Description: Swarm-style cluster orchestrator that serves the Docker Engine API
