@@ -35,7 +35,7 @@ _SECTIONS = {
         "releases": ("commands.stacks.releases", "List the releases of a stack: its deployments."),
         "rollback": (
             "commands.stacks.rollback",
-            "Roll back a stack to its last good release, or to a version.",
+            "Roll back a stack to an earlier release.",
         ),
         "cancel": ("commands.stacks.releases", "Cancel the running deployment of a stack."),
         "exec": ("commands.tasks.exec", "Run a command or a shell in a task on any node."),
@@ -52,7 +52,7 @@ _SECTIONS = {
             "Manage services: containers that the cluster keeps running.",
         ),
         "task": ("commands.services.explain", "Explain and move tasks, also by live migration."),
-        "release": ("commands.services.release", "Manage canary deployments and rolling updates."),
+        "canary": ("commands.services.release", "List, promote and abort canaries."),
         "plan": ("commands.stacks.plan", "Preview a change (dry run)."),
         "history": ("commands.stacks.history", "Show the revision history of services and stacks."),
         "volume": ("commands.volumes.volume", "Manage the volumes of all nodes: export, import, failovers."),
@@ -93,6 +93,8 @@ _SECTIONS = {
 }
 """Help shows the commands in this order. Each is defined under its name in that module of shoal."""
 _COMMANDS = {name: entry for section in _SECTIONS.values() for name, entry in section.items()}
+_HIDDEN = {"release": _COMMANDS["canary"]}
+"""Older spellings, which work but are left out of help and completion."""
 _LIST_NAMES = ("ls", "list", "ps", "services")
 
 
@@ -120,9 +122,10 @@ class LazyGroup(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Return the command of that name, or None."""
-        if cmd_name not in _COMMANDS:
+        entry = _COMMANDS.get(cmd_name) or _HIDDEN.get(cmd_name)
+        if entry is None:
             return None
-        module, summary = _COMMANDS[cmd_name]
+        module, summary = entry
         if module.startswith("tools."):
             from shoal.cli import systems
 

@@ -39,7 +39,7 @@ _OF_THE_CLUSTER = frozenset(
         *("swarm update", "volume acknowledge", "volume export", "volume failover", "volume import"),
         *("volume inspect", "volume ls", "volume repair", "volume resize", "volume restore"),
         *("volume verify", "restore set-aside", "cancel", "releases", "compose", "env", "status"),
-        "maintenance",
+        *("maintenance", "canary"),
     }
 )
 """Any manager may answer these commands. Every other one is about the node that the user has named."""

@@ -1,1 +1,1 @@
-"""`shoal service` and `shoal release`."""
+"""`shoal service` and `shoal canary`."""

@@ -1,4 +1,4 @@
-"""`shoal release` lists, promotes and aborts canary deployments."""
+"""`shoal canary` lists, promotes and aborts canary deployments."""
 
 import click
 from msgspec.structs import replace
@@ -27,18 +27,22 @@ _COLUMNS = Columns.of("Name State Since Canary Promoted LastGood OnTrial Changes
 
 
 @click.group(cls=Group)
-def release() -> None:
-    """Manage canary deployments and rolling updates: list, promote, abort.
+def canary() -> None:
+    """List, promote and abort canaries.
 
-    For the releases of a stack, see `shoal releases`.
+    A canary runs a new revision of a service in a few tasks, while the other tasks keep the last good
+    revision.
     """
 
 
-@release.command(name="ls")
+@canary.command(name="ls")
 @format_option
 @pass_session
 def list_releases(session: Session, form: str) -> None:
-    """List services with their last update. `service explain` says what one waits for."""
+    """List each service's canary or latest rolling update.
+
+    To see why an update is waiting, run `shoal service explain SERVICE`.
+    """
     services = session.engine.get("/services")
     updated = [
         each for each in services if (each.get("UpdateStatus") or {}).get("State") or each.get("Rollout")
@@ -104,7 +108,7 @@ def _version(version: Json | None) -> str:
 
 
 def _ask(session: Session, service: Json, verb: str, body: Json | None = None) -> bool:
-    """Ask the managers to promote or abort; return False if they are of a release without these routes."""
+    """Ask the managers to promote or abort; return False if they are too old to have these routes."""
     path = f"/shoal/services/{service['ID']}/{verb}"
     try:
         write_service(session.engine, path, body, "", session.allow_empty_volumes, {})
@@ -115,29 +119,29 @@ def _ask(session: Session, service: Json, verb: str, body: Json | None = None) -
     return True
 
 
-@release.command()
+@canary.command()
 @click.argument("name", metavar="SERVICE")
-@one("--to", "How many tasks get the new version: 5 or 50%", default=ALL, show_default=True)
+@one("--to", "Number or percentage of tasks to update: 5 or 50%", default=ALL, show_default=True)
 @pass_session
 def promote(session: Session, name: str, to: str) -> None:
-    """Promote the canary of SERVICE: update more of its tasks to the new version."""
+    """Promote the canary of SERVICE: update more of its tasks to the new revision."""
     service = named_service(session, name)
     if not _ask(session, service, "promote", {"To": to}):
         spec = typed(service["Spec"], ServiceSpec)
         post(session, service, spec_json(replace(spec, labels={**(spec.labels or {}), CANARY: to})))
         eprint(
-            f"warning: the managers are of an earlier release, so {CANARY} is now {to}: "
+            f"warning: the managers run an older version of Shoal, so {CANARY} is now {to}: "
             "set it again for the next update"
         )
     print_line(name)
 
 
-@release.command()
+@canary.command()
 @click.argument("name", metavar="SERVICE")
 @empty_volumes_option
 @pass_session
 def abort(session: Session, name: str) -> None:
-    """Abort the update of SERVICE, and return all its tasks to the last good version."""
+    """Abort the update of SERVICE, and roll all its tasks back to the last good revision."""
     service = named_service(session, name)
     state = (service.get("UpdateStatus") or {}).get("State", "")
     if service.get("Rollout") and _ask(session, service, "abort"):
@@ -148,6 +152,9 @@ def abort(session: Session, name: str) -> None:
     else:
         if state == "completed":
             eprint(
-                f"warning: the update of {name} has completed, so this rolls it back to the version before"
+                f"warning: the update of {name} has completed, so this rolls it back to the previous revision"
             )
         roll_back(session, service["Spec"]["Name"], detach=True, quiet=True)
+
+
+release = Group("release", canary.commands, help="An older spelling of `shoal canary`.", hidden=True)

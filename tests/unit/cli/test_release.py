@@ -1,4 +1,4 @@
-"""`shoal release` uses the managers' routes, and does without those that older ones lack."""
+"""`shoal canary` uses the managers' routes, and does without those that older ones lack."""
 
 import pytest
 
@@ -13,7 +13,7 @@ WEB = {"ID": "s1", "Version": {"Index": 7}, "Spec": SPEC, "PreviousSpec": SPEC, 
 
 def test_the_list_shows_the_rollout(engine: FakeEngine, run: Run) -> None:
     engine.on("GET", "/services", [WEB])
-    assert run("release", "ls").out.splitlines()[1].split() == [
+    assert run("canary", "ls").out.splitlines()[1].split() == [
         "web",
         "pending",
         "1",
@@ -30,7 +30,7 @@ def test_only_older_managers_get_an_update(engine: FakeEngine, run: Run, verb: s
     engine.on("GET", "/shoal/cluster/format", (404, "page not found"))
     engine.on("POST", f"/shoal/services/s1/{verb}", (404, "page not found") if older else {})
     engine.on("POST", "/services/s1/update", {})
-    done = run("release", verb, "web")
+    done = run("canary", verb, "web")
     assert (done.status, done.out) == (0, "web\n")
     assert any(call.path.endswith("/update") for call in engine.calls) == older
     assert ("set it again" in done.err) == (older and verb == "promote")
@@ -45,7 +45,7 @@ def test_an_abort_without_an_update_under_way_says_what_it_does(
 ) -> None:
     engine.on("GET", "/services/web", WEB | {"Rollout": None, "UpdateStatus": {"State": state}})
     engine.on("POST", "/services/s1/update", {})
-    assert words in run("release", "abort", "web").err
+    assert words in run("canary", "abort", "web").err
     assert any(call.path.endswith("/update") for call in engine.calls) == rolls_back
 
 
@@ -57,7 +57,7 @@ def test_the_list_names_what_changed_besides_the_image(engine: FakeEngine, run: 
         "TaskTemplate": {"ContainerSpec": {"Image": "web:1", "Env": ["A=secret"], "Command": ["x"]}},
     }
     engine.on("GET", "/services", [WEB | {"Spec": new, "PreviousSpec": old}])
-    shown = run("release", "ls").out.split()[-1]
+    shown = run("canary", "ls").out.split()[-1]
     assert set(shown.split(",")) == {"shoal.priority", "Env", "Command"}
 
 
@@ -65,11 +65,11 @@ def test_the_list_tells_a_healthy_canary_from_one_that_crashes(engine: FakeEngin
     engine.on("GET", "/services", [WEB | {"UpdateStatus": {"State": "updating"}}])
     well = {"Slot": 1, "DesiredState": "running", "Status": {"State": "running"}}
     engine.on("GET", "/tasks", [well])
-    assert "1 of 1 new tasks running, none failed" in run("release", "ls").out
+    assert "1 of 1 new tasks running, none failed" in run("canary", "ls").out
     assert "_up-to-date" in engine.asked("GET", "/tasks")[0].query["filters"]
     failed = {"Slot": 1, "DesiredState": "shutdown", "Status": {"State": "failed", "Err": "exit (3)"}}
     engine.on("GET", "/tasks", [failed, well | {"Status": {"State": "ready"}}])
-    assert "0 of 1 new tasks running, 1 failed: exit (3)" in run("release", "ls").out
+    assert "0 of 1 new tasks running, 1 failed: exit (3)" in run("canary", "ls").out
 
 
 @pytest.mark.parametrize(
@@ -97,3 +97,24 @@ def test_images_without_a_tag_differ_by_a_short_digest(name: str) -> None:
     row = _row({**WEB, "Rollout": {"LastGood": good, "OnTrial": trial}}, "")
     assert row["LastGood"] == f"{name}@sha256:{'a' * 12}"
     assert row["OnTrial"] == f"{name}@sha256:{'b' * 12}"
+
+
+@pytest.mark.parametrize("line", ["ls", "ls --format json", "promote --to 2 web", "abort web"])
+def test_the_older_spelling_does_the_same(engine: FakeEngine, run: Run, line: str) -> None:
+    engine.on("GET", "/services", [WEB])
+    engine.on("GET", "/services/web", WEB)
+    engine.on("POST", "/shoal/services/s1/promote", {})
+    engine.on("POST", "/shoal/services/s1/abort", {})
+    results = []
+    for group in ("canary", "release"):
+        engine.calls.clear()
+        done = run(group, *line.split())
+        assert done.status == 0, done.err
+        results.append((done.out, done.err, [(call.path, call.body) for call in engine.calls]))
+    assert results[0] == results[1]
+
+
+def test_help_hides_the_older_spelling(run: Run) -> None:
+    listed = [line.split()[0] for line in run("--help").out.splitlines() if line[2:3].isalpha()]
+    assert "canary" in listed
+    assert "release" not in listed

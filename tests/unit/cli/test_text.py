@@ -102,7 +102,7 @@ COMMANDS = [
     "node ps node1id",
     "plan service scale web=2",
     "ps",
-    "release ls",
+    "canary ls",
     "rollback --all --to 1 --dry-run",
     "secret inspect --pretty conf",
     "secret ls",
