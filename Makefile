@@ -30,7 +30,7 @@ BIN := .venv/bin
 OWNED := trap ./setup/hand-over EXIT; trap 'exit 130' INT TERM;
 RUNNING := required playground
 # For replicated volumes and the HTTP ingress. An installation goes on without one that the distribution lacks.
-RECOMMENDED := rsync btrfs haproxy
+RECOMMENDED := rsync btrfs haproxy restic
 # These packages of shoal also run on macOS and Windows.
 CLIENT := cli client commands compose deploy earlier stack tools.migrate tools.provision tools.upgrade
 UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground and not realtime" $(UNIT_TESTS)
@@ -50,7 +50,7 @@ demo:
 	@$(OWNED) $(BIN)/python -P -m shoal.tools.demo.main
 
 tutorial:
-	@./setup/system $(RUNNING) $(RECOMMENDED) restic
+	@./setup/system $(RUNNING) $(RECOMMENDED)
 	@./setup/python
 
 install:

@@ -171,7 +171,7 @@ def test_the_shop_on_bare_machines(hosts: Group, tmp_path: Path) -> None:
         lost = lose_the_database(hosts, reader)
         follow(reader, between("$ visit $other / --retry", "shoal playground start"))
         lost.start()
-        hosts.run(f"apt-get install -y restic; mkdir -p {reader.run('echo $folder').strip()}")
+        hosts.run(f"mkdir -p {reader.run('echo $folder').strip()}")
         follow(reader, between("shoal playground start", "shoal playground down"))
 
 

@@ -36,7 +36,7 @@ _INSTALLERS = {
     "zypper": "zypper --non-interactive install",
     "pacman": "pacman -S --needed --noconfirm",
 }
-_RECOMMENDED = ("rsync", "btrfs")
+_RECOMMENDED = ("rsync", "btrfs", "restic")
 """`shoal install` itself brings nft, an init, and haproxy, whose service it switches off."""
 _PADDING = b"#" * 65536 + b"\n"
 """This line follows sudo's password, and is skipped: sudo-rs 0.2.5 reads ahead, and drops what it got."""

@@ -106,12 +106,12 @@ def test_ansible_installs_all_that_is_required() -> None:
     assert required <= set(defaults["shoal_packages"])
 
 
-def test_each_way_to_install_brings_what_replicated_volumes_and_the_ingress_use() -> None:
+def test_each_way_to_install_brings_what_replicated_volumes_backups_and_the_ingress_use() -> None:
     (names,) = re.findall(r"^RECOMMENDED := (.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)
     recommended = [need for need in needs() if need.names[0] in names.split()]
     assert {need.level for need in recommended} == {Level.OPTIONAL}
     packages = {need.packages["apt"][0] for need in recommended}
-    assert packages == {"rsync", "btrfs-progs", "haproxy"}
+    assert packages == {"rsync", "btrfs-progs", "haproxy", "restic"}
     assert (
         f"\nRecommends: {', '.join(sorted(packages))}, docker-cli | docker-ce-cli\n"
         in (ROOT / "setup/deb.py").read_text()

@@ -8,6 +8,7 @@ shoal_prefix: /opt/shoal
 shoal_python: /usr/bin/python3
 shoal_packages:
   - btrfs-progs # optional: for replicated volumes
+  - restic # optional: for backups
   - ca-certificates
   - conmon
   - crun
