@@ -29,7 +29,7 @@ BIN := .venv/bin
 # Before a command that root runs: however it ends, what it made in the clone becomes its owner's.
 OWNED := trap ./setup/hand-over EXIT; trap 'exit 130' INT TERM;
 RUNNING := required playground
-# For replicated volumes and the HTTP ingress. An installation goes on without one that the distribution lacks.
+# For replicated volumes, backups and the HTTP ingress. An installation goes on without one that the distribution lacks.
 RECOMMENDED := rsync btrfs haproxy restic
 # These packages of shoal also run on macOS and Windows.
 CLIENT := cli client commands compose deploy earlier stack tools.migrate tools.provision tools.upgrade
