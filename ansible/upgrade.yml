@@ -1,4 +1,4 @@
-# Brings the release of shoal_source and the inventory's settings to every host, one at a time, and stops at the first
+# Brings the version of shoal_source and the inventory's settings to every host, one at a time, and stops at the first
 # that does not come back. Containers go on running all the while. `shoal upgrade --dry-run` says beforehand what
 # will mean something else.
 
@@ -28,6 +28,6 @@
     - name: Name the point of no return
       ansible.builtin.debug:
         msg: >-
-          You can go back to the earlier release until you run `shoal cluster finalize` on a manager, which this
+          You can downgrade to the previous version until you run `shoal cluster finalize` on a manager, which this
           playbook never does. Run it when all managers are upgraded and all is well: some new features wait for it.
       run_once: true

@@ -76,7 +76,7 @@ UNREACHABLE = _of_manager(
 TOO_OLD = _of_manager(
     "manager-too-old",
     level=Level.CRITICAL,
-    meaning="A manager runs a release that can't read the cluster's log.",
+    meaning="A manager runs a version of Shoal that can't read the cluster's log.",
     cure="Upgrade Shoal on it.",
     ended="Manager {subject} takes part again.",
 )

@@ -24,11 +24,24 @@ def _items(text: str) -> tuple[str, ...]:
 
 
 _GROUP = Option(
-    LABEL, _parse, "Affinity group: a stack's tasks with this name share one node; or off", "uploads"
+    LABEL,
+    _parse,
+    "Name of an affinity group, or off. A stack's services in the same group run on the same node",
+    "uploads",
 )
-_VOLUMES = Option(VOLUMES, _items, "Local volume of a later service in the group", "shop_db", form=Form.LIST)
+_VOLUMES = Option(
+    VOLUMES,
+    _items,
+    "Local volume that another service in the affinity group needs (set by deployments)",
+    "shop_db",
+    form=Form.LIST,
+)
 _CONSTRAINTS = Option(
-    CONSTRAINTS, _items, "Constraint of a later service in the group", "node.role==worker", form=Form.LIST
+    CONSTRAINTS,
+    _items,
+    "Placement constraint of another service in the affinity group (set by deployments)",
+    "node.role==worker",
+    form=Form.LIST,
 )
 AFFINITY = Extension(
     "Affinity",

@@ -47,19 +47,20 @@ def _warnings(spec: ServiceSpec) -> Iterator[str]:
 
 
 EXCLUDE = Option(
-    "shoal.backup.exclude", _paths, "Mount path of a volume that backups leave out", "/cache", form=Form.LIST
+    "shoal.backup.exclude", _paths, "Mount path of a volume to exclude from backups", "/cache", form=Form.LIST
 )
 DUMP = Option(
     "shoal.backup.dump",
     _command,
-    "Command whose output is stored in each backup",
+    "Command that writes a database dump to standard output. Each backup runs it and stores the dump",
     "pg_dumpall -U postgres --clean --if-exists",
     sensitive=True,
 )
 LOAD = Option(
     "shoal.backup.load",
     _command,
-    "Command that reads the dump when a restore has emptied the excluded volumes",
+    "Command that loads the dump from standard input. A restore runs it to refill the volumes that "
+    "are excluded from backups",
     "psql -U postgres",
     needs=DUMP.label,
     sensitive=True,

@@ -61,17 +61,31 @@ CANARIES = Extension(
     "Canary deployment",
     "how-to/canary.md",
     [
-        Option(CANARY, _canary, "Canary: the number or share of tasks updated first", "10%", flag="--canary"),
+        Option(
+            CANARY,
+            _canary,
+            "Number or percentage of tasks to update first, as a canary. The rest wait for its promotion",
+            "10%",
+            flag="--canary",
+        ),
         Option(
             AFTER,
             time(),
-            "Promote the canary after it has run so long",
+            "Promote the canary automatically after it has run for this long",
             "5m",
             flag="--canary-after",
             needs=CANARY,
         ),
-        Option(DEADLINE, time(), "Maximum duration of an update", "30m", flag="--update-deadline"),
-        Option(ERRORS, _errors, "Maximum HTTP error rate in an update", "5%", flag="--update-max-errors"),
+        Option(
+            DEADLINE, time(), "Fail an update that takes longer than this", "30m", flag="--update-deadline"
+        ),
+        Option(
+            ERRORS,
+            _errors,
+            "Fail an update if more than this percentage of the HTTP requests to its new tasks fail",
+            "5%",
+            flag="--update-max-errors",
+        ),
     ],
     who=Who.TEAM,
     modes=Modes.NO_JOBS,

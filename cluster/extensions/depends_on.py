@@ -95,7 +95,13 @@ def _warning(dependencies: tuple[Dependency, ...]) -> str:
 
 
 _DEPENDENCIES = Option(
-    LABEL, read, "Service to wait for", f"db:{HEALTHY}", form=Form.LIST, from_flag=dependency, doubt=_warning
+    LABEL,
+    read,
+    "Service to wait for before this service starts: SERVICE or SERVICE:CONDITION",
+    f"db:{HEALTHY}",
+    form=Form.LIST,
+    from_flag=dependency,
+    doubt=_warning,
 )
 START_ORDER = Extension(
     "Start order", "reference/deployments.md#start-order", [_DEPENDENCIES], who=Who.TEAM, carried=True

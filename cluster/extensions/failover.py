@@ -24,5 +24,10 @@ def _delay(text: str) -> int:
     raise InvalidArgument(f"write a time as 90s or 5m, 0, or never, not {text!r}")
 
 
-AFTER = Option(LABEL, _delay, "Failover delay for a task whose node is down: a time, 0 or never", "90s")
+AFTER = Option(
+    LABEL,
+    _delay,
+    "Failover delay: how long to wait before replacing a task whose node is down, or never",
+    "90s",
+)
 FAILOVER = Extension("Failover", "reference/placement.md#when-a-node-is-down", [AFTER], who=Who.TEAM)

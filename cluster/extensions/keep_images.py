@@ -6,7 +6,10 @@ from cluster.extensions.parsers import number
 LABEL = "shoal.keep-images"
 DEFAULT = 10
 _KEEP = Option(
-    LABEL, number(2, 1000), f"Latest builds to keep for rollbacks, 2 to 1000 (default {DEFAULT})", "30"
+    LABEL,
+    number(2, 1000),
+    f"Number of recently built images to keep for rollbacks, 2 to 1000 (default {DEFAULT})",
+    "30",
 )
 KEEP_IMAGES = Extension("Image retention", "reference/images.md#retention", [_KEEP], who=Who.TEAM)
 

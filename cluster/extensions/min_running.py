@@ -4,7 +4,12 @@ from cluster.extensions.options import Extension, Labels, Modes, Option, Who
 from cluster.extensions.parsers import share
 
 LABEL = "shoal.min-running"
-_MINIMUM = Option(LABEL, share, "Disruption budget: the tasks that keep running in updates and drains", "80%")
+_MINIMUM = Option(
+    LABEL,
+    share,
+    "Disruption budget: number or percentage of tasks that must keep running during updates and drains",
+    "80%",
+)
 DISRUPTION_BUDGET = Extension(
     "Disruption budget",
     "reference/services.md#disruption-budget",

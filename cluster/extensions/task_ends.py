@@ -18,7 +18,8 @@ def _is_unready(text: str) -> bool:
 STAYS_UNREADY = Option(
     HEALTH_ACTION,
     _is_unready,
-    "If the health check fails: replace the task (default), or keep it unready until the check passes",
+    "What to do with an unhealthy task: replace (default), or unready, which keeps the task running "
+    "but sends it no traffic until its health check passes",
     "unready",
     node_feature="health-action",
 )
@@ -34,7 +35,8 @@ def _is_always(text: str) -> bool:
 RESTARTS_LOST = Option(
     RESTART_LOST,
     _is_always,
-    "Replace a task that went with its node or a reboot: as the restart policy says (default), or always",
+    "When to replace a task after its node fails or reboots: policy (default), which follows the "
+    "restart policy, or always",
     "always",
     node_feature="lost-tasks",
 )
@@ -45,7 +47,7 @@ RESTART = Extension(
 TIMEOUT = Option(
     "shoal.job.timeout",
     time(zero=False, limit=365 * 86400 * SECOND),
-    "Time after which a job's task is stopped and has failed",
+    "Stop a job's task and mark it as failed if it runs longer than this",
     "30m",
     node_feature="job-timeout",
 )

@@ -75,7 +75,7 @@ def https_warnings(new: Service, old: Service | None) -> list[str]:
         return []
     return [
         f"HTTPS ends for {', '.join(sorted(lost))}, and browsers that remember the redirect will fail. "
-        "To avoid that, deploy this version with `tls` in its route"
+        "To avoid that, deploy this revision with `tls` in its route"
     ]
 
 
@@ -113,7 +113,7 @@ def _check_managers(view: View) -> None:
         if node.role is Role.MANAGER and (format_of(node.description) or Format.THIRD) < Format.THIRD:
             raise FailedPrecondition(
                 f"a password or a list of addresses would not be enforced while {node.description.hostname} "
-                "leads, whose version of Shoal knows neither: upgrade the managers first"
+                "leads, whose revision of Shoal knows neither: upgrade the managers first"
             )
 
 

@@ -63,7 +63,7 @@ def check_taking_back(view: View, old: Service | None, new: Service) -> None:
         if any(is_routed(spec.labels) for each in others for spec in each.served_specs):
             raise InvalidArgument(
                 f"port '{port}' can't be published again: the routes of other stacks need it now. "
-                "Deploy this version with a route in place of the port"
+                "Deploy this revision with a route in place of the port"
             )
 
 

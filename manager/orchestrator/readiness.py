@@ -254,7 +254,7 @@ def _with_update(service: Service, state: Readiness, count: int) -> Readiness:
         name = service.spec.name
         text = (
             f"its canary runs in {count} of {state.wanted} tasks, and waits for "
-            f"`shoal release promote {name}` or `shoal release abort {name}`"
+            f"`shoal canary promote {name}` or `shoal canary abort {name}`"
         )
         return state._replace(text=text, canary=True)
     text = f"{state.text}, and watched for crashes" if state.met else state.text

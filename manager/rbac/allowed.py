@@ -156,7 +156,9 @@ def _walk(context: Context, struct: Spec) -> Needs:
         if not value:  # a struct counts as a value even when it is empty
             continue
         if name not in rules:
-            yield Need("fields of a newer release" if name == "unknown_fields" else f"the field {shown}")
+            yield Need(
+                "fields of a newer version of Shoal" if name == "unknown_fields" else f"the field {shown}"
+            )
             continue
         yield from rules[name](context, struct)
         for each in value if isinstance(value, list) else (value,):

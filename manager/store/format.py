@@ -144,8 +144,8 @@ def check_privileges(view: View, old: ServiceSpec | None, new: ServiceSpec) -> N
 def withheld_warnings(view: View, spec: ServiceSpec) -> list[str]:
     """Return a sentence for each of a service's labels that has no effect until the upgrade is finalized."""
     return [
-        f"label {label} has no effect, as in the release that stored it. After `{FINALIZE}` new tasks get "
-        "that access to their node: remove the label if they should not"
+        f"label {label} has no effect, as in the version of Shoal that stored it. After `{FINALIZE}` "
+        "new tasks get that access to their node: remove the label if they should not"
         for label in (() if allows(view, PRIVILEGES) else privilege_labels(spec.labels))
     ]
 

@@ -10,7 +10,7 @@ SWITCHES = {"ip": "ipv4/ip_forward", "ip6": "ipv6/conf/all/forwarding"}
 SETTING = "ip-forward-no-drop"
 UNDECIDED = (
     "this node may route between its networks for any neighbour: IP forwarding was on when shoald started, "
-    "and an earlier release of Shoal may have turned it on"
+    "and an older version of Shoal may have turned it on"
 )
 DECISION = (
     f'set "{SETTING}" in /etc/shoal/daemon.json to false, so that it routes only for its containers, or to '

@@ -127,13 +127,13 @@ def trial_text(service: ServiceJson, newest: Sequence[TaskJson]) -> str:
     status = service.get("ServiceStatus") or {}
     if status.get("RunningTasks") == running < int(status.get("DesiredTasks") or 0):
         return (
-            f"no task of the last good version of {name} runs: "
-            f"`shoal release promote {name}` gives all tasks the new one"
+            f"no task of the last good revision of {name} runs: "
+            f"`shoal canary promote {name}` gives all tasks the new one"
         )
     if running and (after := release(service["Spec"].get("Labels")).after):
         return (
             f"the canary of {name} runs; the others follow after {duration_text(after)} at the earliest, "
-            f"or with `shoal release promote {name}`"
+            f"or with `shoal canary promote {name}`"
         )
     return ""
 
@@ -157,6 +157,6 @@ def promotion_text(service: ServiceJson, newest: Sequence[TaskJson]) -> str:
         return ""
     name = service["Spec"]["Name"]
     return (
-        f"its canary runs in {running} of {wanted} tasks, and waits for `shoal release promote {name}` "
-        f"or `shoal release abort {name}`"
+        f"its canary runs in {running} of {wanted} tasks, and waits for `shoal canary promote {name}` "
+        f"or `shoal canary abort {name}`"
     )

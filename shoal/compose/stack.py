@@ -206,8 +206,8 @@ class _Checker:
             given = self._config["services"][service.name]
             if service.name in awaited and not service.is_step:
                 self._warn(
-                    "with a schedule or 0 replicas this is no step: a deployment does not run it, and may "
-                    "update the services that wait for it all the same",
+                    "a service with a schedule or 0 replicas is not a migration: a deployment does not run "
+                    "it, and may update the services that depend on it without waiting",
                     service.name,
                 )
             if given.get("restart") == "no" and service.spec.task_template.restart_policy is None:

@@ -15,7 +15,7 @@ from shoal.earlier.compose.risks import FLAG
 new_reading_option = flag(
     FLAG, "Go on although the files now mean another volume, no encryption or more privileges for a service"
 )
-CAUSE = "an earlier release read these files otherwise"
+CAUSE = "an older version of Shoal read these files differently"
 
 
 def risks(engine: Engine, stack: Stack) -> list[str]:
@@ -36,4 +36,5 @@ def confirm(engine: Engine, stack: Stack, allowed: bool) -> None:
     for sentence in dangers:
         eprint(f"warning: {sentence}")
     if dangers and not allowed:
-        click.confirm(f"{CAUSE.capitalize()}. Deploy them as they are read now?", abort=True, err=True)
+        question = f"{CAUSE[0].upper()}{CAUSE[1:]}. Deploy them as they are read now?"
+        click.confirm(question, abort=True, err=True)

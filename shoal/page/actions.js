@@ -90,8 +90,8 @@ async function restart(id, isJob) {
 export async function rollBack(id) {
   const service = await get(`/services/${id}`);
   const { Name } = service.Spec;
-  if (!service.PreviousSpec) throw new Error(`${Name} has no previous version.`);
-  await ask(`Return ${Name} to its previous version`, () => change(service, "Return to previous version", service.PreviousSpec, "&rollback=previous"));
+  if (!service.PreviousSpec) throw new Error(`${Name} has no previous revision.`);
+  await ask(`Return ${Name} to its previous revision`, () => change(service, "Return to previous revision", service.PreviousSpec, "&rollback=previous"));
 }
 
 // The buttons that suit a service's row of the overview. A service with a `Load` is the autoscaler's to scale.
@@ -155,12 +155,12 @@ export async function setAvailability(row, availability) {
 function endTrial(service, title, effect, verb, body) {
   return confirm(`${title} of ${service.Spec.Name}`, title, [effect], async () => {
     const { Rollout: now } = await get(`/services/${service.ID}`);
-    if (JSON.stringify(now?.OnTrial) !== JSON.stringify(service.Rollout.OnTrial)) throw new Error("This version is no longer on trial.");
+    if (JSON.stringify(now?.OnTrial) !== JSON.stringify(service.Rollout.OnTrial)) throw new Error("This revision is no longer on trial.");
     const { Warnings: warnings } = await post(`/shoal/services/${service.ID}/${verb}`, body);
     if (warnings?.length) alert(warnings.join("\n"));
   });
 }
 
-export const promote = (service) => endTrial(service, "Promote the canary", "All tasks get the new version.", "promote", { To: "100%" });
+export const promote = (service) => endTrial(service, "Promote the canary", "All tasks get the new revision.", "promote", { To: "100%" });
 
-export const abort = (service) => endTrial(service, "Abort the update", "All tasks return to the last good version.", "abort", {});
+export const abort = (service) => endTrial(service, "Abort the update", "All tasks return to the last good revision.", "abort", {});

@@ -134,7 +134,7 @@ export class TimelineView extends Timeline {
     super(name ? { [kind]: name } : {}, chosen);
     this.version = version;
     this.since = make("ul", { "aria-label": "Since then" });
-    if (version) this.element.prepend(make("h2", {}, `What differs now from version ${version}`), this.since);
+    if (version) this.element.prepend(make("h2", {}, `Changes since revision ${version}`), this.since);
     this.element.prepend(make("h1", {}, "Timeline", name && [` of ${kind} `, link(kind, name, name)]));
   }
 

@@ -224,7 +224,7 @@ export class Service {
     this.graphs.update();
     this.logs.update([row]);
     patch(this.hosts, [addressLinks(row.URLs ?? row.Hosts ?? [], { whole: true })]);
-    patch(this.actions, [...serviceButtons(row), actionButton("Return to previous version", "deploy", () => rollBack(this.row.ID))]);
+    patch(this.actions, [...serviceButtons(row), actionButton("Return to previous revision", "deploy", () => rollBack(this.row.ID))]);
     this.load.textContent = row.Load ?? "";
     this.title.textContent = `${row.Name}: ${row.Job || row.Stopped ? serviceState(row)[0] : `${row.Running} of ${row.Desired} run`}`;
     const reasons = [...row.Why, ...row.Advice];

@@ -66,7 +66,7 @@ class Member:
         elif isinstance(adapter := named(self.target), property):
             adapter.__set__(instance, value)
         else:
-            raise AttributeError(f"{self.title} is only kept for earlier releases, and can't be set")
+            raise AttributeError(f"{self.title} is only kept for older versions of Shoal, and can't be set")
 
     def _warn(self) -> None:
         if self.verb == "removed:":

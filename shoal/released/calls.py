@@ -111,7 +111,7 @@ class Calls:
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         form = self._form_of(args[self._skipped :], kwargs)
         if form is not self.forms[0] and not form.removed:
-            message = f"{self._title} is called as in an earlier release; today it takes {self._parameters()}"
+            message = f"{self._title} is called as in an older version of Shoal; today it takes {self._parameters()}"
             warnings.warn(message, DeprecationWarning, stacklevel=3)
         return form.call(*args, **kwargs)
 
@@ -137,7 +137,7 @@ class Calls:
             return best[0].form
         if unclear := next(filter(None, (best[0].disagreement(other, values) for other in best[1:])), ""):
             message = (
-                f"{self._title}: releases differ on whether this call gives {unclear}. "
+                f"{self._title}: versions of Shoal differ on whether this call gives {unclear}. "
                 f"Pass that by keyword; today it takes {self._parameters()}"
             )
             if best[0].form is not self.forms[0]:

@@ -11,7 +11,8 @@ _MOUNT = re.compile(r"/.*|[\w.{}-]+", re.ASCII)
 GUARD = Option(
     "shoal.data.guard",
     boolean,
-    "Data guard: no second writer, no start without the data, and a drain takes volumes along",
+    "Turn on the data guard: only one task at a time may write the service's data, tasks start only "
+    "on the node that has their data, and draining a node moves their volumes too",
     "true",
     form=Form.SWITCH,
 )
@@ -27,7 +28,7 @@ def _mounts(text: str) -> frozenset[str]:
 SHARED = Option(
     "shoal.data.shared",
     _mounts,
-    "Mounts that other tasks may write at the same time, each by its source or its path in the container",
+    "Mount that the data guard lets several tasks write at once. Give its source or its container path",
     "/media",
     form=Form.LIST,
 )

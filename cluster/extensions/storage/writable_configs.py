@@ -28,7 +28,8 @@ def _paths(text: str) -> tuple[str, ...]:
 SEED = Option(
     "shoal.configs.seed",
     _paths,
-    "Path of a config that is copied into the local volume around it, when it is missing or has changed",
+    "Path of a config inside a local volume. The config is copied into the volume when the file is "
+    "missing or the config has changed",
     "/config/app.ini",
     form=Form.LIST,
     node_feature=_FEATURE,
@@ -36,7 +37,7 @@ SEED = Option(
 PRIVATE = Option(
     "shoal.configs.private",
     _paths,
-    "Path of a config of which each task gets a writable copy; its changes end with the task",
+    "Path of a config that tasks may modify. Each task has its own copy, which is lost when it ends",
     "/etc/app.ini",
     form=Form.LIST,
     node_feature=_FEATURE,

@@ -47,7 +47,7 @@ class FormatStatus(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 @documented(returns=FormatStatus)
 async def show_format(request: web.Request) -> web.Response:
-    """Show the cluster's format, and each node's release."""
+    """Show the cluster's format, and each node's version of Shoal."""
     view = (await read(request)).view
     return answer(_status(view, seen(request, view)))
 

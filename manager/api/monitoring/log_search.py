@@ -77,7 +77,9 @@ async def search_logs(request: web.Request) -> web.StreamResponse:
         if node.status.state is not NodeState.READY:
             await write(FoundLine(warning=f"node {host(view, node.id)} is down: {_LEFT_OUT}"))
         elif node.id in older:
-            await write(FoundLine(warning=f"node {host(view, node.id)} runs an older release: {_OLDER}"))
+            await write(
+                FoundLine(warning=f"node {host(view, node.id)} runs an older version of Shoal: {_OLDER}")
+            )
     if any(task.status.container and task.id not in tasks for task in present):
         await write(FoundLine(warning="the logs of tasks on removed nodes are left out"))
     for what in dict.fromkeys(filter(None, barred.values())):
@@ -113,7 +115,7 @@ def _bars_removed(view: View, who: Caller, service: Service | None, first: LogCh
     elif service is not None:
         spec = service.spec.task_template
     else:
-        return "secrets that an earlier release did not record" if who.stacks else ""
+        return "secrets that an older version of Shoal did not record" if who.stacks else ""
     return listed(obstacles(view, who, Task(id=first.task_id, spec=spec), Way.READ))
 
 

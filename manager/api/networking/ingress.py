@@ -185,7 +185,9 @@ async def access_log(request: web.Request) -> web.Response:
     for node in nodes:
         host, report = node.display_name, reports.get(node.id)
         if report is None:
-            unread[host] = "it does not answer" if node.id in able else "its release keeps no access log"
+            unread[host] = (
+                "it does not answer" if node.id in able else "its version of Shoal keeps no access log"
+            )
         elif report.refused:
             unread[host] = report.refused
         else:

@@ -44,7 +44,7 @@ async def list_versions(request: web.Request) -> web.Response:
     since, until = moment(request, "since"), moment(request, "until")
     limit = whole(request.query.get("limit", "0"))
     if limit is None:
-        raise InvalidArgument("invalid limit: give a number of versions")
+        raise InvalidArgument("invalid limit: give a number of revisions")
     switches = flag(request, "maintenance")
     records = [
         record
@@ -72,9 +72,9 @@ def _version(record: AuditRecord) -> Json:
     }
 
 
-@documented(Query("at", "A version or a time", required=True), _SERVICE, _STACK, returns=Json)
+@documented(Query("at", "A revision or a time", required=True), _SERVICE, _STACK, returns=Json)
 async def inspect_state(request: web.Request) -> web.Response:
-    """Show the specifications as they were at a version or time."""
+    """Show the specifications as they were at a revision or time."""
     view = (await read(request)).view
     then = await state_at(request, view, request.query.get("at", ""))
     covers = covering(service_name(request, view), request.query.get("stack", ""), who := caller(request))
@@ -88,7 +88,7 @@ async def inspect_state(request: web.Request) -> web.Response:
         for kind, cls in VERSIONED.items()
     }
     if request.query.get("service") and not objects["Services"]:
-        raise NotFound(f"there was no service {request.query['service']} at version {then.index}")
+        raise NotFound(f"there was no service {request.query['service']} at revision {then.index}")
     return answer({"Version": then.index, "Time": rfc3339(time_of(view, then.index)), **objects})
 
 
@@ -101,14 +101,14 @@ def _described(obj: StoreObject, who: Caller) -> Json:
 
 
 @documented(
-    Query("from", "The earlier version or time", required=True),
-    Query("to", "The later version or time (default: now)"),
+    Query("from", "The earlier revision or time", required=True),
+    Query("to", "The later revision or time (default: now)"),
     _SERVICE,
     _STACK,
     returns=Json,
 )
 async def compare(request: web.Request) -> web.Response:
-    """Compare two versions or times."""
+    """Compare two revisions or times."""
     view = (await read(request)).view
     begin, end = (request.query.get(name, "") for name in ("from", "to"))
     old, new = await state_at(request, view, begin), await state_at(request, view, end or str(view.index))
@@ -156,7 +156,7 @@ def version_of(view: View, text: str) -> int:
     FailedPrecondition."""
     check_allows(view, AUDIT_LOG)
     if not text:
-        raise InvalidArgument("say which moment: a version, as `shoal history` shows them, or a time")
+        raise InvalidArgument("say which moment: a revision, as `shoal history` shows them, or a time")
     return int(text) if text.isascii() and text.isdigit() else version_at(view, parse_timestamp(text))
 
 

@@ -128,9 +128,9 @@ async def plan_rollback(request: web.Request) -> web.Response:
 
 @documented(body=Request, returns=Json)
 async def roll_back(request: web.Request) -> web.Response:
-    """Roll back a service, a stack or everything to an earlier version.
+    """Roll back a service, a stack or everything to an earlier revision.
 
-    `Undo` in the response is the version from before. Whole stacks get a release with the status reverted.
+    `Undo` in the response is the revision from before. Whole stacks get a release with the status reverted.
     They are refused during a deployment that would be rolled back, and end any other.
     """
     access = request.app[ACCESS]
@@ -220,7 +220,7 @@ async def _asked(request: web.Request) -> _Rollback:
     name = service_name(request, now, wanted.service)
     covers = _covering(covering(name, wanted.stack, who), who)
     if name and not any(covers(each) for each in then.all(Service)):
-        raise NotFound(f"there was no service {name} at version {then.index}")
+        raise NotFound(f"there was no service {name} at revision {then.index}")
     return await computed(request, now, partial(_Rollback, now, then, covers, whole_stacks=not name))
 
 

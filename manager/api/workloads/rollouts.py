@@ -54,7 +54,7 @@ def _share(to: str, slots: int) -> tuple[str, list[str]]:
         return to, []
     if wanted.percent and slots > 1:
         return str(slots - 1), [
-            f"{to} rounds up to all {slots} replicas, so one keeps the last good version and {slots - 1} "
+            f"{to} rounds up to all {slots} replicas, so one keeps the last good revision and {slots - 1} "
             f"get the new one: promote to {ALL} to end the trial"
         ]
     return ALL, [f"{to} covers every replica, so this promotion ends the trial"]
@@ -64,16 +64,16 @@ def _promotion_warnings(old: Service, new: Service | None) -> list[str]:
     """Warn of a promotion that does nothing, overrules a failure, or leaves the deadline running."""
     name, labels = old.spec.name, old.spec.labels or {}
     if new is None or new.rollout is None:
-        return [f"service {name} has no version on trial: there is nothing to promote"]
+        return [f"service {name} has no revision on trial: there is nothing to promote"]
     warnings = []
     if (status := old.update_status) is not None and status.state is UpdateState.PAUSED:
         warnings.append(
             f"service {name} is promoted although its trial has failed ({status.message}): "
-            f"`shoal release abort {name}` returns to the last good version"
+            f"`shoal canary abort {name}` returns to the last good revision"
         )
     if new.rollout.share != ALL and release(labels).deadline:
         warnings.append(
-            f"the deadline of service {name} begins anew: unless all tasks have the new version within "
+            f"the deadline of service {name} begins anew: unless all tasks have the new revision within "
             f"{labels[DEADLINE]}, the update counts as failed"
         )
     return warnings
@@ -83,7 +83,7 @@ def _promotion_warnings(old: Service, new: Service | None) -> list[str]:
 async def abort(request: web.Request) -> web.Response:
     """Abort a service's update.
 
-    The service returns to its last good version; without a `Rollout`, to its previous specification.
+    The service returns to its last good revision; without a `Rollout`, to its previous specification.
     """
 
     def write(tx: Transaction) -> list[str]:

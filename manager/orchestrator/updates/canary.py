@@ -103,12 +103,12 @@ def await_promotion(plan: Plan, split: Split, slots: Sequence[Slot]) -> None:
     service, after = snapshot.service, release(snapshot.service.spec.labels).after
     tried = [new for slot in split.canaries.values() if (new := _up_to_date(snapshot, slot)) is not None]
     since = sorted(task.running_at for task in tried if _runs_well(snapshot, task))
-    progress = f"{len(tried)} of {len(slots)} tasks have the new version"
+    progress = f"{len(tried)} of {len(slots)} tasks have the new revision"
     running = [task for slot in slots for task in slot.runnable if _runs_well(snapshot, task)]
     name, alone = service.spec.name, bool(running) and not any(map(snapshot.dirty, running))
     if alone:
-        progress += ", which gets all traffic, as no task of the last good version runs"
-    sooner = f"; `shoal release promote {name}` updates them now" if alone else ""
+        progress += ", which gets all traffic, as no task of the last good revision runs"
+    sooner = f"; `shoal canary promote {name}` updates them now" if alone else ""
     if after and len(since) >= max(1, split.limit):
         began = since[max(1, split.limit) - 1]
         until = began + after
@@ -116,21 +116,26 @@ def await_promotion(plan: Plan, split: Split, slots: Sequence[Slot]) -> None:
             until = max(until, snapshot.leads_since + min(after, CONFIRMED_WITHIN))
         if until > snapshot.now:
             plan.wake(until, after)
-            plan.notes["release"] = f"{progress}: the others follow if these run well for a while{sooner}"
+            plan.notes["release"] = (
+                f"{progress}: the rest are updated once the canary has run long enough{sooner}"
+            )
         elif awaits_requests(service):
             plan.notes["release"] = (
-                f"{progress}: the others follow when these have had enough HTTP requests{sooner}"
+                f"{progress}: the rest are updated once the canary has received enough HTTP requests{sooner}"
             )
         else:
             plan.do(Promote(service, ALL))
     elif len(tried) >= split.limit:
-        plan.notes["release"] = f"{progress}: go on with `shoal release promote {name}`, or abort"
+        plan.notes["release"] = (
+            f"{progress}: run `shoal canary promote {name}` to update the rest, "
+            f"or `shoal canary abort {name}` to roll back"
+        )
     elif any(map(snapshot.dirty, running)):
-        plan.notes["release"] = f"{progress}: its share is {split.limit}"
+        plan.notes["release"] = f"{progress}: the canary's size is {split.limit}"
     else:
         plan.notes["release"] = (
-            f"{progress}: its share is {split.limit}. If the last good version can't run, "
-            f"`shoal release promote {name}` gives all tasks the new one"
+            f"{progress}: the canary's size is {split.limit}. If the last good revision can't run, "
+            f"`shoal canary promote {name}` gives all tasks the new one"
         )
 
 

@@ -36,7 +36,7 @@ SAFE_CANARY_ERRORS = 0.5
 """A safe stack's canary has this limit unless its file sets one."""
 STARTUP = 30 * SECOND
 """A task without a health check may not listen yet for so long."""
-_BOTH_VERSIONS = " (counted for both versions together: the nodes that take the requests run an older Shoal)"
+_BOTH_VERSIONS = " (counted for both revisions together: the nodes that take the requests run an older Shoal)"
 
 Asked = Callable[[Collection[str], Mapping[str, Trial]], Mapping[str, Used]]
 """As `Dispatcher.requests`."""
@@ -167,10 +167,10 @@ class RequestErrors(PeriodicController):
         fallback = not watch.exact and _sum(watch.mixed).requests > 0
         periods = watch.mixed if fallback else watch.own
         total = _sum(periods)
-        reason = f"{total.failed} of the new version's last {total.requests} HTTP requests failed"
+        reason = f"{total.failed} of the new revision's last {total.requests} HTTP requests failed"
         if total.requests < MIN_REQUESTS:
             reason = (
-                f"the new version has had {total.requests} of the {MIN_REQUESTS} HTTP requests "
+                f"the new revision has had {total.requests} of the {MIN_REQUESTS} HTTP requests "
                 "that it takes to judge its errors"
             )
         caveat = _BOTH_VERSIONS if fallback else ""

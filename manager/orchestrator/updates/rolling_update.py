@@ -297,7 +297,7 @@ def _replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, config: UpdateCo
     idle = not running
     what = "the service was rolled back" if snapshot.rolls_back else "the service was updated"
     if snapshot.present is not None:
-        what = "slots beyond the canary's share have the last good version"
+        what = "slots beyond the canary's share have the last good revision"
     stops: list[Change] = [
         Desire(task, TaskState.SHUTDOWN, what, while_idle=idle) for task in runnable if task not in staying
     ]

@@ -96,15 +96,15 @@ def _duration(nanoseconds: int | None) -> str:
 
 
 @cluster.command()
-@flag("--dry-run", "Only show each node's release, and what waits for this step")
+@flag("--dry-run", "Only show each node's version of Shoal, and the features that would be turned on")
 @flag("--allow-privileges", "Confirm stored labels that give privileges from now on")
 @format_option
 @pass_session
 def finalize(session: Session, dry_run: bool, allow_privileges: bool, form: str) -> None:
-    """End an upgrade: turn on the features whose data the earlier release can't read.
+    """End an upgrade: turn on the features whose data the older version of Shoal can't read.
 
-    Until then you can go back to that release; afterwards only by a backup that was made before. All managers
-    must have been upgraded.
+    All managers must have been upgraded. Until you finalize, you can downgrade. Afterwards, a downgrade
+    requires a backup from before you finalized.
     """
     before = session.engine.get("/shoal/cluster/format")
     query = {"allowPrivileges": allow_privileges}
@@ -137,7 +137,9 @@ def finalize(session: Session, dry_run: bool, allow_privileges: bool, form: str)
 def backup(session: Session, file: str, passphrase_file: Path | None, unlock_key: bool, verify: bool) -> None:
     """Write the cluster's state to FILE, encrypted (- for standard output).
 
-    It holds services, secrets and the CA's key, but no volumes; `shoal restore managers` reads it. It is
+    To back up volumes too, use `shoal backup now` instead.
+
+    FILE holds services, secrets and the CA's key, but no volumes; `shoal restore managers` reads it. It is
     taken from a confirmed state, on any manager, while the cluster works, and checked as it is written.
     """
     if verify:

@@ -35,7 +35,7 @@ def _attached(engine: Engine, name: str) -> str:
             raise
         warn(f"docker reads name={name} in lower case; there is no such network, so it is taken as typed")
         return network_id(engine, name)
-    warn(f"name={name} means the network {name.lower()}; an earlier release took it as typed")
+    warn(f"name={name} means the network {name.lower()}; an older version of Shoal took it as typed")
     return lower_id
 
 

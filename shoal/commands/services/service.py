@@ -160,10 +160,10 @@ def roll_back(session: Session, name: str, detach: bool, quiet: bool) -> None:
     if not current.get("PreviousSpec"):
         if (current.get("UpdateStatus") or {}).get("State", "").startswith("rollback"):
             raise InvalidArgument(
-                f"service {name} was rolled back already, and the version that it left is not kept as the "
-                f"previous one: `shoal history {name}` lists its versions"
+                f"service {name} was rolled back already, and the revision that it left is not kept as the "
+                f"previous one: `shoal history {name}` lists its revisions"
             )
-        raise InvalidArgument(f"service {name} has no previous version: there is nothing to roll back to")
+        raise InvalidArgument(f"service {name} has no previous revision: there is nothing to roll back to")
     if session.planning:
         show(session, {"Services": [current["PreviousSpec"]]})
         return

@@ -77,7 +77,7 @@ def network(text: str) -> NetworkAttachmentConfig:
     for key, given in fields(text, "--network"):
         value = (given or "").lower()
         if key != "name" and given and value != given:
-            warn(f"--network {key}={given} is read in lower case; an earlier release took it as typed")
+            warn(f"--network {key}={given} is read in lower case; an older version of Shoal took it as typed")
         match key:
             case "name":
                 target = FieldName((given or "").strip())

@@ -90,7 +90,7 @@ def _create(engine: Engine, service: str, body: Json) -> Json:
     try:
         return dict(engine.post(f"/shoal/services/{service}/run", body))
     except OlderEngine as error:
-        raise ShoalError("this manager's release has no one-off commands: upgrade it") from error
+        raise ShoalError("this manager's version of Shoal has no one-off commands: upgrade it") from error
 
 
 def _wait_for_node(engine: Engine, task_id: str) -> None:

@@ -34,7 +34,7 @@ def _refused(advice: str) -> reading.Reader:
 
 
 BEFORE_START = (
-    "make each step a service of its own, and wait for it in depends_on with the condition "
+    "make each command a service of its own, and wait for it in depends_on with the condition "
     "service_completed_successfully"
 )
 _LIMITS = "write deploy.resources.limits"

@@ -85,7 +85,7 @@ class LocalVolumesAPI:
         listing = await self._listing(there, name, 0)
         if not listing.detailed:
             raise Conflict(
-                f"{there.hostname} has an older release: upgrade Shoal there, or run "
+                f"{there.hostname} has an older version of Shoal: upgrade it there, or run "
                 f"`docker volume rm {name}` on that node"
             )
         known = await self._joined(Listings({there.node_id: listing}, {}, name))

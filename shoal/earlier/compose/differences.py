@@ -15,8 +15,8 @@ from shoal.compose.syntax.node import Node, Remarks
 from shoal.earlier.compose.refused import Key
 from shoal.earlier.compose.tree import earlier_variables
 
-EARLIER = "an earlier release"
-IGNORED_BY_FIRST = f"{EARLIER} (d44a6e9) ignored this key"
+EARLIER = "an older version of Shoal"
+IGNORED_BY_FIRST = f"{EARLIER} (the first) ignored this key"
 ONCE_IGNORED = ("privileged", "pid", "ipc", "devices", "cgroupns_mode", "shm_size")
 _FIRST_SHM_SIZE = 64 << 20
 _IN_ORDER = ("command", "entrypoint", "test")

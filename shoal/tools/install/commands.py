@@ -36,7 +36,7 @@ def install(yes: bool, keep_libraries: bool = False) -> None:
 
     Copies this installation to /opt/shoal, writes the systemd unit, and starts the daemon, now and with the
     machine. Run it again from a newer installation to upgrade: settings, data and running containers stay.
-    If this environment has other versions of libraries than the release was tested with, the service gets the
+    If this environment has other versions of libraries than Shoal was tested with, the service gets the
     tested ones from Python's package index.
     """
     _check_root("install")
@@ -233,7 +233,7 @@ def _start(copy: Path, before: Path | None) -> None:
         if before is not None and before != copy:
             release.take_into_use(before)
             service.start()
-            eprint(f"The release that ran before runs again ({before})")
+            eprint(f"The previous version of Shoal is running again ({before})")
         raise
 
 

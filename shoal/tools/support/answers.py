@@ -137,7 +137,9 @@ class Answers:
             if error.status != InvalidArgument.status:
                 raise
             problems, allowed = self._get("/shoal/problems"), dict(_PROBLEM)
-            self._bundle.missing["the problems' texts"] = "the leader's release quotes tasks' output in them"
+            self._bundle.missing["the problems' texts"] = (
+                "the leader's version of Shoal quotes tasks' output in them"
+            )
         self._names.update(each["Stack"] for each in problems)
         self._add("problems.json", problems, allowed)
 

@@ -31,12 +31,12 @@ TIMEOUT_SECONDS = 120.0
 _LOOK_SECONDS = 1.0
 _FORMAT = "/shoal/cluster/format"
 _WAY_BACK = (
-    "You can go back to the earlier release until you run `shoal cluster finalize`, which `shoal upgrade` "
+    "You can go back to the previous version until you run `shoal cluster finalize`, which `shoal upgrade` "
     "never does. Run it when all managers are upgraded and all is well: some new features wait for it."
 )
 _GOING_BACK = (
     "This goes back to Shoal {}, without the fixes and guards that docs/reference/release-notes.md lists for "
-    "later releases."
+    "later versions."
 )
 _UNPROTECTED = "--allow-unprotected"
 
@@ -56,15 +56,15 @@ def upgrade(
     dry_run: bool,
     allow_unprotected: bool = False,
 ) -> None:
-    """Perform a rolling upgrade of the cluster to the release in FILE, one machine at a time.
+    """Perform a rolling upgrade of the cluster to the version in FILE, one machine at a time.
 
     FILE is a wheel, a source archive or a Debian package. Each machine gets it by ssh, at the address that
     `docker node inspect` shows, and installs it; containers run on. The next one follows when the node is
     back and all managers take part. At the first unhealthy one, the upgrade stops. Before the first is
-    changed, the release checks the daemon's settings on all of them.
+    changed, the version in FILE checks the daemon's settings on all of them.
 
-    There is a way back until you run `shoal cluster finalize`. Going back stops if the cluster has
-    settings that the earlier release does not know, and names them.
+    You can downgrade until you run `shoal cluster finalize`. A downgrade is refused if the cluster has
+    settings that the older version of Shoal does not support; the error lists them.
     """
     machine.installation(file)
     engine, ids = session.engine, {session.node_id(name) for name in nodes}
@@ -100,7 +100,7 @@ def upgrade(
         if not (back and obstacles):
             print_line(*notes, *(["", *way_back] if way_back else []))
         if obstacles:
-            raise ShoalError("this release would be refused")
+            raise ShoalError("this version would be refused")
         return
     if obstacles:
         raise ShoalError(_stopped("", "\n".join(obstacles), ()))

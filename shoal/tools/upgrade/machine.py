@@ -61,7 +61,7 @@ except ImportError:
 echo "shoal-format=$format"
 [ "$format" -lt 3 ] ||
   "$python" -I -B -c 'from cluster.values.version import VERSION; print("shoal-version=" + VERSION)'
-[ "$format" != 1 ] || exit 0 # that release has no --validate
+[ "$format" != 1 ] || exit 0 # that version has no --validate
 pid=$(systemctl show --property MainPID --value shoald 2>/dev/null) || pid=0
 [ "${pid:-0}" != 0 ] || pid=$($as_root cat /run/shoald.pid 2>/dev/null) || pid=0
 $as_root sed -z '1,/shoald/d' "/proc/$pid/cmdline" 2>/dev/null |
@@ -102,7 +102,7 @@ def validation(file: Path) -> str:
 
 def _is_package(file: Path) -> bool:
     if not file.name.endswith((".deb", ".whl", ".tar.gz")):
-        raise InvalidArgument(f"{file.name} is no release of Shoal: give a .whl, a .tar.gz or a .deb")
+        raise InvalidArgument(f"{file.name} is not a Shoal package: give a .whl, a .tar.gz or a .deb")
     return file.name.endswith(".deb")
 
 
@@ -131,7 +131,7 @@ def check(file: Path, address: str, login: str) -> Checked:
     except ShoalError as error:
         said = str(error)
         obstacle = _VERSION_LINE.sub("", _FORMAT_LINE.sub("", said)).strip()
-        obstacle = obstacle or "the release can't check the daemon's settings"
+        obstacle = obstacle or "this version of Shoal can't check the daemon's settings"
     match, version = _FORMAT_LINE.search(said), _VERSION_LINE.search(said)
     return Checked(int(match[1]) if match else 0, obstacle, version[1] if version else "")
 

@@ -2,7 +2,7 @@
 
 # A checkout of Shoal, or an sdist or wheel made of one; on the controller.
 shoal_source: "{{ playbook_dir | dirname }}"
-# Each release has a folder here; the link `current` points to the one in use.
+# Each version has a folder here; the link `current` points to the one in use.
 shoal_prefix: /opt/shoal
 # The interpreter on the host that the virtual environment is made with: 3.11 or newer.
 shoal_python: /usr/bin/python3

@@ -1,4 +1,4 @@
-# Each release is a virtual environment of its own, named after the digest of its source. The one in use is
+# Each version is a virtual environment of its own, named after the digest of its source. The one in use is
 # never written to, and a failed installation leaves the host as it was.
 
 - name: Find the interpreter's version
@@ -16,7 +16,7 @@
       and set shoal_python to it.
     quiet: true
 
-# /usr/bin/python3 becomes another version with the distribution, which has none of the release's packages.
+# /usr/bin/python3 becomes another version with the distribution, which has none of Shoal's packages.
 - name: Find the interpreter's own name
   ansible.builtin.command:
     argv:
@@ -60,12 +60,12 @@
       changed_when: false
       check_mode: false
 
-    - name: Name the release
+    - name: Name the version
       ansible.builtin.set_fact:
         shoal_archive: "{{ (shoal_packed.stdout | from_json).path }}"
         shoal_release: "{{ shoal_prefix }}/{{ (shoal_packed.stdout | from_json).digest }}-python{{ shoal_python_version.stdout }}"
 
-    - name: Make the release's folder
+    - name: Create the version's folder
       ansible.builtin.file:
         path: "{{ shoal_release }}"
         state: directory
@@ -78,7 +78,7 @@
         mode: "0644"
       when: not ansible_check_mode
 
-    - name: Copy the versions of the libraries that the release was tested with
+    - name: Copy the versions of the libraries that the version was tested with
       ansible.builtin.copy:
         content: "{{ (shoal_packed.stdout | from_json).constraints }}\n"
         dest: "{{ shoal_release }}/constraints.txt"
@@ -118,7 +118,7 @@
       changed_when: false
       check_mode: false
 
-- name: Take the release into use
+- name: Activate the version
   ansible.builtin.file:
     src: "{{ shoal_release }}"
     dest: "{{ shoal_prefix }}/current"
@@ -129,4 +129,4 @@
     src: "{{ shoal_prefix }}/current/bin/shoal"
     dest: /usr/local/bin/shoal
     state: link
-    force: "{{ ansible_check_mode }}" # a dry run has made no release to point to
+    force: "{{ ansible_check_mode }}" # a dry run has made no version to point to

@@ -4,7 +4,7 @@
 - name: Say that the daemon wants a restart
   ansible.builtin.debug:
     msg: >-
-      shoald is not restarted because shoal_manage_service is false. (Re)start it to run the new release or settings;
+      shoald is not restarted because shoal_manage_service is false. (Re)start it to run the new version or settings;
       its containers go on.
   when: not shoal_manage_service | bool
 
@@ -33,14 +33,14 @@
       check_mode: false
       when: shoal_swarm.ControlAvailable
 
-    - name: Find the releases on this host
+    - name: Find the versions on this host
       ansible.builtin.find:
         paths: "{{ shoal_prefix }}"
         patterns: "*-python3.*"
         file_type: directory
       register: shoal_releases
 
-    - name: Remove all releases but this and the one before
+    - name: Remove all versions except the current and the previous one
       ansible.builtin.file:
         path: "{{ item.path }}"
         state: absent
