@@ -173,8 +173,9 @@ class Caller(msgspec.Struct, frozen=True, omit_defaults=True):
                 if entry in self.patterns:
                     return ". The * stands for one or more letters, digits or hyphens"
                 return (
-                    f". {entry} is a plain name here: it is a socket's, or an older version of Shoal has stored it "
-                    f"or passed it on. `shoal user update NAME --stack '{entry}'` grants a pattern"
+                    f". {entry} is a plain name here: it is a socket's, or an older version of Shoal "
+                    "has stored it or passed it on. "
+                    f"`shoal user update NAME --stack '{entry}'` grants a pattern"
                 )
         return ""
 

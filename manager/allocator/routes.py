@@ -113,7 +113,7 @@ def _check_managers(view: View) -> None:
         if node.role is Role.MANAGER and (format_of(node.description) or Format.THIRD) < Format.THIRD:
             raise FailedPrecondition(
                 f"a password or a list of addresses would not be enforced while {node.description.hostname} "
-                "leads, whose revision of Shoal knows neither: upgrade the managers first"
+                "leads, whose version of Shoal knows neither: upgrade the managers first"
             )
 
 

@@ -119,7 +119,7 @@ def follow(snapshot: ServiceSnapshot, slot: Slot, kept: Collection[str] = ()) ->
         plan.notes[slot.name] = f"task {old.id} stays where it is: task {new.id} could not take its place"
     elif new.status.state < TaskState.RUNNING and snapshot.dirty(new) and not snapshot.dirty(old):
         plan.do(Desire(new, TaskState.SHUTDOWN, "the service was rolled back"))
-        plan.notes[slot.name] = f"task {new.id} stops: its version was taken back"
+        plan.notes[slot.name] = f"task {new.id} stops: its revision was rolled back"
     elif new.status.state < TaskState.ASSIGNED and now - new.created_at >= PLACED_WITHIN:
         plan.do(Desire(new, TaskState.SHUTDOWN, f"task {old.id} stays where it is: no node has room"))
         plan.notes[slot.name] = f"task {old.id} stays where it is: no node has room"

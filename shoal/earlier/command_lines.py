@@ -53,17 +53,20 @@ def warn_of_update(spec: ServiceSpec, flags: Mapping[str, Any]) -> None:
         added, removed = (flags[f"{kind}_{verb}".replace("-", "_")] for verb in ("add", "rm"))
         for name in sorted({item.partition("=")[0] for item in added} & set(removed)):
             warn(
-                f"--{kind}-add and --{kind}-rm both name {name}: it is kept; an older version of Shoal removed it"
+                f"--{kind}-add and --{kind}-rm both name {name}: it is kept; "
+                "an older version of Shoal removed it"
             )
         for item in (item for item in removed if "=" in item):
             warn(
-                f"--{kind}-rm {item} removes {item.partition('=')[0]}; an older version of Shoal removed nothing"
+                f"--{kind}-rm {item} removes {item.partition('=')[0]}; "
+                "an older version of Shoal removed nothing"
             )
     mounts = [mount.target for mount in flags["mount_add"]]
     for kind, added in (("mount", mounts), ("constraint", flags["constraint_add"])):
         for name in sorted(set(added) & set(flags[f"{kind}_rm"])):
             warn(
-                f"--{kind}-add and --{kind}-rm both name {name}: it is removed; an older version of Shoal kept it"
+                f"--{kind}-add and --{kind}-rm both name {name}: it is removed; "
+                "an older version of Shoal kept it"
             )
     if flags["health_cmd"] == "":
         warn("an empty --health-cmd removes the service's command; an older version of Shoal kept it")
@@ -74,5 +77,6 @@ def warn_of_update(spec: ServiceSpec, flags: Mapping[str, Any]) -> None:
         }
         if len(modes) > 1 and gone.publish_mode == "ingress":
             warn(
-                f"--publish-rm {gone.target_port} keeps the port with mode=host; an older version of Shoal did not"
+                f"--publish-rm {gone.target_port} keeps the port with mode=host; "
+                "an older version of Shoal did not"
             )

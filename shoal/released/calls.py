@@ -111,7 +111,10 @@ class Calls:
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         form = self._form_of(args[self._skipped :], kwargs)
         if form is not self.forms[0] and not form.removed:
-            message = f"{self._title} is called as in an older version of Shoal; today it takes {self._parameters()}"
+            message = (
+                f"{self._title} is called as in an older version of Shoal; "
+                f"today it takes {self._parameters()}"
+            )
             warnings.warn(message, DeprecationWarning, stacklevel=3)
         return form.call(*args, **kwargs)
 

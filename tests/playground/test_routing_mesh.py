@@ -142,10 +142,10 @@ def test_a_canary_holds_an_update_until_it_is_promoted_and_no_request_fails(web:
         eventually("one task has the new version", lambda: new_ones() == 1)
         kill_leader(web)
         told = " ".join(shoal(web, "service", "explain", "web").split())
-        promotion = f"`shoal -H {web.playground.host('host1').docker_host} release promote web`"
-        assert f"1 of 4 tasks have the new version: go on with {promotion}" in told
+        promotion = f"`shoal -H {web.playground.host('host1').docker_host} canary promote web`"
+        assert f"1 of 4 tasks have the new revision: run {promotion} to update the rest" in told
         assert new_ones() == 1
-        shoal(web, "release", "promote", "web")
+        shoal(web, "canary", "promote", "web")
         eventually("all have it", lambda: new_ones() == 4, seconds=60)
 
     failures, _ = under_load(web, release)

@@ -269,7 +269,8 @@ _NETWORKS = (
     Option(
         "ip-forward-no-drop",
         Switch(),
-        "Route between this host's other links, too; false: not even if an older version of Shoal turned that on",
+        "Route between this host's other links, too; false: not even if an older version of Shoal "
+        "turned that on",
     ),
     Option("network-shortcuts", Switch(), "Take packets of overlay networks past the bridges, by eBPF"),
     Option(

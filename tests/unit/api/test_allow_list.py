@@ -100,7 +100,7 @@ def test_what_is_not_classified_takes_an_administrator(monkeypatch: pytest.Monke
     del rules["force_update"]
     monkeypatch.setitem(allowed.FIELDS, spec.TaskSpec, rules)
     found = {need.what for need in allowed.needs_of(View.empty(), newer)}
-    assert found == {"fields of a newer release", "the field ForceUpdate"}
+    assert found == {"fields of a newer version of Shoal", "the field ForceUpdate"}
 
 
 def log(driver: str, **options: str) -> dict:

@@ -157,6 +157,6 @@ async def test_the_nodes_access_logs_are_merged_by_time(api: Api) -> None:
             {"time": "3", "node": "a"},
             {"time": "3", "lost": 1, "node": "a"},
         ],
-        "Unread": {"silent": "it does not answer", "old": "its release keeps no access log"},
+        "Unread": {"silent": "it does not answer", "old": "its version of Shoal keeps no access log"},
     }
     assert (await api("GET", "/shoal/ingress/logs?node=nobody"))[0] == 404

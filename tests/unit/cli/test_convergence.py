@@ -230,7 +230,7 @@ def test_a_canary_that_waits_for_a_person_ends_the_wait() -> None:
     found = service(4, "updating", desired=4)
     found["Spec"]["Labels"] = {"shoal.release.canary": "1"}
     assert not measure(found, [task(1, "starting")], NODES).stuck
-    assert "shoal release promote web" in measure(found, [task(1, "running")], NODES).stuck
+    assert "shoal canary promote web" in measure(found, [task(1, "running")], NODES).stuck
     assert not measure(found | {"Rollout": {"Share": "100%"}}, [task(1, "running")], NODES).stuck
     found["Spec"]["Labels"]["shoal.release.after"] = "1m"
     assert not measure(found, [task(1, "running")], NODES).stuck

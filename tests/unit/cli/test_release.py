@@ -74,7 +74,7 @@ def test_the_list_tells_a_healthy_canary_from_one_that_crashes(engine: FakeEngin
 
 @pytest.mark.parametrize(
     ("status", "words"),
-    [({"State": "rollback_completed"}, "was rolled back already"), (None, "has no previous version")],
+    [({"State": "rollback_completed"}, "was rolled back already"), (None, "has no previous revision")],
 )
 def test_a_rollback_without_a_previous_version_says_why(
     engine: FakeEngine, run: Run, status: dict[str, str] | None, words: str

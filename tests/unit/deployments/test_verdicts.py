@@ -45,6 +45,6 @@ async def test_a_wait_ends_for_what_needs_a_person(live: Live) -> None:
     canary = {"Labels": {"shoal.release.canary": "1"}}
     await live.deploy(service("web", replicas=3, Spec=canary), migration(), Defaults="plain")
     await live.deploy(service("web", "v2", replicas=3, Spec=canary), service("once", "crash", Template=ONCE))
-    assert "waits for `shoal release promote shop_web`" in (await look(live)).stuck
+    assert "waits for `shoal canary promote shop_web`" in (await look(live)).stuck
     assert (await look(live, "once")).stuck.endswith("its restart policy allows no further attempt")
     assert (await look(live, "migrate")).done

@@ -22,7 +22,8 @@ def test_the_others_wait_until_somebody_raises_the_share() -> None:
     world.advance(3600)
     assert len(of(world, "v2")) == 2
     assert world.notes["release"] == (
-        "2 of 10 tasks have the new version: go on with `shoal release promote web`, or abort"
+        "2 of 10 tasks have the new revision: run `shoal canary promote web` to update the rest, "
+        "or `shoal canary abort web` to roll back"
     )
     before = service(world)
     world.put(respecified(world.view, before, labelled("v2", canary="5"), world.now))
@@ -124,7 +125,7 @@ def test_the_others_wait_until_the_first_have_had_enough_requests_to_be_judged()
     world.put(respecified(world.view, service(world), replace(new, labels=routed), world.now))
     world.advance(600)
     assert len(of(world, "v2")) == 1
-    assert "the others follow when these have had enough HTTP requests" in world.notes["release"]
+    assert "the rest are updated once the canary has received enough HTTP requests" in world.notes["release"]
     found = service(world)
     world.put(replace(found, update_status=replace(found.update_status, judged=True)))
     world.advance(60)

@@ -201,4 +201,4 @@ def test_a_canary_that_a_drain_leaves_alone_is_said_to_get_all_traffic() -> None
     world.advance(10)
     assert images(world) == {"v2": 1}
     assert "gets all traffic" in world.notes["release"]
-    assert "`shoal release promote " in world.notes["release"]
+    assert "`shoal canary promote " in world.notes["release"]

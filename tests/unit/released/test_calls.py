@@ -32,7 +32,9 @@ earlier = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
 def test_types_tell_two_orders_apart_and_only_the_earlier_one_warns() -> None:
     assert Options(False, ["db"]).spared == ["db"]
-    with pytest.warns(DeprecationWarning, match="Options is called as in an earlier release") as caught:
+    with pytest.warns(
+        DeprecationWarning, match="Options is called as in an older version of Shoal"
+    ) as caught:
         options = Options(False, "never")
     assert (options.resolve, options.spared) == ("never", ())
     assert [each.filename for each in caught] == [__file__]

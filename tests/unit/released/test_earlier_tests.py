@@ -35,4 +35,4 @@ def test_a_releases_own_tests_pass(release: str, tmp_path: Path) -> None:
     environment = {**os.environ, "PYTHONPATH": str(HOME)}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout[-6000:]
-    assert "is called as in an earlier release" in done.stdout
+    assert "is called as in an older version of Shoal" in done.stdout

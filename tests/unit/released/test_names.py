@@ -228,7 +228,7 @@ def undecided() -> Iterator[str]:
                     yield f"{module}:{name}"
                     continue
                 except TypeError as error:
-                    if "releases differ" not in str(error) or form is calls.forms[0]:
+                    if "versions of Shoal differ" not in str(error) or form is calls.forms[0]:
                         raise
                     yield f"{module}:{name}"
                     continue

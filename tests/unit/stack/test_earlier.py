@@ -29,7 +29,7 @@ def loaded(folder: Path, *parts: str) -> Stack:
 
 
 def told(stack: Stack, folder: Path) -> list[str]:
-    return [each.removeprefix(f"{folder}/") for each in stack.warnings if "an earlier release" in each]
+    return [each.removeprefix(f"{folder}/") for each in stack.warnings if "an older version of Shoal" in each]
 
 
 DATA, NET = "volumes: ['data:/d']; volumes: ", "networks: [n]; networks: "
@@ -46,7 +46,7 @@ DATA, NET = "volumes: ['data:/d']; volumes: ", "networks: [n]; networks: "
         ),
         ([NET + "{n: {driver_opts: {encrypted: ''}}}", "; networks: {n: }"], "0.yml:4", 'read ""'),
         (["privileged: true"], "0.yml:3: services.w.privileged", "ignored this key"),
-        (["pid: host"], "0.yml:3", "(d44a6e9) ignored this key"),
+        (["pid: host"], "0.yml:3", "(the first) ignored this key"),
         (["shm_size: 16m"], "0.yml:3", "ignored this key"),
         (["shm_size: 128m"], "", ""),
         (["devices: [/dev/fuse]"], "0.yml:3", "ignored this key"),

@@ -50,7 +50,7 @@ def test_a_stack_takes_no_key_for_another() -> None:
 
 def test_pre_start_is_refused_with_what_to_write(tmp_path: Path) -> None:
     said = Folder(tmp_path).refusal("pre_start: [{command: migrate}]")
-    assert "pre_start: this is not supported in a cluster: make each step a service" in said
+    assert "pre_start: this is not supported in a cluster: make each command a service" in said
     with pytest.raises(InvalidArgument, match="service_completed_successfully"):
         stack(file_with("services.*.pre_start.[].command"))
 

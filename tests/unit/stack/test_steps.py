@@ -67,7 +67,7 @@ def test_restart_no_gets_a_warning_where_it_is_ignored() -> None:
 def test_an_awaited_service_that_no_deployment_runs_gets_a_warning(deploy: str) -> None:
     text = f"services: {{app: {{image: i, depends_on: {{m: {DONE}}}}}, m: {{image: i, deploy: {deploy}}}}}"
     (warning,) = stack(text).warnings
-    assert "this is no step" in warning
+    assert "is not a migration" in warning
 
 
 def test_steps_and_what_they_need_go_first() -> None:

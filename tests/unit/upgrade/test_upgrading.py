@@ -138,5 +138,5 @@ def test_the_release_judges_the_flags_and_the_file_of_the_daemon_that_runs(tmp_p
 
 
 def test_a_file_of_another_kind_is_refused() -> None:
-    with pytest.raises(InvalidArgument, match=r"notes\.txt is no release"):
+    with pytest.raises(InvalidArgument, match=r"notes\.txt is not a Shoal package"):
         machine.installation(Path("notes.txt"))

@@ -25,6 +25,16 @@ PARAPHRASES = {
     r"jobs?\s+that\s+runs?\s+again\s+and\s+again": "cron job",
 }
 _BANNED = re.compile(rf"\b(?:{'|'.join(PARAPHRASES)})\b", re.IGNORECASE)
+_MISUSED_RELEASE = re.compile(
+    r"\bshoal release[ `]|\brelease (ls|promote|abort)\b"
+    r"|\breleases? of Shoal\b|\breleases? (up to |before |since )?\d+\.\d+\.\d"
+    r"|\b(Shoal|node|manager|leader)'s releases?\b"
+    r"|\b(node|manager|leader|client)s? (of|with|runs?|has|have|is of|are of) (an? )?"
+    r"(earlier|older|newer|later) releases?\b",
+    re.IGNORECASE,
+)
+"""A release is a stack's. "An earlier release" alone may mean a stack's, so only clear misuses match."""
+_NAME_OLDER_SPELLINGS = ("cli.md", "release-notes.md")
 
 
 def paraphrases(text: str) -> Iterator[str]:
@@ -32,6 +42,25 @@ def paraphrases(text: str) -> Iterator[str]:
     for found in _BANNED.finditer(text):
         term = next(term for each, term in PARAPHRASES.items() if re.fullmatch(each, found[0], re.IGNORECASE))
         yield f"write {term}, not {found[0]!r}"
+
+
+def misused_releases(text: str) -> list[str]:
+    """Return the phrases in which "release" means a version of Shoal, or the command `shoal canary`."""
+    return [found[0] for found in _MISUSED_RELEASE.finditer(" ".join(text.split()))]
+
+
+def messages(source: str) -> Iterator[str]:
+    """Yield a module's strings. Of its docstrings, only those of commands and routes reach users."""
+    nodes = list(ast.walk(ast.parse(source)))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    for node in nodes:
+        if isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in docstrings:
+            yield node.value
+        elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and any(
+            re.match(r"(\w+\.(command|group)|documented)\(", ast.unparse(each))
+            for each in node.decorator_list
+        ):
+            yield ast.get_docstring(node) or ""
 
 
 def top_level_names(module: ast.Module) -> Iterator[str]:
@@ -86,3 +115,39 @@ def test_the_manual_uses_the_fields_words() -> None:
 )
 def test_a_complaint_names_the_term_to_use(source: str, expected: list[str]) -> None:
     assert list(complaints(source)) == expected
+
+
+def test_messages_say_release_only_of_stacks() -> None:
+    found = [
+        f"{file.relative_to(ROOT)}: {phrase}"
+        for package in PACKAGES
+        for file in sorted((ROOT / package).rglob("*.py"))
+        if "release" in (source := file.read_text()).lower()
+        for message in messages(source)
+        for phrase in misused_releases(message)
+    ]
+    assert not found, "\n".join(["write 'version' or `shoal canary`:", *found])
+
+
+def test_the_manual_says_release_only_of_stacks() -> None:
+    found = [
+        f"{page.relative_to(ROOT)}: {phrase}"
+        for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+        for phrase in misused_releases(page.read_text())
+        if not (page.name in _NAME_OLDER_SPELLINGS and phrase.startswith("shoal release"))
+    ]
+    assert not found, "\n".join(["write 'version' or `shoal canary`:", *found])
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        ('warn(f"run `shoal release abort {name}`")', ["shoal release "]),
+        ('warn("nodes of earlier " "releases get no task")', ["nodes of earlier releases"]),
+        ('@click.command()\ndef a(): "Needs release 0.3.0."', ["release 0.3.0"]),
+        ('def a(): "Needs release 0.3.0."', []),
+        ('warn("`shoal releases` lists an earlier release, such as release 3.")', []),
+    ],
+)
+def test_a_misused_release_is_found(source: str, expected: list[str]) -> None:
+    assert [phrase for message in messages(source) for phrase in misused_releases(message)] == expected

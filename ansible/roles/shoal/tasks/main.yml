@@ -59,7 +59,7 @@
     install_recommends: false
   when: shoal_docker_cli.rc | default(1) == 0
 
-- name: Install the version
+- name: Install Shoal
   ansible.builtin.import_tasks: release.yml
 
 - name: Make the configuration folder

@@ -78,7 +78,7 @@
         mode: "0644"
       when: not ansible_check_mode
 
-    - name: Copy the versions of the libraries that the version was tested with
+    - name: Copy the versions of the libraries that Shoal was tested with
       ansible.builtin.copy:
         content: "{{ (shoal_packed.stdout | from_json).constraints }}\n"
         dest: "{{ shoal_release }}/constraints.txt"
