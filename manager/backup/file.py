@@ -99,8 +99,8 @@ def check_passphrase(secret: str) -> None:
     """Raise InvalidArgument if a passphrase is too short."""
     if len(secret) < MIN_PASSPHRASE_LENGTH:
         raise InvalidArgument(
-            "the backup holds the cluster's CA key and all secrets: give a passphrase of at least "
-            f"{MIN_PASSPHRASE_LENGTH} characters"
+            f"the passphrase must have at least {MIN_PASSPHRASE_LENGTH} characters, because the backup "
+            "contains the cluster's CA key and all secrets"
         )
 
 
@@ -133,7 +133,8 @@ def read_header(read: Callable[[int], bytes]) -> tuple[Header, bytes]:
         raise DamagedBackup(f"the backup's header is damaged: {error}") from error
     if head.version > VERSION:
         raise InvalidArgument(
-            f"the backup has format {head.version}, and this Shoal knows {VERSION}: upgrade it first"
+            f"the backup has format {head.version}, but this version of Shoal reads only formats up to "
+            f"{VERSION}. Upgrade Shoal first"
         )
     return head, encoded
 
@@ -151,15 +152,15 @@ def read_backup(read: Callable[[int], bytes], secret: str) -> Contents:
         state = snapshot.read(head.index, pieces)
     except sealing.WrongKey as error:
         raise Unauthorized(
-            f"this is not the {head.sealed_with} that the backup is encrypted with, or its header is damaged"
+            f"cannot decrypt the backup: the {head.sealed_with} is wrong, or the backup's header is damaged"
         ) from error
     except UnknownSchema as error:
-        raise InvalidArgument(f"the backup was taken by a newer Shoal: {error}") from error
+        raise InvalidArgument(f"the backup was created by a newer version of Shoal: {error}") from error
     except (sealing.Damaged, snapshot.DamagedSnapshot) as error:
         raise DamagedBackup(f"the backup is damaged: {error}") from error
     cluster = state.view.cluster()
     if cluster is None or cluster.id != head.cluster_id or not cluster.root_ca.certificate:
-        raise DamagedBackup("the backup lacks the cluster, or its CA")
+        raise DamagedBackup("the backup is incomplete: it lacks the cluster's settings or its CA certificate")
     return Contents(head, state.view)
 
 

@@ -28,9 +28,9 @@ def _placed(task: Task) -> bool:
 
 
 def stopped(view: View, name: str, restore: Restore) -> Iterator[Task]:
-    """Yield a held service's tasks as they are to be written, so that waiting ones take their place.
+    """Yield updates that stop a held service's tasks, so that waiting tasks replace them.
 
-    A task that others still need is left for a later call.
+    A task that other services still need is stopped by a later call.
     """
     tasks, because = _tasks(view, name), f"{restore.subject} is restored from backup {restore.backup}"
     live = [task for task in tasks if _placed(task) and not task.desired_state.stops]

@@ -1,4 +1,4 @@
-"""This tells how far a service has got after a restore, by the readiness that deployments go by. Pure."""
+"""Reports a service's progress after a restore, using the same readiness rules as deployments. Pure."""
 
 from enum import StrEnum
 
@@ -47,7 +47,7 @@ class Recovery(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def recovery_of(view: View, service: Service, now: int) -> Recovery:
-    """Return how far a service is."""
+    """Return a restored service's phase, and why it is not ready."""
     # An update that has ended did not watch the tasks on the restored data, so they are on probation.
     judged = service if service.updating else replace(service, update_status=None)
     state = readiness(view, judged, now=now)

@@ -30,7 +30,7 @@ _MOVED = re.compile(r"(?P<volume>.+)-moved-(?P<time>\d{8}-\d{6})-\d{4}")
 
 
 class Definitions(msgspec.Struct, frozen=True, kw_only=True):
-    """A stack is `wanted` back. Its restore first creates the other objects, which are given by id."""
+    """`wanted` is the stack to restore. The other fields hold the objects to create first, by id."""
 
     stack: str
     wanted: WantedStack
@@ -133,11 +133,14 @@ def with_advice(view: View, definitions: Definitions, refusals: Iterable[Refusal
             name = other.spec.name
             if stack_of(other) == definitions.stack:
                 sentences.append(
-                    f"Service {name} is not in the backup, and has {taken} now. If {refusal.name} is to take "
-                    f"its place, first run `shoal service rm {name}`"
+                    f"Service {name} is not in the backup, and now uses {taken}. To replace it with "
+                    f"{refusal.name}, first run `shoal service rm {name}`"
                 )
             else:
-                sentences.append(f"First take {taken} from service {name}, which is not of this stack")
+                sentences.append(
+                    f"Service {name}, which is not part of this stack, now uses {taken}. Change or remove "
+                    "that service first"
+                )
         yield ". ".join(sentences)
 
 

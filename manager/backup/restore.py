@@ -97,7 +97,7 @@ def restore(
 
 
 def _pause(tx: Transaction) -> None:
-    """This may be a trial: it must not expire the original cluster's backups, or end its problems."""
+    """Pause backups and notifications, so that a test restore cannot affect the original cluster's."""
     if (cluster := tx.cluster()) and (cluster.backups or cluster.channels):
         channels = tuple(replace(each, paused=True, told=(), error="") for each in cluster.channels)
         tx.update(replace(cluster, backups=after_restore(cluster.backups), channels=channels))

@@ -25,12 +25,12 @@ from manager.store.format import allows
 RETRY_DELAYS = tuple(minutes * 60 * SECOND for minutes in (1, 5, 30, 120, 360))
 """A failed run is tried again after these times, and then at the last of them."""
 PARTIAL_RETRIES = 2
-"""A backup with warnings is tried again only so often: each attempt is stored, and displaces an older one."""
+"""Maximum retries of a backup with warnings. Each attempt is stored, and displaces an older backup."""
 MAX_LINE_LENGTH = 800
 MAX_VOLUMES = 2000
 _DATES_KEPT = 16
 _RESULTS_KEPT = 5
-"""So many results of restore points stay in the record. A deployment reads its own at once."""
+"""The number of restore point results kept in the record. A deployment reads its own result at once."""
 BROKEN_OFF = "it broke off, because its manager was stopped or lost"
 AFTER_FAILURE = "after-failure"
 """A run that was stopped has this cause while no run has succeeded since one failed."""
@@ -130,7 +130,7 @@ def ended(
 def _restore_point_ended(backups: Backups, run: BackupRun, result: RunResult, now: int) -> Backups:
     """A restore point that lacks a part has failed. The schedule and its results stay as they are."""
     lacking = sorted(set(run.needs) - {each.name for each in result.volumes})
-    faults = result.warnings or [f"it has left out volume {name}" for name in lacking]
+    faults = result.warnings or [f"the backup does not include volume {name}" for name in lacking]
     error = (result.error or "; ".join(faults))[:MAX_LINE_LENGTH]
     over = replace(run, progress=None, needs=(), ended_at=now, error=error, left_out=_bounded(result.unsaved))
     return replace(backups, running=None, restore_points=(*backups.restore_points, over)[-_RESULTS_KEPT:])

@@ -37,7 +37,7 @@ class Entry(msgspec.Struct, frozen=True):
     stack: str = ""
     later_dates: tuple[int, ...] = ()
     skipped: int = 0
-    """`time` less this runs on evenly, whatever the clock did. See `skipped_before`."""
+    """Subtracting this from `time` removes the effect of clock jumps. See `skipped_before`."""
 
     def has(self, key: str) -> bool:
         """Return whether the backup has the part with this key."""
@@ -46,7 +46,8 @@ class Entry(msgspec.Struct, frozen=True):
     def without(self, lost: Sequence[Part]) -> "Entry":
         """Return the entry with these parts as failed ones."""
         gone = (
-            Missing(p.key, p.name, "its snapshot is gone from the repository", slots=p.slots) for p in lost
+            Missing(p.key, p.name, "its restic snapshot is missing from the repository", slots=p.slots)
+            for p in lost
         )
         parts = tuple(part for part in self.parts if part not in lost)
         return msgspec.structs.replace(self, parts=parts, failed=(*self.failed, *gone))

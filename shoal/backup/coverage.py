@@ -18,8 +18,8 @@ from manager.explain.formatting import many
 from shoal.backup.manifest import Missing
 
 UNUSED = "no service or container writes to it"
-_NAMED_ONLY = "backups have only named volumes"
-_NO_BINDS = "backups have no bind mounts"
+_NAMED_ONLY = "backups include only named volumes"
+_NO_BINDS = "backups do not include bind mounts"
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 """Nodes list no anonymous volume, also if a service mounts it by this name."""
 
@@ -57,12 +57,14 @@ def volumes_of(survey: Survey, held: Mapping[str, Held]) -> list[VolumeSource]:
 
 
 def others_left_out(survey: Survey, held: Mapping[str, Held]) -> list[Missing]:
-    """Return the nodes' data that is in no named volume, and the nodes that don't tell."""
+    """Return the data outside named volumes, and an entry for each node that does not report such data."""
     missing = []
     for host in survey.hosts:
         answer = held.get(host.node_id)
         if answer is None or answer.others is None:
-            reason = host.problem or "its node has an older release, which does not list it"
+            reason = (
+                host.problem or "the node runs an older version of Shoal, which does not report such data"
+            )
             missing.append(Missing(f"node:{host.node_id}", f"any other data on {host.hostname}", reason))
         else:
             missing += (_missing(each, host.hostname) for each in answer.others)
@@ -90,7 +92,7 @@ def mounts_left_out(service: Json) -> Iterator[Missing]:
         if kind == "bind":
             what, reason = f"bind mount {source}", _NO_BINDS
         elif kind == "cluster":
-            what, reason = f"cluster volume {source}", "backups have no cluster volumes"
+            what, reason = f"cluster volume {source}", "backups do not include cluster volumes"
         elif kind == "volume" and not source and not is_guarded(spec.get("Labels")):  # else nodes name it
             what, reason = "anonymous volume", _NAMED_ONLY
         else:

@@ -112,7 +112,7 @@ async def command_output(
                 if code := int.from_bytes(payload):
                     raise CommandFailed(f"its command exited with code {code}", quoted("it", errors))
                 if not sending.ended:
-                    raise Unavailable("its command ended before it had read the dump")
+                    raise Unavailable("the load command exited before it had read the whole dump")
                 return
             if kind == Kind.DATA:
                 yield payload
@@ -127,4 +127,4 @@ async def command_output(
             if consumed >= WINDOW // 4:
                 await send(Frame(Kind.CREDIT, 0, consumed.to_bytes(4)).encoded())
                 consumed = 0
-    raise Unavailable("the connection to its task broke off")
+    raise Unavailable("the connection to the service's task was lost")

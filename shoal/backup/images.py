@@ -13,11 +13,11 @@ from shoal.backup.node import ThisNode
 from shoal.backup.restic import Stored
 from shoal.backup.run import Inventory, Source
 
-_LOST = "it is on no node that is up: bring its node back, or run `shoal deploy`, which builds it anew"
-_LOST_PREVIOUS = "it is on no node that is up, and only a rollback needs it"
+_LOST = "no available node has this image. Start a node that has it, or run `shoal deploy` to rebuild it"
+_LOST_PREVIOUS = "no available node has this image. It is needed only for a rollback"
 _UNPINNED = (
-    "it has no registry digest: if only your nodes have it, push it to a registry "
-    "or build it with `shoal deploy`"
+    "the image has no registry digest, so it may exist only on your nodes. If so, push it to a registry or "
+    "build it with `shoal deploy`"
 )
 
 
@@ -91,5 +91,5 @@ async def write_image(node: ThisNode, record: ClusterImage, chunks: AsyncIterato
     store, stack, service = node.engine.images, record.stack, record.service
     loaded = await store.load(chunks, private_to=(stack,))
     if [reference_of(stack, service, store.copies.manifest(each).digest) for each in loaded] != [record.id]:
-        raise ShoalError("its archive holds another image")
+        raise ShoalError("the archive in the backup contains a different image than expected")
     await node.publish_image(record, loaded[0].id)

@@ -21,7 +21,7 @@ TAG = "shoal"
 """Every snapshot has this tag, `cluster=ID` and `backup=ID`."""
 MANIFEST_TAG = "manifest"
 RESTORE_POINT_TAG = "restore-point"
-"""The manifest of one stack's backup has this tag instead, so that no release takes it for a whole backup."""
+"""A restore point's manifest has this tag instead, so that no version mistakes it for a full backup."""
 MANIFEST_FILE = "manifest.json"
 STATE_FILE = "cluster.backup"
 
@@ -245,7 +245,10 @@ async def read_manifest(repository: Repository, snapshot: str) -> Manifest | Non
     except msgspec.DecodeError:
         return None
     if version != VERSION:
-        raise ResticError(f"snapshot {snapshot[:8]} is a backup by a newer Shoal: upgrade this one first")
+        raise ResticError(
+            f"snapshot {snapshot[:8]} is a backup from a newer version of Shoal. Upgrade Shoal on this node "
+            "first"
+        )
     try:
         return msgspec.json.decode(content, type=Manifest)
     except msgspec.ValidationError as error:

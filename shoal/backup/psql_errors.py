@@ -87,4 +87,4 @@ class LoadErrors:
         self._decide()
         if self._count:
             quote = "; ".join(quoted("it", line) for line in self._first)
-            raise StatementsFailed(f"{self._count} of its statements failed", quote)
+            raise StatementsFailed(f"{self._count} of the dump's SQL statements failed", quote)

@@ -36,9 +36,14 @@ end failed
 """
 """This runs in the task. The password comes as input, since commands are recorded in the audit log."""
 _REASONS = {
-    b"no-client": "its image has neither redis-cli nor valkey-cli to make it save",
-    b"no-access": "it does not answer, or needs a password: set REDISCLI_AUTH in its environment",
-    b"never-saves": "it is configured never to save",
+    b"no-client": (
+        "Shoal cannot ask the server to save, because the image has neither redis-cli nor valkey-cli"
+    ),
+    b"no-access": (
+        "the server does not answer, or requires a password. To supply the password, set REDISCLI_AUTH in "
+        "the service's environment"
+    ),
+    b"never-saves": "the server is configured never to save",
 }
 _MAX_OUTPUT = 100
 
@@ -52,7 +57,9 @@ async def save(proxy: Manager, task_ids: Sequence[str]) -> None:
             async for piece in pieces:
                 output = (output + piece)[:_MAX_OUTPUT]
         if (outcome := output.strip()) != b"saved":
-            raise Unavailable(_REASONS.get(outcome, "BGSAVE has failed, and the service's log may say why"))
+            raise Unavailable(
+                _REASONS.get(outcome, "the BGSAVE command failed. Check the service's logs for the cause")
+            )
 
 
 async def _login(container: Json) -> AsyncIterator[bytes]:

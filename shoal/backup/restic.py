@@ -18,13 +18,13 @@ from cluster.validation.backup import check_store
 from shoal.backup.restic_process import PIECE, Damaged, Restic, ResticError, restic
 
 OPEN_SECONDS = 45.0
-"""The store has this long to show that it is there."""
+"""Timeout for opening the repository."""
 STALL_SECONDS = 600.0
 """A transfer is given up after this long without progress."""
 UPKEEP_SECONDS = 12 * 3600.0
 """A check or a prune may take this long."""
 STALE_LOCK_SECONDS = 1800
-"""restic takes another machine's lock for that of a running process this long."""
+"""restic treats another machine's lock as stale after this time."""
 _IDS_AT_ONCE = 500
 T = TypeVar("T")
 
@@ -94,7 +94,7 @@ class Repository:
                 await chunks.aclose()
         snapshot = self._decode(output.strip().rpartition(b"\n")[2], _Line).snapshot_id
         if not snapshot:
-            raise ResticError(f"restic made no snapshot of {name}")
+            raise ResticError(f"restic did not create a snapshot of {name}")
         return Stored(snapshot, size, digest.hexdigest(), name)
 
     async def read(self, snapshot: str, name: str = "") -> AsyncGenerator[bytes, None]:
@@ -118,7 +118,10 @@ class Repository:
                 size += len(piece)
                 yield piece
         if (size, digest.hexdigest()) != (stored.size, stored.sha256):
-            raise Damaged(f"{stored.name} in snapshot {stored.snapshot[:8]} is not what was stored")
+            raise Damaged(
+                f"{stored.name} in snapshot {stored.snapshot[:8]} is damaged: its size or checksum differs "
+                "from what was stored"
+            )
 
     async def snapshots(self, tags: Sequence[str] = ()) -> list[Snapshot]:
         """Return the snapshots that have all these tags, oldest first."""
@@ -166,7 +169,7 @@ class Repository:
             await self._within(running, STALL_SECONDS, running.stdin.drain())
         except ConnectionError:
             await self._output(running, OPEN_SECONDS)
-            raise running.error("restic stopped reading") from None
+            raise running.error("restic exited before it had read all of the data") from None
 
     async def _within(self, running: Restic, seconds: float, work: Awaitable[T]) -> T:
         try:
@@ -179,7 +182,7 @@ class Repository:
         try:
             return msgspec.json.decode(output, type=kind)
         except msgspec.DecodeError as error:
-            raise ResticError(f"restic's answer can't be read: {error}") from error
+            raise ResticError(f"cannot parse restic's output: {error}") from error
 
 
 def _tags(tags: Sequence[str]) -> list[str]:

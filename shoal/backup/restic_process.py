@@ -93,17 +93,18 @@ def _refused(line: re.Match[bytes], place: str) -> Refused:
     answer = line["answer"].decode()
     if line["operation"] == b"Save":
         return Refused(
-            f"{place} forbids writing ({answer}). Backups need the rights to list, read, write and delete: "
-            "in S3, s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject"
+            f"{place} forbids writing ({answer}). Backups require permission to list, read, write and "
+            "delete. In S3, grant s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject"
         )
     if line["file"] == b"lock":
         return Refused(
-            f"{place} forbids deletion ({answer}), and restic must delete its own locks. Allow deletion "
-            "(in S3, s3:DeleteObject) at least below the repository's folder locks/, which holds no backup"
+            f"{place} forbids deletion ({answer}), but restic must delete its own lock files. Allow "
+            "deletion (in S3, s3:DeleteObject) at least in the repository's folder locks/, which contains "
+            "no backup data"
         )
     return DeletionRefused(
-        f"{place} forbids deletion ({answer}). Allow it, or keep all backups with "
-        "`shoal backup setup --no-expiry`"
+        f"{place} forbids deletion ({answer}), so old backups cannot be removed. Allow deletion, or keep "
+        "all backups with `shoal backup setup --no-expiry`"
     )
 
 
@@ -147,7 +148,7 @@ class Restic:
             raise self.error(f"restic ended with status {status}")
 
     def error(self, what: str) -> ResticError:
-        """Return the error that restic's last words stand for."""
+        """Return the error that matches the end of restic's standard error."""
         if self._refusal is not None:
             return self._refusal
         said, place = self._said.decode(errors="replace"), self._store.repository
@@ -202,8 +203,8 @@ async def restic(
     program = shutil.which("restic")
     if program is None:
         raise ResticError(
-            f"restic is not installed on {socket.gethostname()}: install the package restic, "
-            f"or restic's own binary where that is older than {oldest('restic')}"
+            f"restic is not installed on {socket.gethostname()}. Install the package restic. If the package "
+            f"is older than {oldest('restic')}, install restic's official binary instead"
         )
     try:
         await asyncio.to_thread(require, "restic", program)

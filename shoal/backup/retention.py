@@ -18,8 +18,8 @@ from shoal.backup.restic import Snapshot
 log = logging.getLogger("shoal.daemon.backup")
 
 RESTORE_POINT_LIFETIME = 14 * 24 * 3600 * SECOND
-"""A restore point stays until a whole backup is so much newer. No count limits them, as repeated attempts at
-a release would displace the one from before the first."""
+"""A restore point expires when a full backup is newer by this time. Their number is not limited, because
+repeated attempts at a release would displace the restore point from before the first attempt."""
 _Period = Callable[[date], int]
 """This numbers the days, weeks or months of the calendar."""
 

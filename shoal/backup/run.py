@@ -63,7 +63,7 @@ class Source(NamedTuple):
 
 
 class Inventory(NamedTuple):
-    """An inventory has what can be read now, what should be and can't, and what backups leave out."""
+    """An inventory lists the readable parts, the parts that cannot be read, and the excluded data."""
 
     sources: list[Source]
     failed: list[Missing]
@@ -139,13 +139,13 @@ class Run:
             )
         except ShoalError:
             with contextlib.suppress(ShoalError):  # what it has stored must not fill the store
-                self._begin("the removal of what it has stored")
+                self._begin("removing the incomplete backup")
                 await self._expire()
             raise
         result = result_of(manifest, damaged=self.damaged)
         try:
             if not self.stack:
-                self._begin("the removal of old backups")
+                self._begin("removing old backups")
                 await self.control.unless_cancelled(self._expire())
         except ShoalError as error:
             if not (self.control.cancelled.is_set() or (self.after_break and isinstance(error, Locked))):
@@ -173,8 +173,8 @@ class Run:
         for backup in own:
             if lost := backup.lost(snapshots):
                 raise Damaged(
-                    f"backup {backup.id} has lost the snapshot of {lost[0].name}; "
-                    f"to give it up, `restic forget` the snapshots with the tag backup={backup.id}"
+                    f"the snapshot of {lost[0].name} is missing from backup {backup.id}. To discard that "
+                    f"backup, run `restic forget` on the snapshots with the tag backup={backup.id}"
                 )
         whole = [each for each in own if not each.stack]
         for part in (await find_manifest(repository, whole[-1].id)).parts if whole else ():
@@ -247,7 +247,7 @@ class Run:
             async with self._dump_time(source, dumping):
                 await source.save()
         except (ShoalError, OSError) as error:
-            what = f"what Redis had not yet saved to {source.what}"
+            what = f"data that Redis had not yet saved to {source.what}"
             reason = str(error) or type(error).__name__
             return [Missing(_UNSAVED + source.part.key, what, reason, stack=source.part.stack)]
         return []
@@ -260,7 +260,7 @@ class Run:
 
     @contextlib.asynccontextmanager
     async def _dump_time(self, source: Source, dumping: Counter[str]) -> AsyncIterator[None]:
-        """`dumping` has the time that each stack's dumps took: more services must not give a team more."""
+        """Apply the dump timeout. `dumping` has each stack's used time, as its services share one limit."""
         owner, begun, limits = source.part.stack or source.part.key, self.now(), self.settings.limits
         try:
             async with _deadline(limits.dump_timeout, "its stack's dumps", "--dump-timeout", dumping[owner]):
@@ -276,7 +276,8 @@ class Run:
         def count(size: int) -> None:
             if max_size is not None and size > max_size:
                 raise Unavailable(
-                    f"it is larger than {max_size:,} bytes: see `shoal backup setup --dump-size`"
+                    f"the dump is larger than {max_size:,} bytes. Raise the limit with `shoal backup setup "
+                    "--dump-size`"
                 )
             self.control.progress = self.control.progress and replace(self.control.progress, size=size)
 
@@ -315,7 +316,9 @@ async def _after_move(contents: Contents, source: Source, listed: set[str]) -> S
 
 @contextlib.asynccontextmanager
 async def _deadline(limit: int, who: str, option: str, spent: int = 0) -> AsyncIterator[None]:
-    late = Unavailable(f"{who} took longer than {duration_text(limit)}: see `shoal backup setup {option}`")
+    late = Unavailable(
+        f"{who} took longer than {duration_text(limit)}. Raise the limit with `shoal backup setup {option}`"
+    )
     if spent >= limit:
         raise late
     try:
@@ -339,12 +342,12 @@ async def _flowing(chunks: AsyncIterator[bytes], count: Callable[[int], None]) -
             count(size := size + len(chunk))
             yield chunk
     except TimeoutError as error:
-        raise Unavailable("its data stopped coming") from error
+        raise Unavailable("the transfer timed out because no more data arrived") from error
     finally:
         if isinstance(chunks, AsyncGenerator):
             await chunks.aclose()
     if not size:
-        raise Unavailable("it gave no data")
+        raise Unavailable("it produced no data")
 
 
 def result_of(manifest: Manifest, *, damaged: bool) -> RunResult:

@@ -23,9 +23,9 @@ log = logging.getLogger("shoal.daemon.backup")
 
 _INTERVAL = 2 * SECOND
 _SIZE_INTERVAL = 20 * SECOND
-"""A part's size is recorded only so often, as that is a write to the cluster's state."""
+"""The interval between updates of a part's size. Each update is a write to the cluster's state."""
 _ATTEMPTS = 30
-"""A request to the managers is sent this often, so that a run outlasts an election."""
+"""The number of attempts for a request to the managers, enough to outlast an election."""
 T = TypeVar("T")
 
 
@@ -73,7 +73,7 @@ async def _result(
     async def own_record() -> Backups:
         record = await _patiently(partial(read_record, swarm.proxy), clock)
         if record is None or not _runs(record, claimed.id):
-            raise Conflict("it was given up")
+            raise Conflict("the managers no longer list this run as active")
         return record
 
     async def confirm() -> None:
@@ -104,9 +104,7 @@ async def _result(
         return RunResult(error=str(error) or type(error).__name__, error_type=type(error).__name__)
     except Exception:
         log.exception("a backup run failed", extra={"id": claimed.id})
-        return RunResult(
-            error=f"an internal error, which shoald's log on {swarm.engine.machine.hostname} has"
-        )
+        return RunResult(error=f"internal error. See shoald's log on {swarm.engine.machine.hostname}")
 
 
 async def _unlock(repository: Repository) -> str:

@@ -38,7 +38,9 @@ async def open_store(store: BackupStore, data_root: Path, expected_id: str = "")
     repository = Repository(store, data_root / CACHE / "restic")
     id = await repository.open()
     if expected_id not in ("", id):
-        raise ResticError(f"{store.repository} is another repository than the one that was set up")
+        raise ResticError(
+            f"{store.repository} now contains a different repository than the one that was set up for backups"
+        )
     return Opened(repository, id, data_root / CACHE / id)
 
 
@@ -68,7 +70,8 @@ async def set_up(proxy: Manager, node_id: str, data_root: Path, wanted: SetupReq
         except NoRepository as error:
             if store.repository == old.store.repository:
                 raise FailedPrecondition(
-                    f"{error} any more: mount or restore it, or start anew with `shoal backup rm`"
+                    f"{error} any more. Mount or recover the repository. To create a new one instead, first "
+                    "run `shoal backup rm`"
                 ) from error
             if store.is_folder and not (parent := Path(store.repository).parent).is_dir():
                 raise FailedPrecondition(f"the manager has no folder {parent}: mount or create it") from error
@@ -98,8 +101,8 @@ async def _tried(
         return settings
     if wanted.expiry:
         raise FailedPrecondition(
-            f"{settings.store.repository} forbids the deletion of backups, so none can expire. Allow "
-            "deletion there, or leave out --expiry to keep all backups"
+            f"{settings.store.repository} forbids the deletion of backups, so old backups cannot expire. "
+            "Allow deletion there, or omit --expiry to keep all backups"
         )
     return replace(settings, keeps_all=True)
 
@@ -107,7 +110,7 @@ async def _tried(
 def changed(old: BackupSettings, wanted: SetupRequest, node_id: str) -> BackupSettings:
     """Return the settings with what a request to this manager gives. Raises InvalidArgument."""
     if wanted.shared and not (wanted.store and wanted.store.store().is_folder):
-        raise InvalidArgument("only a folder can be shared: name it as the repository")
+        raise InvalidArgument("--shared applies only to a folder. Give the folder's path as the repository")
     if wanted.store is not None:
         store = wanted.store.store()
         if store.is_folder:
@@ -143,7 +146,7 @@ async def _check_here(proxy: Manager, settings: BackupSettings, node_id: str) ->
     if settings.node_id not in ("", node_id):
         node = (await proxy.call("GET", "/shoal/backup"))["Node"]
         raise FailedPrecondition(
-            f"the backups are in the folder {settings.store.repository} of manager {node}: ask that manager, "
-            "or name the repository if it is here now, as after a restore: "
+            f"the backups are in the folder {settings.store.repository} on manager {node}. Run this command "
+            "on that manager. If the folder is now on this manager, for example after a restore, run "
             "`shoal backup setup FOLDER --passphrase-file FILE`, which also resumes paused backups"
         )

@@ -1,4 +1,4 @@
-"""Set-up tries what backups will do, so that a store that forbids it is found before the first night."""
+"""Setup tests the store's permissions, so that a missing one is found before the first backup."""
 
 import asyncio
 import contextlib
@@ -46,6 +46,6 @@ def _try_folder(repository: Path) -> None:
             file.write(b"trial")
     except OSError as error:
         raise FailedPrecondition(
-            f"backups must write and delete files in {repository}, and the manager can't: {error.strerror}. "
-            "Make the folder writable for root, and repeat this command"
+            f"the manager cannot write and delete files in {repository}, which backups require: "
+            f"{error.strerror}. Make the folder writable for root, and repeat this command"
         ) from error

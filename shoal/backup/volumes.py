@@ -137,8 +137,8 @@ async def _for_local_copy(node: ThisNode, there: Located, target: VolumeTarget, 
         )
         if overlaps and there.hostname == target.origin:
             raise Conflict(
-                f"a service puts volume {target.name} on {device}, which has files of the original: choose "
-                "another name"
+                f"a service defines volume {target.name} with the device {device}, which overlaps the files "
+                "of the original volume. Choose another name for the copy"
             )
         order = replace(order, options=known.options)
     return replace(order, mark=known.new)
@@ -206,4 +206,4 @@ async def _ordered(node: ThisNode, there: Located, name: str, order: Order) -> A
                 await link.send_message(replace(order, ticket=there.ticket, sync=there.sync, user=ASKS.get()))
                 yield link
             except ConnectionError as error:
-                raise Unavailable(f"the connection to {there.hostname} broke off") from error
+                raise Unavailable(f"the connection to {there.hostname} was lost") from error

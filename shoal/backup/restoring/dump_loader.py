@@ -24,7 +24,7 @@ from shoal.backup.volumes import held_volumes
 from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 
 START_SECONDS = 300.0
-"""A service has this long to run its task."""
+"""Timeout for the service's task to start."""
 LOAD_SECONDS = 12 * 3600.0
 
 
@@ -65,7 +65,7 @@ class DumpLoader:
                 self._found[name] = reason
             return
         dumped = step.source.removeprefix("dump:") or name
-        fetching = f"(`shoal backup dump {manifest.id} {dumped} FILE` fetches the dump)"
+        fetching = f"(download the dump with `shoal backup dump {manifest.id} {dumped} FILE`)"
         spec: Json = {"Name": name}
         try:
             target = self._found.get(name)
@@ -74,7 +74,7 @@ class DumpLoader:
                 raise target
             if target is None:
                 volumes_to_fill(spec)
-                raise Unavailable("its service has started before, and may have data")
+                raise Unavailable("the service has already been started, so its database may not be empty")
             stored = next(part.stored for part in manifest.dumps if part.service == name)
             await self._load(name, target, repository, stored)
         except (NotLoaded, ShoalError, OSError) as error:
@@ -87,13 +87,14 @@ class DumpLoader:
                 f"{_by_hand(spec)}, and `shoal restore resume --without {name}`",
             )
             raise CommandFailed(
-                f"it was not loaded, or only in part: {error} {fetching}", "; ".join(filter(None, quotes))
+                f"the dump was not loaded, or was loaded only in part: {error} {fetching}",
+                "; ".join(filter(None, quotes)),
             ) from error
 
     async def _service(self, name: str) -> Json:
         services: list[Json] = await self._proxy.call("GET", "/services")
         if (service := next((each for each in services if each["Spec"]["Name"] == name), None)) is None:
-            raise NotLoaded("the service is gone")
+            raise NotLoaded("the service no longer exists")
         return service
 
     async def _inspect(self, name: str) -> _Empty:
@@ -106,7 +107,7 @@ class DumpLoader:
             if volume in foreign:
                 raise NotLoaded(f"Shoal can't tell whether volume {volume} is empty")
             if await self._has_data(volume):
-                raise NotLoaded(f"volume {volume} has data")
+                raise NotLoaded(f"volume {volume} already contains data")
         return _Empty(service, frozenset(held), await self._run())
 
     async def _load(self, name: str, empty: _Empty, repository: Repository, stored: Stored) -> None:
@@ -115,10 +116,15 @@ class DumpLoader:
             pass
         task = await self._running_task(empty.service["ID"])
         if task["NodeID"] not in empty.node_ids:
-            raise Conflict("its task runs on a node that was not up before, and may have data")
+            raise Conflict(
+                "the service's task runs on a node that was unavailable when Shoal checked the volumes, so "
+                "the database may not be empty"
+            )
         now = await self._proxy.call("GET", f"/services/{empty.service['ID']}")
         if now["Spec"] != empty.service["Spec"] or await self._run() != empty.run:
-            raise Conflict("the service or the restore has changed meanwhile")
+            raise Conflict(
+                "the service was updated, or the restore was aborted or replaced, before the load began"
+            )
         command = LOAD.get(now["Spec"]["Labels"]) or ()
         try:
             async with (
@@ -127,7 +133,7 @@ class DumpLoader:
             ):
                 await write_dump(self._proxy, task["ID"], command, chunks)
         except TimeoutError:
-            raise Unavailable(f"its command did not end within {LOAD_SECONDS / 3600:.0f} h") from None
+            raise Unavailable(f"the load command did not finish within {LOAD_SECONDS / 3600:.0f} h") from None
         self._report(f"the dump of {name} is loaded")
 
     async def _run(self) -> str:
@@ -148,7 +154,10 @@ class DumpLoader:
 
 
 def _by_hand(spec: Json) -> str:
-    advice = "to load it by hand, the database has to be empty, or rows are duplicated. Then run"
+    advice = (
+        "to load the dump manually, first make sure that the database is empty, or rows will be "
+        "duplicated. Then run"
+    )
     if command := LOAD.get(spec.get("Labels")):
         return f"{advice} `shoal exec {spec['Name']} {shlex.join(command)} < FILE`"
     return f"{advice} `shoal exec {spec['Name']} COMMAND < FILE`, with the database's client as COMMAND"
@@ -165,6 +174,7 @@ def _without_seeds(spec: Json) -> str:
     escaped = script.replace("\\", "\\\\").replace('"', '\\"')
     command = shlex.quote(f'sh -c "{escaped}"')
     return (
-        "if an init script has filled the database, let the load drop that first: run "
-        f"`shoal service update --detach --backup-load {command} {spec['Name']}`, and resume the restore"
+        "if an init script has already filled the database, the load command must drop the database first. "
+        f"Run `shoal service update --detach --backup-load {command} {spec['Name']}`, and then resume the "
+        "restore"
     )

@@ -20,7 +20,7 @@ _OF_DUMPS = (StepKind.EMPTY, StepKind.DUMP)
 
 
 class NotLoaded(Exception):
-    """A restore leaves a dump to the user, for this reason."""
+    """The restore cannot load a dump automatically. The message gives the reason."""
 
 
 def dump_steps(backups: Sequence[Manifest], state: View, stack: str | None) -> Iterator[RestoreStep]:
@@ -77,13 +77,15 @@ def too_early(step: RestoreStep, steps: Sequence[RestoreStep]) -> bool:
 def volumes_to_fill(spec: Json) -> list[str]:
     """Return the volumes that must be empty for a service to load its dump. Raises NotLoaded."""
     if not LOAD.get(spec.get("Labels")):
-        raise NotLoaded(f"the service has no label {LOAD.label}")
+        raise NotLoaded(f"the service has no load command (label {LOAD.label})")
     if (spec["Mode"].get("Replicated") or {}).get("Replicas") != 1:
         raise NotLoaded("the service does not have exactly one replica")
     excluded = EXCLUDE.get(spec.get("Labels")) or ()
     mounts = (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or ()
     if not (mounts := [each for each in mounts if normpath(each["Target"]) in excluded]):
-        raise NotLoaded("the service excludes no volume from backups")
+        raise NotLoaded(
+            "a dump is loaded only into volumes that are excluded from backups, and the service has none"
+        )
     for mount in mounts:
         if not _is_plain(mount):
             raise NotLoaded(f"Shoal can't tell whether the mount at {mount['Target']} is empty")

@@ -28,7 +28,10 @@ async def propose_dumps(
     saved = await source.state(backup)
     for name in (part.service for part in backup.dumps if stack in (None, part.stack)):
         if names := ", ".join(saved_volumes(name, backup, saved)):
-            proposal.lines.append(f"the dump of {name} is not needed: the data comes back in {names}")
+            proposal.lines.append(
+                f"the dump of {name} is not needed, because its data is restored from the volume backup of "
+                f"{names}"
+            )
     for dump in [step for step in proposal.restore.steps if step.kind is StepKind.DUMP and step.backup]:
         if (service := saved.by_name(Service, dump.name)) is None:
             continue
@@ -45,13 +48,15 @@ async def propose_dumps(
                 f"the backup has the data of {dump.name} only as a dump, which can't be loaded: {reason}"
             )
         else:
-            proposal.lines.append(f"service {dump.name} gets its dump, in an empty {', '.join(to_fill)}")
+            proposal.lines.append(
+                f"service {dump.name} will load its dump into an empty volume ({', '.join(to_fill)})"
+            )
             parts = (await source.manifest(dump.backup)).dumps
             proposal.dump_sizes[to_fill[0]] = next(e.stored.size for e in parts if e.service == dump.name)
 
 
 def unfinished_loads(restore: Restore) -> list[RestoreStep]:
-    """Return the dumps that are not loaded although their services were let start."""
+    """Return the dumps that are not loaded although their services were allowed to start."""
     started = {step.name for step in restore.steps if step.kind is StepKind.EMPTY and step.done}
     return [e for e in restore.steps if e.kind is StepKind.DUMP and not e.done and e.name in started]
 
@@ -64,9 +69,9 @@ def with_load_repeated(
     What the last attempt has left is set aside like any other data, as clients may have written to it.
     """
     if (service := present.by_name(Service, dump.name)) is None:
-        raise NotLoaded("the service is gone")
+        raise NotLoaded("the service no longer exists")
     if not allows(present, RESTORES_INTO):
-        raise NotLoaded("the upgrade is not finalized")
+        raise NotLoaded("the cluster's upgrade to this version of Shoal is not finalized")
     to_fill = volumes_to_fill(spec_json(service.spec))
     copies = [each for each in volumes if each.name in to_fill and not each.left_behind]
     for copy in copies:
@@ -91,16 +96,18 @@ def _check_replaceable(volume: VolumeSource, service: Service, present: View) ->
     elif volume.stack not in ("", stack):
         reason = f"it belongs to stack {volume.stack}"
     elif volume.driver != DRIVER and (volume.driver != "local" or volume.options):
-        reason = "it is no plain local volume"
+        reason = "it is not a plain local volume"
     elif all(each.read_only for each in mounts):
-        reason = "the service only reads it"
+        reason = "the service mounts it read-only"
     elif now is not None and now.stopped:
         reason = "the service is stopped"
     elif not allows(present, RESTORES_INTO):  # a manager of 0.3.0 could not resume the step
-        reason = "the upgrade is not finalized"
+        reason = "the cluster's upgrade to this version of Shoal is not finalized"
     else:
         return
-    raise NotLoaded(f"volume {volume.name} would have to be empty, and is not set aside, as {reason}")
+    raise NotLoaded(
+        f"volume {volume.name} must be empty for the load, but Shoal cannot replace it because {reason}"
+    )
 
 
 def _users(volume: VolumeSource, present: View) -> set[str]:

@@ -25,9 +25,9 @@ from shoal.backup.restoring.plan import CLUSTER
 
 POLL_SECONDS = 0.25
 BLOCKED_SECONDS = 10.0
-"""Nodes have this long to reconnect and to report their data, before a wait for them counts as lasting."""
+"""The time that nodes have to reconnect and report their data before their services count as blocked."""
 CONFIRM_SECONDS = 5.0
-"""Restored managers remember the backup's tasks as running. Their workers have this long to object."""
+"""The time that workers have to correct the task states that restored managers took from the backup."""
 BASELINE_SECONDS = 3.0
 """A route that gives no good answer in this time did not work before the restore."""
 _LEADER_SECONDS = 60.0
@@ -61,7 +61,7 @@ class Judge:
         return now - self._progressed_at >= (self._timeout or TIMEOUT / SECOND)
 
     def verdict(self, recoveries: Sequence[Recovery], now: float) -> Verdict | None:
-        """Return the end of the wait, or None while it is worth going on."""
+        """Return the result, or None if the wait should continue."""
         ready_tasks = sum(each.ready_tasks for each in recoveries)
         if ready_tasks > self._ready_tasks and not self._timeout:
             self._ready_tasks, self._progressed_at = ready_tasks, now
@@ -111,7 +111,10 @@ async def conclude(
             async with asyncio.timeout(timeout_seconds or None):
                 migrated = await migrations.finish(proxy, restore.steps, report)
         except TimeoutError:
-            migrated.errors.append("the migrations have not ended in time, and go on: see `shoal service ls`")
+            migrated.errors.append(
+                "the migrations did not finish before the timeout, and continue in the background. Check "
+                "them with `shoal service ls`"
+            )
     if migrated.errors:
         return {"Errors": migrated.errors, "Warnings": migrated.warnings, "Ready": False}
     is_state_only = restore.subject == CLUSTER and not any(step.node_id for step in restore.steps)
@@ -140,11 +143,15 @@ async def conclude(
         if not member.needs_data:
             advice += f". {_restart_advice(member.service)}"
         if member.failed_when_released and member.service not in worked_before:
-            warnings.append(f"{text}, and its last deployment saw no good answer either. {advice}")
+            warnings.append(
+                f"{text}. The route did not work at the service's last deployment either. {advice}"
+            )
         elif member.is_proven or member.route is Health.UNDECIDED:  # the latter: --timeout has passed
             errors.append(f"{text}. {advice}")
         else:
-            warnings.append(f"{text}, but too few answers were reported to be sure. {advice}")
+            warnings.append(
+                f"{text}, but there were too few responses to be sure that the route is broken. {advice}"
+            )
     return {
         "Errors": errors,
         "Waiting": [*map(described, waiting), *next_steps],
@@ -154,7 +161,7 @@ async def conclude(
 
 
 async def servers_to_restart(proxy: Manager, restore: Restore, services: Collection[str]) -> list[str]:
-    """Return the dependents whose start, and so any migration at their start, the restored data lacks."""
+    """Return the dependents that started after the data was saved, and may have migrated it on startup."""
     data_steps = [step for step in restore.steps if step.kind in (StepKind.VOLUME, StepKind.DUMP)]
     as_of = min((0 if step.target else step.as_of for step in data_steps), default=0)
     members = await _members(proxy, Question(services=frozenset(services), data_as_of=as_of))
@@ -162,7 +169,10 @@ async def servers_to_restart(proxy: Manager, restore: Restore, services: Collect
 
 
 def _restart_advice(name: str) -> str:
-    return f"If it migrates its database when it starts, run `shoal service update --force {name}`"
+    return (
+        "If the service migrates its database on startup, restart it with `shoal service update --force "
+        f"{name}`"
+    )
 
 
 async def working_routes(proxy: Manager, services: Collection[str]) -> set[str]:
@@ -259,7 +269,10 @@ def described(recovery: Recovery) -> str:
     """Say why a service is not ready, and what to do next."""
     name = recovery.service
     if recovery.phase is Phase.FAILED:
-        advice = f"See `shoal service logs {name}`; `shoal service update --force {name}` runs it again"
+        advice = (
+            f"See `shoal service logs {name}`. To run the service again, run `shoal service update --force "
+            f"{name}`"
+        )
     elif recovery.crashes:
         advice = f"See `shoal service logs {name}`"
     else:

@@ -38,8 +38,13 @@ async def set_login(proxy: Manager, name: str, change: LoginChange) -> None:
         else:
             await _in_tasks(proxy, service, (*shell, *change.old_names))
     except ShoalError as error:
-        advice = f"To go on with the backup's login, run `shoal restore resume --without {name}`"
-        raise CommandFailed(f"it was not set: {error}. {advice}", quote_of(error)) from error
+        advice = (
+            f"To continue with the credentials from the backup, run `shoal restore resume --without {name}`"
+        )
+        raise CommandFailed(
+            f"could not set the service's current credentials in the restored database: {error}. {advice}",
+            quote_of(error),
+        ) from error
 
 
 async def _in_tasks(proxy: Manager, service: Json, command: tuple[str, ...]) -> None:
@@ -71,7 +76,9 @@ async def _in_one_off(proxy: Manager, service: Json, slot: int, command: tuple[s
             "pending",
         ):
             if asyncio.get_running_loop().time() > deadline:
-                raise Unavailable(f"its command was not run: {status.get('Err') or status['Message']}")
+                raise Unavailable(
+                    f"the task that sets them did not start: {status.get('Err') or status['Message']}"
+                )
             await asyncio.sleep(PAUSE_SECONDS)
         await _await_end(tunnel_output(proxy, TunnelRequest("attach", task_id)))
     finally:
@@ -85,4 +92,4 @@ async def _await_end(output: AsyncGenerator[bytes, None]) -> None:
             async for _ in output:
                 pass
     except TimeoutError:
-        raise Unavailable(f"its command did not end within {START_SECONDS:.0f} s") from None
+        raise Unavailable(f"the command did not finish within {START_SECONDS:.0f} s") from None

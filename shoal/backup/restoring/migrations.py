@@ -15,11 +15,11 @@ from shoal.backup.node import Manager
 
 PAUSE_SECONDS = 0.5
 START_SECONDS = 300.0
-"""The wait ends when no migration has been at work for so long. One that runs has no limit."""
+"""The wait ends when no migration has been running for this time. A running migration has no timeout."""
 STATE_ONLY = (
-    "the services are as they were at the backup, but the workers' data is newer. If a release has migrated "
-    "the data or upgraded a database since, the earlier images may not read it: run `shoal deploy` in each "
-    "project that was deployed after the backup"
+    "the services are restored to their definitions in the backup, but the data on the workers is newer. "
+    "If a later release migrated the data or upgraded a database, the older images may be unable to read "
+    "it. Run `shoal deploy` in each project that was deployed after the backup"
 )
 _PATH = "/shoal/backup/restore/migrations"
 _EARLIER_LEADER = (404, 405)
@@ -43,11 +43,11 @@ async def plan_lines(proxy: Manager, plan: Restore, state: View | None = None) -
             if state.by_name(Service, job.name) is None:
                 lines.append(_left(job.name, "it was added after the backup"))
             else:
-                lines.append(f"job {job.name} has run since the backup, and its work is undone")
+                lines.append(f"job {job.name} ran after the backup, so the restore undoes its changes")
         elif job.state is MigrationState.LEFT:
             lines.append(_left(job.name, job.reason))
         elif job.state is MigrationState.DUE:
-            lines.append(f"migration {job.name} has not run on this data, and runs again")
+            lines.append(f"migration {job.name} will run again, because the restored data lacks its changes")
     return lines
 
 
@@ -85,22 +85,22 @@ def _outcome(jobs: Sequence[MigrationReport]) -> Outcome:
             outcome.warnings.append(_left(job.name, job.reason))
         elif job.state is MigrationState.WAITING:
             outcome.errors.append(
-                f"migration {job.name} has not started: {job.reason}. It runs as soon as it can: see "
-                f"`shoal service explain {job.name}`"
+                f"migration {job.name} has not started: {job.reason}. It will run as soon as it can start. "
+                f"See `shoal service explain {job.name}`"
             )
         elif job.state in (MigrationState.FAILED, MigrationState.SKIPPED):
             lines = outcome.errors if job.state is MigrationState.FAILED else outcome.warnings
             lines.append(
-                f"migration {job.name} has failed on the restored data: {job.reason}. See "
-                f"`shoal service logs {job.name}`; `shoal service update --force {job.name}` runs it again"
+                f"migration {job.name} has failed on the restored data: {job.reason}. See `shoal service "
+                f"logs {job.name}`. To run it again, run `shoal service update --force {job.name}`"
             )
     return outcome
 
 
 def _left(name: str, reason: str) -> str:
     return (
-        f"job {name} has not run on this data, and the restore does not run it, as {reason}. "
-        "The next deployment that has the job runs it"
+        f"job {name} has not run on the restored data. The restore does not run it because {reason}. The "
+        "next deployment that includes the job will run it"
     )
 
 

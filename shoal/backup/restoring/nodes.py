@@ -78,7 +78,7 @@ def following(
             return step
         there = hosts[""] if "" in hosts and step.host not in up else destination(now, hosts, up)
         if there == now and now not in up:
-            raise _needs_node([f"volume {step.name} is on {now} now"], hosts, up)
+            raise _needs_node([f"volume {step.name} is now on {now}"], hosts, up)
         return replace(step, destination=there)
 
     return tuple(follow(step) if step in volumes else step for step in steps)
@@ -86,7 +86,10 @@ def following(
 
 def _needs_node(volumes: Sequence[str], hosts: Mapping[str, str], up: Collection[str]) -> ShoalError:
     """Return the refusal of volumes whose nodes are not up. Each of `volumes` says where one is."""
-    lines = (f"{each}, which is not up: bring that back, or name a node with --node" for each in volumes)
+    lines = (
+        f"{each}, which is unavailable. Start that node again, or choose another node with --node"
+        for each in volumes
+    )
     refusal = Conflict("\n".join(lines))
     return _with_choice(refusal, {**hosts, "": min(up)}) if up else refusal
 
@@ -104,15 +107,20 @@ def _with_choice(refusal: ShoalError, hosts: Mapping[str, str]) -> ShoalError:
 
 def check_used(hosts: Mapping[str, str], known: Collection[str], up: Collection[str]) -> None:
     """Refuse a choice of a node that has no effect on the hostnames `known`. Raises InvalidArgument."""
-    why = f"OLD must be {' or '.join(sorted(known))}" if known else "no local volume is to be restored"
+    why = (
+        f"the hostname before = must be {' or '.join(sorted(known))}"
+        if known
+        else "this restore includes no local volume"
+    )
     for old, new in sorted(hosts.items()):
         if old and old not in known:
             raise InvalidArgument(f"--node {old}={new} has no effect: {why}")
         if not old and all(host in up or host in hosts for host in known):
             moves = {host: new for host in known if host != new and host not in hosts}
             refusal = InvalidArgument(
-                f"--node {new} has no effect, as it stands for nodes with local data that are not up: "
-                "leave it out" + (f", unless the data is to move to {new}" if moves else "")
+                f"--node {new} has no effect, because it applies only to local volumes whose node is "
+                "unavailable. Omit the option"
+                + (f", unless you want to move the data to {new}" if moves else "")
             )
             named = {host: there for host, there in hosts.items() if host}
             refusal.overrides = tuple(node_flags(named)) or (NO_NODE,)
@@ -122,7 +130,9 @@ def check_used(hosts: Mapping[str, str], known: Collection[str], up: Collection[
 def check_up(hosts: Mapping[str, str], up: Collection[str]) -> None:
     """Refuse a choice of a node that is not up. Raises NotFound."""
     if absent := sorted(set(hosts.values()).difference(up)):
-        raise NotFound(f"no node is up with the hostname {', '.join(absent)}: see `docker node ls`")
+        raise NotFound(
+            f"no available node has the hostname {', '.join(absent)}. List the nodes with `docker node ls`"
+        )
 
 
 def check_apart(local: Iterable[RestoreStep], hosts: Mapping[str, str], up: Mapping[str, Json]) -> None:
@@ -136,11 +146,14 @@ def check_apart(local: Iterable[RestoreStep], hosts: Mapping[str, str], up: Mapp
         placed.append((step, there))
     for (name, there), olds in sorted(sources.items()):
         if len(olds) > 1:
-            text = f"the volumes {name} of {' and '.join(sorted(olds))} would replace each other on {there}"
+            text = (
+                f"nodes {' and '.join(sorted(olds))} each had a volume {name}, and these volumes would "
+                f"overwrite each other on {there}"
+            )
             choice, has_begun = _apart(placed, up), any(step.done for step, _ in placed)
             if absent := sorted(set(choice.values()).difference(up)) if up else []:
-                text += f", and no other node is free. Join or bring back {', '.join(absent)}"
-            text += ": give each its own node"
+                text += f". No other node is free, so first join or start {', '.join(absent)}"
+            text += ". Restore each volume to a separate node"
             if has_begun:
                 text += f" with `shoal restore resume {shlex.join(node_flags(choice))}`"
             refusal = Conflict(text)
@@ -148,7 +161,7 @@ def check_apart(local: Iterable[RestoreStep], hosts: Mapping[str, str], up: Mapp
 
 
 def _apart(placed: Sequence[tuple[RestoreStep, str]], up: Collection[str]) -> dict[str, str]:
-    """Return a node for each host with volumes to come, on which none meets another of its name."""
+    """Choose a node for each host's remaining volumes, so that volumes with the same name never share one."""
     taken = {(step.target or step.name, there) for step, there in placed if step.done}
     wishes = {step.host: there for step, there in placed if not step.done}
     choice = {}
@@ -187,8 +200,9 @@ def maybe_cut_off(local: Iterable[RestoreStep], present: Sequence[VolumeSource])
         for copy in (each for each in down if each.name == step.name):
             if copy.hostname == step.host or slots.intersection(copy.slots):
                 yield (
-                    f"{copy.hostname} may only be cut off, and still write to volume {step.name}. Make sure "
-                    "that its machine is off: what it writes will not be in the restored volume"
+                    f"node {copy.hostname} is unreachable, but may still be running and writing to volume "
+                    f"{step.name}. Make sure that the machine is off, because its writes will not be in the "
+                    "restored volume"
                 )
 
 
@@ -207,9 +221,9 @@ def still_awaited(steps: Sequence[RestoreStep], claimed: Sequence[ClaimedData]) 
     for service, source, hostname in sorted(waits):
         kind = "folder" if source.startswith("/") else "volume"
         yield (
-            f"service {service} will wait for its {kind} {source} "
-            f"on {hostname}, which the restore did not bring back. To go on without it, run "
-            f"`shoal volume abandon {shlex.join(('--node', hostname, source))}`"
+            f"service {service} will wait for its {kind} {source} on {hostname}, which was not restored. To "
+            "start the service without that data, run `shoal volume abandon "
+            f"{shlex.join(('--node', hostname, source))}`"
         )
 
 
@@ -245,18 +259,18 @@ def volumes_to_follow(
                 part, [each for each in present if each.hostname in up], now, later_dates
             )
             age = (
-                "may be newer than the backup, as a clock was wrong"
+                "may be newer than the backup (a clock was wrong, so the dates are unreliable)"
                 if doubtful
                 else "is newer than the backup"
             )
             if ways := [
-                f"a move left a copy on {copy.hostname} that {age}. To go on with "
-                f"that, run `shoal volume export {copy.name} --node {copy.hostname} | shoal volume "
-                f"import {part.name} --node {targets[0] if targets else copy.hostname} --force`"
+                f"an earlier move of the volume left a copy on {copy.hostname} that {age}. To use that "
+                f"copy, run `shoal volume export {copy.name} --node {copy.hostname} | shoal volume import "
+                f"{part.name} --node {targets[0] if targets else copy.hostname} --force`"
                 for copy in copies
             ]:
-                advice = f"{'. Also, '.join(ways)}. For the backup, {advice}"
-            yield part, f"volume {part.name} is still lost: {advice}"
+                advice = f"{'. Also, '.join(ways)}. To use the backup instead, {advice}"
+            yield part, f"volume {part.name} still needs to be restored: {advice}"
 
 
 def _moved_since(
@@ -279,8 +293,9 @@ def unused_copies(restore: Restore) -> Iterator[str]:
         used = sorted(each.host for each in written if each.name == step.name and each.host in homes)
         if used and step.host not in used:
             yield (
-                f"volume {step.name} of {step.host} is restored, but its replicas get that of "
-                f"{' and '.join(used)}, which they used when the backup was made"
+                f"volume {step.name} of {step.host} is restored but will not be used. The service's "
+                f"replicas use the volume of the same name from {' and '.join(used)}, as they did at the "
+                "time of the backup"
             )
 
 
@@ -306,7 +321,10 @@ def warnings(steps: Sequence[RestoreStep], nodes: Iterable[Json], services: Iter
                 yield f"{where}, where service {name} can't run: {why}. {result}"
             along = {each.name for each in volumes if each.node_id in ("", step.node_id)}
             if hostname != step.host and (behind := sorted(plain - along)):
-                yield f"{where}, but service {name} also mounts {', '.join(behind)}, which did not move there"
+                yield (
+                    f"{where}, but service {name} also mounts {', '.join(behind)}, which this restore does "
+                    "not put on that node"
+                )
 
 
 def _result(service: Json, node: Json, nodes: Iterable[Json]) -> str:
@@ -315,8 +333,8 @@ def _result(service: Json, node: Json, nodes: Iterable[Json]) -> str:
     everywhere = spec.mode.global_ is not None or spec.mode.global_job is not None
     if everywhere or not is_guarded(spec.labels) or AFTER.get(spec.labels) == 0:
         return (
-            "On another node it has an empty or older volume. Change the service or the node, and restore "
-            "the volume again"
+            "On another node, the service would start with an empty or older volume. Change the service's "
+            "placement or the node's settings, and restore the volume again"
         )
     template = spec.task_template
     folder = any(each.kind is DataKind.FOLDER and each.written for each in data_of_spec("", spec))
@@ -326,7 +344,10 @@ def _result(service: Json, node: Json, nodes: Iterable[Json]) -> str:
     has_target = any(not _excluded(template, each) for each in others)
     if has_target and not (folder or options or node["Spec"]["Availability"] == "pause"):
         return ""
-    return f"It may wait there with its data: see `shoal service explain {spec.name}`"
+    return (
+        "The service may stay pending, because its data is on that node. See `shoal service explain "
+        f"{spec.name}`"
+    )
 
 
 def of_managers(local: Iterable[RestoreStep], nodes: Iterable[Node]) -> Iterator[str]:
@@ -334,10 +355,14 @@ def of_managers(local: Iterable[RestoreStep], nodes: Iterable[Node]) -> Iterator
     managers = {node.description.hostname for node in nodes if node.role is Role.MANAGER}
     for step in local:
         if step.host in managers:
-            result = "wait for it, unless a node has it" if step.claims else "may start on an empty one"
+            result = (
+                "will wait for it, unless another node has the volume"
+                if step.claims
+                else "may start with an empty volume"
+            )
             yield (
                 f"volume {step.name} of the former manager {step.host} is not restored, so its services "
-                f"{result}: see `shoal restore volume {step.name}`"
+                f"{result}. To restore it, use `shoal restore volume {step.name}`"
             )
 
 

@@ -53,7 +53,10 @@ async def restore_image(
     if await has_image(swarm, reference):
         return
     if (record := state.get(ClusterImage, reference)) is None:
-        raise NotFound(f"it was built while backup {manifest.id} was made: run `shoal deploy`")
+        raise NotFound(
+            f"the image cannot be restored, because it was built while backup {manifest.id} was running. "
+            "Run `shoal deploy` to rebuild it"
+        )
     report(f"restoring image {short(reference)}")
     part = next(each for each in manifest.images if each.id == reference)
     async with contextlib.aclosing(repository.verified(part.stored)) as chunks:
@@ -102,9 +105,9 @@ async def restore_volume(
     for warning in done.warnings:
         report(f"warning: {warning}")
     if (aside := done.set_aside) and local:
-        report(f"its previous data is in the volume {aside} on {hostname}, until you remove that")
+        report(f"the previous data is kept in the volume {aside} on {hostname}, until you remove that volume")
     elif aside:
-        report(f"its previous data is set aside as {aside}: see `shoal volume inspect {name}`")
+        report(f"the previous data is set aside as {aside}: see `shoal volume inspect {name}`")
     if node is None or not local:
         return ""
     await asyncio.sleep(VOLUMES_INTERVAL_SECONDS + 0.5)  # until the node has reported it, for new tasks

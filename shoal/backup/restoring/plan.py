@@ -80,8 +80,8 @@ def _check_scope(backup: Manifest, stack: str | None) -> None:
     """Raise InvalidArgument if a restore point is to bring back another stack, or (None) the cluster."""
     if backup.stack not in ("", stack):
         raise InvalidArgument(
-            f"backup {backup.id} is a release's restore point, and has only the data of stack "
-            f"{backup.stack}. Leave out --backup for the newest whole backup"
+            f"backup {backup.id} is a restore point taken before a release, and contains only the data of "
+            f"stack {backup.stack}. Omit --backup to use the newest full backup"
         )
 
 
@@ -186,7 +186,10 @@ def without(restore: Restore, names: Sequence[str]) -> Restore:
         named = [step for step in left if step.name == name]
         stuck = [step for step in named if step.failed or step.is_lacking]
         if not (meant := stuck or [s for s in named if s.kind in (StepKind.VOLUME, StepKind.NODE)]):
-            raise InvalidArgument(f"--without {name}: the restore is not stopped by a part of this name")
+            raise InvalidArgument(
+                f"--without {name}: the restore has no failed part, pending volume or pending node with "
+                "this name"
+            )
         skipped += meant
     steps = (
         replace(step, done=True, failed=True, host_names={}) if step in skipped else step
@@ -224,7 +227,7 @@ def backup_age(backup: Manifest, now: int, part_time: int = 0) -> str:
         if is_future(backup.time, now)
         else f"but stored after a backup of {_date(backup.later_dates[0])}"
     )
-    return f"of doubtful age (dated {_date(time)}, {why})"
+    return f"of uncertain age (dated {_date(time)}, {why})"
 
 
 def _date(time: int) -> str:

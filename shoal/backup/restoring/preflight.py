@@ -79,7 +79,8 @@ class Preflight:
             self._proposal.lines.append(f"this replaces the failed restore from backup {unfinished.backup}")
         elif self._asked.dry_run and not unfinished.waits:
             self._proposal.warnings.append(
-                f"this restore can begin only after that of {unfinished.subject}: see `shoal restore status`"
+                f"this restore cannot begin until the restore of {unfinished.subject} has finished. See "
+                "`shoal restore status`"
             )
         else:
             advice = f"run `{unfinished.resume_command}` or `shoal restore abort`"
@@ -90,8 +91,11 @@ class Preflight:
         for step in lacking:
             text, other = await self._source.describe_lack(self._restore.backup, step)
             if other:
-                text += f": choose that with `--backup {other.id}`"
-            text += f". Without it, {listed(step.services)} would start with the data that is there, or none"
+                text += f". To use that backup, add `--backup {other.id}`"
+            text += (
+                f". Without this data, {listed(step.services)} would start with the existing data, or with "
+                "none"
+            )
             if self._asked.allow_incomplete:
                 self._proposal.warnings.append(text)
             else:
@@ -105,15 +109,16 @@ class Preflight:
             name = volume.name
             if name in local:
                 message = (
-                    f"volume {name} is replicated now, and its services would not get the backup's local "
-                    "one: choose a later backup, or restore it beside that with "
-                    f"`shoal restore volume {name} --as {name}-restored --backup {self._restore.backup}`"
+                    f"volume {name} is replicated now, but the backup contains it as a local volume, which "
+                    "its services would not use. Choose a later backup, or restore it as a separate volume "
+                    f"with `shoal restore volume {name} --as {name}-restored --backup "
+                    f"{self._restore.backup}`"
                 )
                 self._refuse(Conflict(message))
             elif volume.problem == NODE_DOWN and not self._asked.force:
                 message = (
-                    f"volume {name} is on {volume.hostname}, which is down and may still write to it. Bring "
-                    "that node back, or make sure that its machine is off"
+                    f"volume {name} is on node {volume.hostname}, which is unreachable but may still be "
+                    "writing to it. Reconnect that node, or make sure that its machine is off"
                 )
                 self._refuse(Conflict(message).unless("--force"))
 
@@ -161,7 +166,10 @@ class Preflight:
         except ShoalError as error:
             if not is_unsupported(error):
                 raise
-            self._proposal.warnings.append(f"the leader can't check ports, images and placement: {error}")
+            self._proposal.warnings.append(
+                "ports, images and placement were not checked, because the leading manager cannot plan "
+                f"this restore: {error}"
+            )
             return Findings()
         return msgspec.convert(findings, Findings)
 
@@ -178,21 +186,21 @@ class Preflight:
         lost = {each.name for each in self._present if each.problem}
         waiting = {name for step in self._restore.steps if step.name in lost for name in step.services}
         waiting |= {each.service for each in self._claimed if each.lost}
-        advice = "Add a node that fits, or change one"
+        advice = "Add a node that meets the service's requirements, or change an existing node"
         own = {name for step in self._restore.steps if step.kind is StepKind.STACK for name in step.services}
         if definitions and (added := sorted(own - {each.spec.name for each in definitions.wanted.services})):
             advice += (
-                f". Services added since the backup "
-                f"keep their room until `shoal service rm {' '.join(added)}`"
+                ". Services added since the backup still occupy resources. To remove them, run `shoal "
+                f"service rm {' '.join(added)}`"
             )
         without_node = [
-            (name, f"a task would find no node: {reason}. {advice}")
+            (name, f"no node could run one of its tasks: {reason}. {advice}")
             for name, reason in findings.without_node.items()
             if name not in waiting | self._proposal.contested
         ]
         loaders = {step.name for step in self._restore.steps if step.kind is StepKind.EMPTY}
         for name, reason in sorted([*findings.without_image.items(), *without_node]):
-            text = f"service {name} could not start, as {reason}"
+            text = f"service {name} would not start after the restore, because {reason}"
             # A service that keeps its spec is no worse off for the restore, unless it must load a dump.
             if name in {*findings.rewritten, *loaders} and not self._asked.allow_unready:
                 self._refuse(Conflict(text).unless("--allow-unready"))
@@ -209,7 +217,8 @@ class Preflight:
                 continue
             subject = f"volume {name} on {hostname}" if hostname else f"volume {name}"
             self._proposal.lines.append(
-                f"~ {subject}: replaced. Its present data, with all newer writes, is set aside"
+                f"~ {subject}: replaced. Its current data, including writes since the backup, is kept as a "
+                "separate copy"
                 if (name, hostname) in filled
                 else f"+ {subject}"
             )
@@ -235,13 +244,16 @@ class Preflight:
         state = await self._source.state(backup) if definitions else None
         proposal.lines += await migrations.plan_lines(self._swarm.proxy, self._restore, state)
         if stopping := sorted(self._restore.held & {each["Spec"]["Name"] for each in services}):
-            proposal.lines.append(f"these services stop until the data is back: {', '.join(stopping)}")
+            proposal.lines.append(
+                f"these services will be stopped until the data is restored: {', '.join(stopping)}"
+            )
         kept = [each for each in services if each["Spec"]["Name"] not in findings.rewritten]
         proposal.warnings += nodes.warnings(placed, list(self._up.values()), kept)
         when = " before the next deployment or rollback" if definitions else ""
         proposal.warnings += [
-            f"{listed(changed)} of service {name} changed since the backup. If the restored data has an "
-            f"earlier password, set the present one in the database{when}, or deploy the earlier value"
+            f"{listed(changed)} of service {name} changed since the backup. If the restored database still "
+            f"expects the old password, set the current password in the database{when}, or deploy the old "
+            "value"
             for name, changed in sorted(findings.changed_settings.items())
         ]
 
@@ -253,9 +265,12 @@ def _newer_copy(copy: VolumeCopy) -> str:
     name = copy.kept_as or copy.volume
     data, lacks = "newer data than the backup's", "lacks"
     if copy.doubtful:
-        data, lacks = "data that may be newer than the backup's, as a clock was wrong", "may lack"
+        data, lacks = (
+            "data that may be newer than the backup's (a clock was wrong, so the dates are unreliable)",
+            "may lack",
+        )
     return (
-        f"{copy.hostname} still has volume {name} with {data}. That copy stays there, "
-        f"but the restored volume {lacks} its writes. "
-        f"`shoal volume export --node {copy.hostname} {name} newer.tar` fetches it for an import"
+        f"{copy.hostname} still has volume {name} with {data}. That copy is kept, but the restored volume "
+        f"{lacks} its latest writes. To save the copy for an import, run `shoal volume export --node "
+        f"{copy.hostname} {name} newer.tar`"
     )

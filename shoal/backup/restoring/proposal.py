@@ -20,9 +20,9 @@ class Proposal:
     contested: set[str] = field(default_factory=set)
     """An obstacle says already that these services would have to share their data, so they are not placed."""
     logins: list[Login] = field(default_factory=list)
-    """Steps set these in services' own data, so their change needs no warning."""
+    """The credentials that the restore sets in the restored data. Their change needs no warning."""
     dump_sizes: dict[str, int] = field(default_factory=dict)
-    """These volumes get dumps of so many bytes. A dump counts for the first volume that it fills."""
+    """The size of each dump in bytes, by the name of the first volume that it fills."""
     replaces_run: str = ""
     """The restore takes the place of this run, which has failed."""
 

@@ -91,13 +91,15 @@ class Restorer:
     async def volume(self, name: str, asked: VolumeRequest) -> Json:
         """Restore one volume, in its place or beside it."""
         if (target := asked.target or "") == name:
-            raise InvalidArgument(f"--as needs another name than {name}; without it, the volume is replaced")
+            raise InvalidArgument(
+                f"--as requires a name other than {name}. To replace the volume itself, omit --as"
+            )
         check_name(target or name)
         await self._open(asked)
         present = [each for each in await list_volumes(self._swarm) if each.name == (target or name)]
         users = sorted({service for each in present for service in each.services})
         if target and (present or await self._has_data(target)):
-            raise Conflict(f"a volume {target} exists: choose another name")
+            raise Conflict(f"volume {target} already exists. Choose another name for --as")
         backups = await self._source.backups(
             asked, lambda missing: missing.key.split(" ")[1:2] == [name], volume=name
         )
@@ -117,10 +119,10 @@ class Restorer:
         # Nothing was replaced. The services may go on, unless they would start on an empty volume.
         is_guarded = any(each.claimed and each.problem for each in present)
         if users and not is_guarded and not await self._has_data(name):
-            held = f"{', '.join(users)} will stay stopped, as volume {name} has no data"
+            held = f"{', '.join(users)} will stay stopped, because volume {name} has no data"
             return outcome | {"Warnings": [*outcome["Warnings"], held]}
         await abort(self._swarm)
-        raise Unavailable(f"the restore failed, and is aborted: {outcome['Errors'][0]}")
+        raise Unavailable(f"the restore failed and was aborted: {outcome['Errors'][0]}")
 
     async def _has_data(self, volume: str) -> bool:
         """Return whether any node has a volume of this name with content, used by a service or not."""
@@ -160,7 +162,8 @@ class Restorer:
             )
         for lost in restore_plan.excluded_and_lost(state, name, await claimed_data(self._swarm)):
             proposal.warnings.append(
-                f"volume {lost.source} starts empty: backups exclude it, and {lost.hostname} is lost"
+                f"volume {lost.source} will start empty, because it is excluded from backups and its node "
+                f"{lost.hostname} is lost"
             )
         definitions = await definitions_of(self._proxy, state, name, plan, proposal.lines.append)
         return await self.carry_out(proposal, asked, definitions)
@@ -181,7 +184,7 @@ class Restorer:
     def _newer_points(self, asked: StackRequest, words: Sequence[str] = ()) -> list[str]:
         """Warn of newer restore points. `words` follow `shoal restore` in the user's command, if known."""
         if not words or asked.store is not None:
-            return self._source.newer_points(lambda point: f"To use it, say --backup {point.id}")
+            return self._source.newer_points(lambda point: f"To use it, add --backup {point.id}")
         rest = shlex.join([*words, *node_flags(asked.nodes), *(["--force"] if asked.force else [])])
         return self._source.newer_points(
             lambda point: f"To use it, run `shoal restore {rest} --backup {point.id}`"
@@ -231,7 +234,10 @@ class Restorer:
         self._report(f"cluster {restored.cluster_id} is restored, with this node as its only manager")
         encryption = cluster.spec.encryption_config if (cluster := state.cluster()) else None
         if encryption and encryption.auto_lock_managers:
-            self._report("the cluster is locked at each restart: keep the key from `docker swarm unlock-key`")
+            self._report(
+                "autolock is on, so this manager requires the unlock key after each restart. Save the key "
+                "that `docker swarm unlock-key` prints"
+            )
         await self._await_own_node()
         if not asked.state_only:
             return await self._run(plan, plan.run, asked, proposal.warnings)
@@ -243,7 +249,7 @@ class Restorer:
         return outcome | {"Warnings": [*proposal.warnings, *of_managers(lost, state.all(Node))]}
 
     async def resume(self, asked: ResumeRequest, without: Sequence[str] = ()) -> Json:
-        """Take the steps that are left, but for the parts named in `without`."""
+        """Run the remaining steps, except for the parts named in `without`."""
         if (restore := await read_restore(self._proxy)) is None:
             raise NotFound(NO_RESTORE)
         held, restore = restore.held, restore_plan.without(restore, without)
@@ -278,7 +284,7 @@ class Restorer:
         if without:
             starting = ", ".join(sorted(held - restore.held))
             also = f": {starting} may start with older data, or none" if starting else ""
-            self._report(f"going on without {', '.join(without)}{also}")
+            self._report(f"continuing without {', '.join(without)}{also}")
         await self._present(Proposal(restore))
         return await self._run(replace(restore, run=_new_run(), hosts=hosts), restore.run, asked)
 
@@ -289,9 +295,9 @@ class Restorer:
             try:
                 restore = with_load_repeated(restore, dump, volumes, present)
             except NotLoaded as reason:
-                self._report(f"the load of the dump of {dump.name} can't be repeated: {reason}")
+                self._report(f"cannot retry loading the dump of {dump.name}: {reason}")
             else:
-                self._report(f"the dump of {dump.name} will be loaded anew, into empty volumes")
+                self._report(f"the dump of {dump.name} will be loaded again, into empty volumes")
         return restore
 
     async def carry_out(
@@ -304,9 +310,15 @@ class Restorer:
         if restarting := await servers_to_restart(self._proxy, proposal.restore, proposal.restore.held):
             names = ", ".join(restarting)
             if asked.detach:
-                proposal.warnings.append(f"restart these services if they migrate at their start: {names}")
+                proposal.warnings.append(
+                    "after the restore, restart these services if they migrate their database on startup: "
+                    f"{names}"
+                )
             else:
-                proposal.lines.append(f"these services restart, as they may migrate at their start: {names}")
+                proposal.lines.append(
+                    "these services will be restarted, because they may migrate their database on startup: "
+                    f"{names}"
+                )
         await self._present(proposal)
         if asked.dry_run:
             return _planned(proposal)
@@ -400,7 +412,9 @@ class Restorer:
             await self._proxy.call(
                 "POST", f"/nodes/{node['ID']}/update?version={node['Version']['Index']}", spec
             )
-            self._report(f"{node['Description']['Hostname']} has the labels of the former node {step.host}")
+            self._report(
+                f"node {node['Description']['Hostname']} now has the labels of the former node {step.host}"
+            )
             return ""
         manifest = await self._source.manifest(step.backup)
         if step.kind is StepKind.STACK:
@@ -419,7 +433,9 @@ class Restorer:
             await self._dumps.take(step, manifest, self._source.repository)
             return ""
         if step.login:
-            self._report(f"giving {step.name} its present {', '.join(step.login.variables)}")
+            self._report(
+                f"setting the current {', '.join(step.login.variables)} of {step.name} in the restored data"
+            )
             await set_login(self._proxy, step.name, step.login)
             return ""
         if step.kind is StepKind.IMAGE:

@@ -52,7 +52,8 @@ async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflic
         survey, _ = await ask_nodes(swarm)
         silent = unanswered - {host.hostname for host in survey.hosts if not host.problem}
         reasons += [
-            f"{name} does not answer: bring it back, or name a node with --node" for name in sorted(silent)
+            f"node {name} does not answer. Start it again, or choose another node with --node"
+            for name in sorted(silent)
         ]
     shortages = (shortage(sharing, free[disk]) for disk, sharing in by_disk.items())
     return [*unmounted, *(Conflict(reason) for reason in reasons), *filter(None, shortages)]
@@ -61,8 +62,9 @@ async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflic
 def _unmounted(target: VolumeTarget, mount_point: str) -> Conflict:
     return Conflict(
         f"the disk of volume {target.name} is not mounted at {mount_point} on {target.hostname}, and may "
-        "have newer data than the backup. Mount that disk or its replacement. Go on without a disk only if "
-        "it is gone for good: the files then lie beneath the mount point, and outrank those on the disk"
+        "have newer data than the backup. Mount that disk or its replacement. Continue without a disk only "
+        "if it is permanently lost: the files are then restored into the mount point's directory, and "
+        "Shoal treats the data on the disk as outdated"
     ).unless("--force")
 
 
@@ -74,10 +76,15 @@ def shortage(needs: Sequence[Need], free: int) -> Conflict | None:
     names = ", ".join(each.target.name + (f" in {each.path}" if each.path else "") for each in needs)
     has_choice = any(each.target.driver != DRIVER for each in needs)
     or_elsewhere = ", or choose another node with --node" if has_choice else ""
-    estimate = f". Dumps count with their own size, {size_text(dumps)}" if dumps else ""
+    estimate = (
+        f". This includes {size_text(dumps)} for databases, estimated from the size of their dumps"
+        if dumps
+        else ""
+    )
     refusal = Conflict(
-        f"{needs[0].target.hostname} has no room for {names}: {size_text(size)} are needed beside the "
-        f"present data, and {size_text(max(free, 0))} are free. Make room there{or_elsewhere}{estimate}"
+        f"{needs[0].target.hostname} has too little disk space for {names}: the restore needs "
+        f"{size_text(size)} in addition to the current data, and {size_text(max(free, 0))} are free. Free "
+        f"up space on that node{or_elsewhere}{estimate}"
     )
     return refusal.unless("--allow-unready") if archives <= max(free, 0) else refusal
 
@@ -92,6 +99,6 @@ def tight_room(what: str, size: int, free: int) -> list[str]:
     if size <= max(free, 0):
         return []
     return [
-        f"the manager that restores may lack room for {what}: they have {size_text(size)} in the backup, "
-        f"and {size_text(max(free, 0))} are left for them in its data root"
+        f"this manager may have too little disk space for {what}: they take {size_text(size)} in the "
+        f"backup, and {size_text(max(free, 0))} are available for them in its data directory"
     ]

@@ -16,7 +16,7 @@ from shoal.backup.restoring.dump_plan import NotLoaded, too_early
 from shoal.backup.restoring.nodes import check_apart, destination_of, unused_copies, warnings
 
 STOP_SECONDS = 600.0
-"""Held services have this long to stop."""
+"""Timeout for the held services to stop."""
 PAUSE_SECONDS = 0.5
 RECORD = "/shoal/backup/restore/record"
 
@@ -76,7 +76,10 @@ class Run:
         if all(step.done for step in self._restore.steps):
             await write_restore(self._proxy, self._restore.run, None)
             return
-        absent = [f"the steps for {host} are left, as it was not up then" for host in sorted(self.absent)]
+        absent = [
+            f"the restore steps for node {host} are pending, because the node was unavailable"
+            for host in sorted(self.absent)
+        ]
         self._restore = replace(self._restore, waits="; ".join([*self._plain_errors, *absent])[:2000])
         await self._write()
 

@@ -30,10 +30,11 @@ def check_writers(state: View, stack: str, present: Mapping[str, Service], backu
                     continue
                 volume, scope = ("NAME", " for each volume") if data.kind is DataKind.FOLDER else (source, "")
                 message = (
-                    f"the restore brings back service {name}, which writes {data}, and service "
-                    f"{other.spec.name} has written that since the backup: both would write it. Keep today's "
-                    f"services and run `shoal restore volume {volume}{chosen}`{scope}, or first run "
-                    f"`shoal service rm {other.spec.name}`"
+                    f"the restore would bring back service {name}, which writes to {data}. Service "
+                    f"{other.spec.name} has started using that data since the backup, so both would write "
+                    "to it. To keep the current services and restore only data, run `shoal restore volume "
+                    f"{volume}{chosen}`{scope}. To restore the whole stack, first run `shoal service rm "
+                    f"{other.spec.name}`"
                 )
                 has_guard = is_guarded(service.spec.labels) or is_guarded(other.spec.labels)
                 (refusals if has_guard else warnings).append(message)
@@ -43,7 +44,7 @@ def check_writers(state: View, stack: str, present: Mapping[str, Service], backu
 
 
 def _newly_written(service: Service, namesake: Service | None) -> dict[str, Data]:
-    """Return the data that a service writes, and its namesake of another time does not, by source."""
+    """Return by source the data that `service` writes and `namesake`, its older or newer spec, does not."""
     both = {each.source for each in _written(namesake)} if namesake else set()
     return {each.source: each for each in _written(service) if each.source not in both}
 

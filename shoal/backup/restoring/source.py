@@ -99,7 +99,7 @@ class Source:
                 manifests.append(each)
                 self._manifests[each.id] = each
         if not manifests:
-            which = f" {asked.backup}: leave out --backup for the newest" if asked.backup else ""
+            which = f" {asked.backup}. Omit --backup to use the newest backup" if asked.backup else ""
             raise NotFound(f"the repository has no backup{which}")
         points = await self._points_after(manifests[0], stack, volume)
         for point in points if (stack or volume) and not asked.backup else ():
@@ -117,10 +117,10 @@ class Source:
 
         for missing in filter(matters, chosen.failed):
             if any(part.key == missing.key for part in chosen.volumes):
-                instead = "that of another node with this hostname stands for it"
-                self._report(f"{missing.what} failed in this backup, and {instead}")
+                instead = "the volume of another node with the same hostname is used instead"
+                self._report(f"this backup failed to save {missing.what}, so {instead}")
             elif missing.key in lacking:
-                self._report(f"{missing.what} failed in this backup, and no backup has it")
+                self._report(f"this backup failed to save {missing.what}, and no earlier backup has it")
         for missing in filter(matters, chosen.left_out):
             self._report(f"{missing.what} is not in the backup: {missing.reason}")
         return manifests
@@ -167,8 +167,8 @@ class Source:
         """Return a warning for each stack's last restore point that is newer than the data to restore."""
         points = [*self._newer_points, *self._passed_points]
         return [
-            f"restore point {point.id} of stack {point.stack}, {_age(point)}"
-            f", has newer data than this backup, perhaps written by later images. {advice(point)}"
+            f"restore point {point.id} of stack {point.stack}, {_age(point)}, has newer data than this "
+            f"backup, but newer images may have written that data. {advice(point)}"
             for point in {each.stack: each for each in reversed(points)}.values()
         ]
 
@@ -235,7 +235,7 @@ class Source:
         """Say what data a backup lacks for a step, and return the newest other backup that has it."""
         chosen = await self.manifest(backup)
         if step.kind is StepKind.VOLUME:
-            text = f"volume {step.name} failed in backup {backup}"
+            text = f"backup {backup} failed to save volume {step.name}"
             other = await self.with_volume(chosen, step.name, step.host)
         else:
             text = f"backup {backup} has neither a dump of {step.name} nor its volume"
@@ -267,7 +267,7 @@ async def other_backups(repository: Repository, chosen: Manifest) -> AsyncIterat
 
 async def no_dump(repository: Repository, chosen: Manifest, service: str) -> NotFound:
     """Return the error for a backup without a service's dump. It names the newest one that has it."""
-    advice = ", nor has any other"
+    advice = ", and no other backup has one"
     async for other in other_backups(repository, chosen):
         if any(each.service == service for each in other.dumps):
             advice = f". {_has_it(other)}: run `shoal backup dump {other.id} {service} {service}.dump`"

@@ -37,7 +37,7 @@ _PATHS: dict[Any, str] = {Network: "/networks", Secret: "/secrets", Config: "/co
 _POLL_SECONDS = 0.1
 PLAN_SECONDS = 300.0
 _ONE_BY_ONE = (404, 413)
-"""The leader is of an earlier release, or the stack is too large for one request."""
+"""The leader runs an older version of Shoal, or the stack is too large for one request."""
 
 
 async def restore_stack(
@@ -80,13 +80,16 @@ async def restore_stack(
         release = msgspec.convert(await proxy.call("GET", f"{path}/{release.number}"), Release)
     for step in (each for each in release.steps if each.action != StepAction.KEEP):
         if step.progress in (Progress.PENDING, Progress.FAILED):
-            raise Conflict(step.error or f"release {release.number} has ended early: {release.message}")
+            raise Conflict(
+                step.error
+                or f"release {release.number} ended before all services were restored: {release.message}"
+            )
         if step.action != StepAction.PULL:
             report(f"{step.action}d {step.kind} {step.name}")
     if _lost_releases(state, stack, msgspec.convert(await proxy.call("GET", path), Releases)):
         report(
-            f"warning: the releases that stack {stack} had at the backup are not restored, so "
-            f"`shoal rollback` can't return to them. This restore is release {release.number}"
+            f"warning: the release history of stack {stack} is not restored, so `shoal rollback` can't "
+            f"return to releases from before the backup. This restore is release {release.number}"
         )
 
 
@@ -194,7 +197,7 @@ async def _match_objects(
                 missing.append(old)
                 continue
             if kind is not Network:
-                report(f"{old.kind} {name} was replaced since the backup, and keeps its present content")
+                report(f"{old.kind} {name} was replaced since the backup, and keeps its current content")
             ids[old.id] = present[name]
     return ids, missing
 

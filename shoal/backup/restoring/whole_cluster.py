@@ -73,8 +73,9 @@ async def propose_cluster(
         proposal.obstacles.append(refusal)
     here = {each.name for each in swarm.engine.volumes.all()}
     proposal.warnings += [
-        f"this machine still has a volume {name}, which may have newer data than the backup. The "
-        "services get the backup's; with --state-only they keep the data that the machines have"
+        f"this machine still has a volume {name}, which may have newer data than the backup. The services "
+        "will use the data from the backup. To keep the data that is on the machines instead, use "
+        "--state-only"
         for name in sorted(here & {step.name for step in local})
     ]
     for step in (each for each in plan.steps if each.is_lacking):
@@ -110,8 +111,9 @@ def left_constraints(services: Iterable[Service], renamed: Mapping[str, str]) ->
         for constraint in (placement.constraints if placement else None) or ():
             if new := former.get(constraint.replace(" ", "").lower()):
                 yield (
-                    f"service {name} will wait, as it requires the node that {new} replaces. After the "
-                    f"restore, run `shoal service update --constraint-rm {shlex.quote(constraint)} {name}`"
+                    f"service {name} will not start, because a placement constraint requires the node that "
+                    f"{new} replaces. After the restore, run `shoal service update --constraint-rm "
+                    f"{shlex.quote(constraint)} {name}`"
                 )
 
 

@@ -21,18 +21,18 @@ from shoal.commands.backups.backup_store import store_options, store_request
 
 _POLL_SECONDS = 0.5
 _ELECTION_SECONDS = 60
-"""A command that waits for a run outlasts this long a time without a leader."""
+"""How long a command that waits for a run tolerates a cluster without a leader."""
 _LACKS = (("failed", "Failed"), ("left out", "LeftOut"))
 _COUNT = click.IntRange(0)
 _DURATION, _SIZE = value("duration", quantities.duration), value("bytes", quantities.size)
-_DETACH = flag("-d --detach", "Don't wait for the end")
+_DETACH = flag("-d --detach", "Return immediately instead of waiting for completion")
 _BACKUPS = Columns.of("ID Time Cluster Volumes Images Size Status")
 _PARTS = Columns.of("Kind Name Stack Node Size Snapshot")
 
 
 @click.group(cls=Group)
 def backup() -> None:
-    """Manage scheduled backups. `shoal restore` brings them back."""
+    """Manage scheduled backups. To restore from a backup, use `shoal restore`."""
 
 
 backup.add_command(restore)
@@ -41,29 +41,34 @@ backup.add_command(restore)
 @backup.command()
 @click.argument("repository", required=False)
 @store_options
-@flag("--shared", "All managers have the folder, as on NFS (default: only the manager that you ask)")
+@flag(
+    "--shared",
+    "The folder is mounted on all managers, as with NFS (default: only on the manager that receives this "
+    "command)",
+)
 @one("--schedule", "Cron schedule of backups (default: 0 3 * * *)")
-@one("--check-schedule", "Cron schedule of checks (default: 0 5 * * 0)")
+@one("--check-schedule", "Cron schedule of repository checks (default: 0 5 * * 0)")
 @one("--timezone", "Time zone of the schedules (default: UTC)")
 @one("--keep-last", "Keep this many of the latest backups (default: 3)", click.IntRange(1))
-@one("--keep-daily", "Keep the last backup of this many days (default: 7)", _COUNT)
-@one("--keep-weekly", "Keep the last backup of this many weeks (default: 4)", _COUNT)
-@one("--keep-monthly", "Keep the last backup of this many months (default: 6)", _COUNT)
+@one("--keep-daily", "Number of daily backups to keep (default: 7)", _COUNT)
+@one("--keep-weekly", "Number of weekly backups to keep (default: 4)", _COUNT)
+@one("--keep-monthly", "Number of monthly backups to keep (default: 6)", _COUNT)
 @click.option(
     "--expiry/--no-expiry",
     default=None,
     help="Delete old backups, or keep all (default: delete, if the store allows it)",
 )
-@one("--part-timeout", "A volume or image fails after this time (default: 12h)", _DURATION)
-@one("--dump-timeout", "The dumps of one stack have this time together (default: 4h)", _DURATION)
-@one("--dump-size", "A dump fails when it is larger (default: 500g)", _SIZE)
+@one("--part-timeout", "Time limit for backing up one volume or image (default: 12h)", _DURATION)
+@one("--dump-timeout", "Total time limit for the database dumps of one stack (default: 4h)", _DURATION)
+@one("--dump-size", "Maximum size of one database dump (default: 500g)", _SIZE)
 @pass_session
 def setup(session: Session, /, repository: str | None, **given: Any) -> None:
     """Set up backups to a restic repository, change their settings, or resume them.
 
-    REPOSITORY is s3:https://HOST/BUCKET, rest:https://HOST/PATH, sftp:USER@HOST:/PATH, or a folder of the
-    manager. It is created if it does not exist, and a write and a deletion are tried. What you leave out
-    stays as it is. In a restored cluster, this also resumes the notification channels.
+    REPOSITORY is s3:https://HOST/BUCKET, rest:https://HOST/PATH, sftp:USER@HOST:/PATH, or a folder on the
+    manager. Shoal creates the repository if necessary, and tests that it can write and delete there.
+    Settings that you omit keep their values. In a restored cluster, this command also resumes the
+    notification channels.
     """
     files = {name: given.pop(name) for name in ("passphrase_file", "env_file", "ssh_key", "known_hosts")}
     wanted = {name.title().replace("_", ""): each for name, each in given.items() if each is not None}
@@ -73,16 +78,18 @@ def setup(session: Session, /, repository: str | None, **given: Any) -> None:
     _show(state := session.engine.get("/shoal/backup"))
     if not state.get("Expiry", True) and given["expiry"] is None:
         eprint(
-            "no backup expires, so the repository only grows: the store forbids deletion, or expiry was "
-            "turned off. Where deletion is allowed, `shoal backup setup --expiry` turns it on"
+            "old backups are never deleted, so the repository will keep growing. Either the storage "
+            "forbids deletion, or expiry was turned off. If deletion is allowed, turn expiry on with "
+            "`shoal backup setup --expiry`"
         )
     if paused:
         eprint(f"notification channels are resumed too: {', '.join(paused)}")
     if created:
         eprint(
-            "the repository was created: keep its passphrase outside the cluster, or nothing can be restored"
+            "the repository was created. Keep its passphrase outside the cluster: you cannot restore "
+            "anything without it"
         )
-        eprint("`shoal backup now` makes the first backup")
+        eprint("run `shoal backup now` to create the first backup")
 
 
 @backup.command()
@@ -98,7 +105,7 @@ def status(session: Session, form: str) -> None:
 @_DETACH
 @pass_session
 def now(session: Session, detach: bool) -> None:
-    """Make a backup now, and print its id. The exit status is 1 if any part failed."""
+    """Create a backup now, and print its id. The exit status is 1 if any part failed."""
     print_line(id := session.engine.post("/shoal/backup/runs", {"Kind": "backup"})["ID"])
     if detach:
         return
@@ -108,7 +115,7 @@ def now(session: Session, detach: bool) -> None:
     for line in run["Warnings"]:
         eprint(f"failed: {line}")
     if max(len(run["LeftOut"]), len(run["Warnings"])) > MAX_LINES:
-        eprint(f"`shoal backup ls {id}` names all")
+        eprint(f"run `shoal backup ls {id}` for the full list")
     if run["Error"]:
         raise Unavailable(f"the backup {ended_by(run['Error'])}")
     if run["Warnings"]:
@@ -124,7 +131,7 @@ def check(session: Session, detach: bool) -> None:
     if detach:
         return
     if error := _wait(session, id, "LastCheck")["Error"]:
-        raise Unavailable(f"the check {ended_by(error)}. `shoal top` says what to do")
+        raise Unavailable(f"the check {ended_by(error)}. Run `shoal top` for advice")
     print_line("The repository was read back without errors.")
 
 
@@ -132,35 +139,38 @@ def check(session: Session, detach: bool) -> None:
 @_DETACH
 @pass_session
 def cancel(session: Session, detach: bool) -> None:
-    """Cancel the running backup or check, and those that wait. What a backup has stored is removed."""
+    """Cancel running and queued backups and checks. The data of an incomplete backup is removed."""
     ids = session.engine.delete("/shoal/backup/runs")["IDs"]
     if not ids:
-        print_line("No backup or check runs.")
+        print_line("No backup or check is running.")
         return
     last = None if detach else _until_over(session, ids[0])["LastBackup"]
     if last and last["ID"] == ids[0] and not last["Error"]:
-        eprint(f"backup {ids[0]} was stored already, and stays")
+        eprint(f"backup {ids[0]} had already been stored, and is kept")
     print_line(*ids)
 
 
 @backup.command(name="ls")
 @click.argument("id", metavar="[BACKUP]", required=False)
-@one("--repository", "List this repository, also on a node outside a cluster")
+@one("--repository", "List this repository instead of the cluster's. Also works outside a cluster")
 @store_options
 @format_option
 @pass_session
 def list_backups(
     session: Session, /, id: str | None, repository: str | None, form: str, **files: Any
 ) -> None:
-    """List the backups, newest first, or the parts of one."""
+    """List the backups, newest first, or the contents of BACKUP."""
     listing = _slowly(session, "/shoal/backup/list", {"Store": store_request(repository, **files)})
     if id is None:
         show_list(form, _BACKUPS, [_row(each) for each in listing], listing)
         if any(each.get("TimeDoubtful") for each in listing):
-            eprint("A clock was wrong. The first backup in this list is the newest, whatever its date.")
+            eprint(
+                "Some dates are unreliable because a clock was wrong. The first backup in this list is the "
+                "newest, whatever its date."
+            )
         return
     if (one_backup := next((each for each in listing if each["ID"] == id), None)) is None:
-        raise NotFound(f"the repository has no backup {id}: `shoal backup ls` lists them")
+        raise NotFound(f"the repository has no backup {id}. List the backups with `shoal backup ls`")
     parts = one_backup["Parts"]
     rows = [Record(part | {"Size": size(part["Size"]), "Snapshot": part["Snapshot"][:8]}) for part in parts]
     show_list(form, _PARTS, rows, one_backup)
@@ -173,16 +183,16 @@ def list_backups(
 @click.argument("id", metavar="BACKUP")
 @click.argument("service")
 @click.argument("file", default="-", type=click.Path())
-@one("--repository", "Read this repository, also on a node outside a cluster")
+@one("--repository", "Read this repository instead of the cluster's. Also works outside a cluster")
 @store_options
 @pass_session
 def dump(session: Session, /, id: str, service: str, file: str, repository: str | None, **files: Any) -> None:
-    """Write the dump of SERVICE in BACKUP to FILE (default: standard output).
+    """Write the database dump of SERVICE in BACKUP to FILE (default: standard output).
 
-    FILE (mode 0600) is written whole or not at all. Load it with `shoal exec`.
+    FILE is created with mode 0600, and only if the download completes. Load it with `shoal exec`.
     """
     if not id:
-        raise NotFound("name a backup: `shoal backup ls` lists them")
+        raise NotFound("a backup id is required. List the backups with `shoal backup ls`")
     asked = {"Backup": id, "Service": service, "Store": store_request(repository, **files)}
     with (
         archive_target(file) as target,
@@ -194,7 +204,7 @@ def dump(session: Session, /, id: str, service: str, file: str, repository: str 
 @backup.command(name="rm")
 @pass_session
 def remove(session: Session) -> None:
-    """Remove the settings, so that no more backups are made. The repository and its backups stay."""
+    """Turn backups off and remove their settings. The repository and its backups are kept."""
     session.engine.delete("/shoal/backup")
     print_line("Backups are off. The repository was not changed.")
 
@@ -210,7 +220,8 @@ def _wait(session: Session, id: str, last: str) -> Json:
     run = _until_over(session, id)[last]
     if not run or run["ID"] != id:
         raise Unavailable(
-            f"run {id} has no result: it was cancelled, or the repository was changed meanwhile"
+            f"backup or check {id} has no result: it was cancelled, or the repository setting was changed "
+            "before it finished"
         )
     return dict(run)
 
@@ -282,10 +293,16 @@ def _show(entry: Json) -> None:
     if "DumpSize" in entry:
         part, dumps = (quantities.duration_text(entry[key]) for key in ("PartTimeout", "DumpTimeout"))
         lines.append(
-            ("Limits", f"part {part}, a stack's dumps {dumps}, dump {binary_size(entry['DumpSize'])}")
+            (
+                "Limits",
+                f"{part} per volume or image, {dumps} for a stack's dumps, {binary_size(entry['DumpSize'])} "
+                "per dump",
+            )
         )
     if damage := entry.get("Damage"):
-        lines.append(("Damaged", f"{damage}. New backups may be damaged too, and none expires."))
+        lines.append(
+            ("Damaged", f"{damage}. New backups may be damaged too, so old backups are not deleted.")
+        )
     if run := entry["Running"]:
         lines.append(
             ("Running", f"{run['Kind']} on {run['Node']}, begun {ago(parse_time(run['StartedAt']))}")

@@ -26,18 +26,29 @@ _RESUME = "shoal restore resume"
 _BACKUP = one("--backup", "The backup's id (default: the newest)")
 _IN_A_CLUSTER = options(
     one("--repository", "Read this repository instead of the cluster's own"),
-    flag("-f --force", "Go on if a volume's disk is gone, or a replicated one's node is down and off"),
+    flag(
+        "-f --force",
+        "Restore even if a volume's disk is permanently lost, or a replicated volume's node is down "
+        "(switch that machine off first)",
+    ),
 )
 _COMMON = options(
     click.option(
         "--node",
         multiple=True,
         metavar="[OLD=]NEW",
-        help="Put the data of the node with hostname OLD on node NEW; without OLD, of all that are lost",
+        help=(
+            "Restore the data of the node with hostname OLD to node NEW. Without OLD, this applies to all "
+            "lost nodes"
+        ),
     ),
     store_options,
     flag("-d --detach", "Don't wait for the services to be ready, or for other nodes to join"),
-    one("--timeout", "How long to wait for that (default for services: 10m without progress)", SECONDS),
+    one(
+        "--timeout",
+        "How long to wait for services or nodes (default for services: 10m without progress)",
+        SECONDS,
+    ),
 )
 _DRY_RUN = flag("--dry-run", "Check the restore and show its plan, but change nothing")
 
@@ -51,7 +62,7 @@ class _Command(Command):
             value = ctx.params.get(param.name or "")
             given = ctx.get_parameter_source(param.name or "") is ParameterSource.COMMANDLINE
             if given and isinstance(value, str) and not value.strip() and not ctx.resilient_parsing:
-                raise click.BadParameter("it is empty", ctx, param)
+                raise click.BadParameter("the value must not be empty", ctx, param)
         return rest
 
 
@@ -61,13 +72,16 @@ class _Group(Group):
 
 @click.group(cls=_Group, hidden=True)
 def restore() -> None:
-    """The earlier spelling of `shoal restore`."""
+    """An older name for `shoal restore`."""
 
 
 @restore.command()
 @click.argument("name", metavar="VOLUME")
-@one("--as", "Restore it as a new volume with this name, beside the present one")
-@one("--from-node", "The hostname of the node that had it, if several had a volume of this name")
+@one("--as", "Restore to a new volume with this name, and leave the current volume unchanged")
+@one(
+    "--from-node",
+    "Hostname of the node whose volume to restore, if several nodes had a volume with this name",
+)
 @_BACKUP
 @_IN_A_CLUSTER
 @_COMMON
@@ -77,7 +91,10 @@ def restore() -> None:
 def volume(
     session: Session, /, name: str, backup: str | None, from_node: str | None, yes: bool = False, **given: Any
 ) -> None:
-    """Restore a volume from a scheduled backup. Its services stop, and its present data is set aside."""
+    """Restore a volume from a backup.
+
+    Services that use the volume are stopped during the restore. The replaced data is kept as a separate copy.
+    """
     own = {"Backup": backup, "FromNode": from_node, "Target": given.pop("as")}
     path, common = f"volumes/{quote(name, safe='')}", _common(**given)
     _planned(
@@ -87,11 +104,14 @@ def volume(
 
 @restore.command()
 @click.argument("name", metavar="STACK")
-@one("--into", "Copy only its data, into this other stack, such as shop-staging", metavar="STACK")
-@flag("--allow-production", "With --into: replace production's data")
-@flag("--allow-mismatch", "With --into: copy although a service may be unable to use the data")
-@flag("--allow-incomplete", "Restore although the backup lacks a volume or a dump")
-@flag("--allow-unready", "Restore although a service would lack its image, a node or room for its dump")
+@one("--into", "Copy only the data into another deployed stack, such as shop-staging", metavar="STACK")
+@flag("--allow-production", "With --into: allow replacing the data of a production stack")
+@flag("--allow-mismatch", "With --into: copy even if a service may be unable to use the data")
+@flag("--allow-incomplete", "Restore even if the backup lacks a volume or a database dump")
+@flag(
+    "--allow-unready",
+    "Restore even if a service would have no image, no suitable node or no disk space for its dump",
+)
 @_BACKUP
 @_IN_A_CLUSTER
 @_COMMON
@@ -99,13 +119,19 @@ def volume(
 @yes_option
 @pass_session
 def stack(session: Session, /, name: str, backup: str | None, yes: bool = False, **given: Any) -> None:
-    """Restore a stack with its volumes from a scheduled backup. Their present data is set aside."""
+    """Restore a stack's services and volumes from a backup.
+
+    The stack is stopped during the restore. The replaced data is kept as a separate copy.
+    """
     into = {
         _field(option): given.pop(option, None) for option in ("into", "allow_production", "allow_mismatch")
     }
     path, common = f"stacks/{quote(name, safe='')}", _common(**given)
     if target := into["Into"]:
-        consequence = f"Stack {target} stops, and gets the data of {name}. Its present data is set aside."
+        consequence = (
+            f"Stack {target} will be stopped, and its data replaced with the data of {name}. The replaced "
+            "data is kept as a separate copy."
+        )
         _planned(session, f"{path}/into", common, into | {"Backup": backup}, consequence, yes=yes)
         return
     if any(into.values()):
@@ -118,16 +144,17 @@ def stack(session: Session, /, name: str, backup: str | None, yes: bool = False,
 @_BACKUP
 @_COMMON
 @address_options
-@flag("--state-only", "Restore only the managers' state, for workers that still have their data")
-@flag("-f --force", "Leave the cluster that this node is in")
+@flag("--state-only", "Restore only the managers' state, and keep the volumes that are on the nodes")
+@flag("-f --force", "Leave this node's current cluster first")
 @_DRY_RUN
 @yes_option
 @pass_session
 def cluster(session: Session, /, backup: str | None, detach: bool, yes: bool = False, **given: Any) -> None:
-    """Restore a cluster with its volumes from a scheduled backup. This node becomes its first manager."""
+    """Restore a cluster and its volumes from a backup. This node becomes the only manager."""
     if os.path.isfile(given["repository"]):
         raise click.UsageError(
-            f"{given['repository']} is a file, not a repository: `shoal restore managers` reads those"
+            f"{given['repository']} is a file, not a repository. To restore from a state file, use `shoal "
+            "restore managers`"
         )
     names = ("advertise_addr", "listen_addr", "data_path_addr", "state_only")
     own = {_field(name): given.pop(name) or None for name in names}
@@ -139,7 +166,7 @@ def cluster(session: Session, /, backup: str | None, detach: bool, yes: bool = F
 @restore.command()
 @_IN_A_CLUSTER
 @_COMMON
-@many("--without", "Go on without this volume, node or failed part; its services start with what is there")
+@many("--without", "Skip this volume, node or failed part. Its services start with the existing data, if any")
 @pass_session
 def resume(session: Session, /, detach: bool, without: tuple[str, ...] = (), **given: Any) -> None:
     """Continue an unfinished restore."""
@@ -168,7 +195,7 @@ def status(session: Session) -> None:
     if current["StoppedBecause"]:
         print_line(f"Stopped: {current['StoppedBecause']}", f"{_next(current)}.")
     elif interrupted == "maybe":
-        print_line(f"Unless it runs on another manager, it was interrupted: {_next(current)}.")
+        print_line(f"Unless the restore is running on another manager, it was interrupted: {_next(current)}.")
     elif interrupted:
         print_line(f"{_next(current)}.")
 
@@ -176,11 +203,11 @@ def status(session: Session) -> None:
 @restore.command()
 @pass_session
 def abort(session: Session) -> None:
-    """End an unfinished restore. Its services start with the data that is there, or with empty volumes."""
+    """Abort an unfinished restore. Its services start with the existing data, or with empty volumes."""
     services = session.engine.delete(_PATH)["Services"]
     print_line("The restore is aborted.")
     if services:
-        eprint(f"these services start without all of the backup's data: {', '.join(services)}")
+        eprint(f"these services will start although their data was not fully restored: {', '.join(services)}")
 
 
 def _state(step: Json) -> str:
@@ -191,7 +218,10 @@ def _state(step: Json) -> str:
 
 def _consequence(subject: str, backup: str | None) -> str:
     source = f"backup {backup}" if backup else "the newest backup"
-    return f"This returns {subject} to {source}: its services stop, and any present data is set aside."
+    return (
+        f"This restores {subject} from {source}. Its services are stopped during the restore, and any "
+        "replaced data is kept as a separate copy."
+    )
 
 
 def _common(node: tuple[str, ...], repository: str | None, force: bool, **files: Any) -> Json:
@@ -201,7 +231,10 @@ def _common(node: tuple[str, ...], repository: str | None, force: bool, **files:
         if not new or (equals and not old):
             raise click.UsageError(f"--node takes a hostname, or OLD=NEW, not {each!r}")
         if nodes.setdefault(old, new) != new:
-            raise click.UsageError(f"--node names both {nodes[old]} and {new} for {old or 'the same data'}")
+            raise click.UsageError(
+                f"--node gives two destinations, {nodes[old]} and {new}, for {old or 'the same data'}. "
+                "Choose one"
+            )
     later = {
         _field(name): files.pop(name, None)
         for name in ("dry_run", "detach", "timeout", "allow_unready", "allow_incomplete")
@@ -227,8 +260,8 @@ def _planned(session: Session, path: str, common: Json, own: Json, consequence: 
         except ShoalError as error:
             if error.status != BadRequest.status:
                 raise
-            eprint(f"there is no plan to show: {error}")  # 0.3.0 has no dry run
-        click.confirm(f"{consequence} Go on?", abort=True, err=True)
+            eprint(f"cannot show the plan before restoring: {error}")  # 0.3.0 has no dry run
+        click.confirm(f"{consequence} Continue?", abort=True, err=True)
     _restore(session, path, common, own)
 
 
@@ -243,8 +276,9 @@ def _restore(session: Session, path: str, common: Json, own: Json) -> None:
         left = _follow(session, path, {key: common[key] for key in common.keys() - {"Detach"}} | own)
     if path == "cluster":
         eprint(
-            "scheduled backups are paused, and so are notification channels: when the original cluster is "
-            "gone for good, run `shoal backup setup`, or `shoal notify resume` for the channels alone"
+            "scheduled backups are paused, and so are notification channels, in case the original cluster "
+            "still runs. Once it is permanently off, run `shoal backup setup` to resume both, or `shoal "
+            "notify resume` to resume only notifications"
         )
     while absent := left["AbsentNodes"]:
         token = session.engine.get("/swarm")["JoinTokens"]["Worker"]
@@ -252,7 +286,7 @@ def _restore(session: Session, path: str, common: Json, own: Json) -> None:
         eprint(f"the restore waits for nodes with the hostnames {', '.join(absent)}. Join them with:")
         print_line(f"    docker swarm join --token {token} {address}")
         choice = " ".join(f"--node {host}=HOSTNAME" for host in absent)
-        eprint(f"for machines with other hostnames, run `shoal restore resume {choice}`")
+        eprint(f"if the new machines have different hostnames, run `shoal restore resume {choice}`")
         if left["Errors"]:
             break
         if common.get("Detach"):
@@ -281,7 +315,7 @@ def _conclude(left: Json, common: Json, without: tuple[str, ...]) -> None:
     lacking = ", ".join([*(f"the dump of {name}" for name in dumps), *(f"volume {name}" for name in volumes)])
     unexpected = {*dumps, *volumes} - {*without, *left.get("SidecarDumps", ())}
     if unexpected or (lacking and left["Errors"]):
-        raise Unavailable(f"the restore is incomplete: it has ended without {lacking}")
+        raise Unavailable(f"the restore is incomplete: it did not restore {lacking}")
     if left["Errors"] and left.get("Restored"):
         raise Unavailable(
             "the data is restored, but not all services are ready. Correct the cause, or restore another "
@@ -290,23 +324,29 @@ def _conclude(left: Json, common: Json, without: tuple[str, ...]) -> None:
     if left["Errors"]:
         raise Unavailable(f"the restore is not finished, and services may wait for it: {_next(left, common)}")
     if lacking:
-        print_line(f"The restore has ended without {lacking}.")
+        print_line(f"The restore finished, but did not restore {lacking}.")
     elif left.get("Ready"):
         print_line("The restore is complete.")
     elif left.get("Waiting"):
-        print_line("This part is restored, but services still wait for other nodes, volumes or images.")
+        print_line(
+            "This restore has finished, but some services still wait for other nodes, volumes or images."
+        )
     else:
-        eprint("the services may still be starting: `shoal service ls` shows when they run")
+        eprint("the services may still be starting. Check them with `shoal service ls`")
         print_line("The data is restored.")
 
 
 def _next(left: Json, asked: Json | None = None) -> str:
     """Say how an unfinished restore can go on."""
     command, store = left.get("Resume", _RESUME), (asked or {}).get("Store")
-    how = "continues it" if command == _RESUME else "goes on without what no backup has"
+    how = (
+        "continues the restore"
+        if command == _RESUME
+        else "continues the restore without the data that is in no backup"
+    )
     if store:
         command += f" --repository {shlex.quote(store['Repository'])}"
-    return f"`{command}` {how}, and `shoal restore abort` ends it"
+    return f"`{command}` {how}, and `shoal restore abort` aborts it"
 
 
 def _ready(session: Session) -> set[str]:
@@ -330,4 +370,4 @@ def _follow(session: Session, path: str, body: Json) -> Json:
                 print_warnings(line["Warning"])
             else:
                 print_line(line["Status"])
-    raise Unavailable(f"the connection broke off. If the restore is not finished, {_next({}, body)}")
+    raise Unavailable(f"the connection to shoald was lost. If the restore is not finished, {_next({}, body)}")

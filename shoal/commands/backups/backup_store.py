@@ -16,7 +16,9 @@ PASSPHRASE = "SHOAL_BACKUP_PASSPHRASE"  # noqa: S105 (a variable's name)
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 passphrase_option = one(
-    "--passphrase-file", f"The passphrase is in this file (default: {PASSPHRASE}, or asked for)", _FILE
+    "--passphrase-file",
+    f"Read the passphrase from this file (default: the variable {PASSPHRASE}, or a prompt)",
+    _FILE,
 )
 store_options = options(
     passphrase_option,
@@ -61,7 +63,9 @@ def read_passphrase(file: Path | None, confirm: bool) -> str:
     if given := os.environ.get(PASSPHRASE):
         return given
     if not sys.stdin.isatty():
-        raise InvalidArgument(f"there is no passphrase: use --passphrase-file or the variable {PASSPHRASE}")
+        raise InvalidArgument(
+            f"a passphrase is required: use --passphrase-file or set the variable {PASSPHRASE}"
+        )
     passphrase = getpass.getpass("Passphrase of the backup: ")
     if confirm and getpass.getpass("Once more: ") != passphrase:
         raise InvalidArgument("the two passphrases differ")

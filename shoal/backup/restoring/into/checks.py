@@ -42,13 +42,15 @@ def check_stacks(mapping: DataMapping) -> None:
     """Raise ShoalError unless the target is another stack, and deployed."""
     source, target = mapping.source.stack, mapping.target.stack
     if source == target and mapping.in_one_cluster:
-        raise InvalidArgument(f"--into needs another stack than {source}; without it, {source} is replaced")
+        raise InvalidArgument(
+            f"--into must name a stack other than {source}. To restore {source} itself, omit --into"
+        )
     if not mapping.target.services:
         environment = mapping.target.environment or target.partition(f"{source}-")[2]
         how = f" with `shoal deploy -e {environment}`" if environment else ""
         raise NotFound(
-            f"stack {target} is not deployed, and only data is copied: deploy it first{how}. "
-            f"--into takes the name of a stack, such as {source}-staging"
+            f"stack {target} is not deployed, and --into copies only data. Deploy the stack first{how}. "
+            f"Note that --into takes the full name of a stack, such as {source}-staging"
         )
 
 
@@ -56,13 +58,14 @@ def _swapped(source: Side, target: Side) -> Iterator[str]:
     is_projects_own = not target.environment and source.stack.startswith(f"{target.stack}-")
     if target.environment == "production" or is_projects_own:
         yield (
-            f"stack {target.stack} is production, and would get the data of {source.stack}. For the other "
-            f"direction, run `shoal restore stack {target.stack} --into {source.stack}`"
+            f"stack {target.stack} is production, and its data would be replaced with the data of "
+            f"{source.stack}. To copy in the other direction, run `shoal restore stack {target.stack} "
+            f"--into {source.stack}`"
         )
 
 
 def _shared(mapping: DataMapping, present: Sequence[VolumeSource]) -> Iterator[str]:
-    """Yield what the target would change of the source's data, or the restore of any other stack's."""
+    """Yield an obstacle wherever the target's data overlaps data of the source or of another stack."""
     view, target = mapping.target.view, mapping.target
     others = [use for e in view.all(Service) if stack_of(e) != target.stack for use in uses_of(view, e, "")]
     others += mapping.source.uses if mapping.in_one_cluster else ()  # the source may be down by now
@@ -87,10 +90,10 @@ def _shared(mapping: DataMapping, present: Sequence[VolumeSource]) -> Iterator[s
                 if own != PurePosixPath(use.name):  # it has a device, and may share its name too
                     how = f"`device` and a new {how}"
                 yield (
-                    f"{use.data} of service {use.service.spec.name} is also data of service "
-                    f"{other.service.spec.name}, which must not change. In the file of {target.stack}, "
-                    f"give it its own {how}, or mount that data itself with `:ro`. Then deploy with "
-                    "--allow-empty-volumes"
+                    f"{use.data} of service {use.service.spec.name} is shared with service "
+                    f"{other.service.spec.name}, whose data must not change. In the Compose file of "
+                    f"{target.stack}, give it its own {how}, or mount the shared data directly with `:ro`. "
+                    "Then deploy with --allow-empty-volumes"
                 )
 
 
@@ -103,10 +106,10 @@ def _networks(mapping: DataMapping) -> Iterator[str]:
         origin = mapping.target.view.by_name(Service, copy.source.service.spec.name)
         if name and origin and origin.id != service.id and networks(origin) & networks(service):
             yield (
-                f"service {service.spec.name} needs the host name {name} to find the copied data, and could "
-                f"get the clients of {origin.spec.name}. Take the network that they share out of "
-                f"services.{copy.target.place.service}.networks in the file of {mapping.target.stack}, "
-                "and deploy"
+                f"service {service.spec.name} must use the host name {name} to find the copied data, so "
+                f"clients of {origin.spec.name} could connect to it by mistake. Remove the network that "
+                f"both services share from services.{copy.target.place.service}.networks in the Compose "
+                f"file of {mapping.target.stack}, and deploy"
             )
 
 
@@ -117,10 +120,11 @@ def _dumps(mapping: DataMapping) -> Iterator[str]:
         if not (is_excluded and LOAD.get(service.spec.labels) and replicas(service) == 1):
             paths = [mount.target] if mount else list(EXCLUDE.get(labels) or ())
             yield (
-                f"the backup has only a dump of {copy.source.service.spec.name}, which {service.spec.name} "
-                f"can't load. It needs one running replica, and under services.{copy.target.place.service}"
-                f".x-shoal, beside `backup.dump`: `backup.exclude: {json.dumps(paths)}` and a command "
-                "such as `backup.load: psql -U postgres`. Then deploy"
+                f"the backup has only a dump of {copy.source.service.spec.name}, and service "
+                f"{service.spec.name} is not set up to load it. The service must run exactly one replica. "
+                f"Under services.{copy.target.place.service}.x-shoal, next to `backup.dump`, add "
+                f"`backup.exclude: {json.dumps(paths)}` and a command such as `backup.load: psql -U "
+                "postgres`. Then deploy"
             )
 
 
@@ -132,8 +136,8 @@ def _lacking(mapping: DataMapping) -> Iterator[str]:
         has_failed = origin.name in failed_volumes or f"dump:{origin.service.spec.name}" in failed
         if has_failed and origin.name not in copied:
             yield (
-                f"the data of {origin.data} failed in backup {mapping.backup.id}, and no earlier one has it, "
-                f"so {use.data} would keep its present data: `shoal backup status` has the cause"
+                f"backup {mapping.backup.id} failed to save {origin.data}, and no earlier backup contains "
+                f"it, so {use.data} would keep its current data. Run `shoal backup status` to see the cause"
             )
 
 
@@ -143,8 +147,8 @@ def _older_images(mapping: DataMapping) -> Iterator[str]:
         if isinstance(copy.part, VolumePart) and copy.target.data.written and has_lower_version(reads, wrote):
             wrote, reads = wrote.partition("@")[0], reads.partition("@")[0]
             yield (
-                f"service {copy.target.service.spec.name} runs {reads}, which may not read what {wrote} has "
-                f"written. {_edit(mapping, copy.target.service, f'image: {wrote}')}"
+                f"service {copy.target.service.spec.name} runs {reads}, which may be unable to read data "
+                f"written by the newer {wrote}. {_edit(mapping, copy.target.service, f'image: {wrote}')}"
             )
 
 
@@ -153,8 +157,8 @@ def _host_names(mapping: DataMapping) -> Iterator[str]:
         service, needed = copy.target.service, mapping.host_name(copy)
         if needed and container_of(service).hostname not in ("", needed):
             yield (
-                f"service {service.spec.name} would not find the copied data, which is filed under another "
-                f"host name. {_edit(mapping, service, f'hostname: {json.dumps(needed)}')}"
+                f"service {service.spec.name} would not find the copied data, which is stored under a "
+                f"different host name. {_edit(mapping, service, f'hostname: {json.dumps(needed)}')}"
             )
 
 
@@ -165,14 +169,18 @@ def _logins(mapping: DataMapping) -> Iterator[str]:
         if login.server.offline:
             names = {key: value for key, value in login.old_names.items() if key in login.differing}
             yield (
-                f"the copied data has another user or database than service {name}, and its clients "
-                f"must use those. {_edit(mapping, login.service, f'environment: {json.dumps(names)}')}"
+                f"the user or database name in the copied data differs from the settings of service {name}. "
+                "The service and its clients must use the names in the copy. "
+                f"{_edit(mapping, login.service, f'environment: {json.dumps(names)}')}"
             )
         else:
             environment = mapping.target.environment
             chosen = f"-e {environment} compose" if environment else f"compose -p {mapping.target.stack}"
             start = f"{chosen} start" if login.service.stopped else f"service scale {name}=1"
-            yield f"service {name} must run to get its own password back: first run `shoal {start}`"
+            yield (
+                f"service {name} must be running so that Shoal can set its password in the copied data. "
+                f"First run `shoal {start}`"
+            )
 
 
 def _other_secrets(mapping: DataMapping) -> Iterator[str]:
@@ -191,9 +199,10 @@ def _other_secrets(mapping: DataMapping) -> Iterator[str]:
             key for key in new if old.get(key, new[key]) != new[key] and new[key] not in settled
         ]:
             yield (
-                f"service {name} has other values than {origin.spec.name} for {', '.join(differing)}. If it "
-                "stores them in its data, or encrypts with them, the copy expects the source's: change them "
-                f"with the program's own tool, in `shoal exec {name} sh`"
+                f"services {name} and {origin.spec.name} have different values for {', '.join(differing)}. "
+                "If the application stores these values in its data or encrypts with them, the copy still "
+                "requires the source's values. Change them with the application's own tools, in `shoal "
+                f"exec {name} sh`"
             )
 
 
@@ -207,4 +216,6 @@ def _secrets(side: Side, service: Service) -> dict[str, str]:
 
 def _edit(mapping: DataMapping, service: Service, line: str) -> str:
     target = mapping.target
-    return f"Deploy {target.stack} with this under services.{target.short(service.spec.name)}: `{line}`"
+    return (
+        f"Deploy {target.stack} with this setting under services.{target.short(service.spec.name)}: `{line}`"
+    )

@@ -39,7 +39,7 @@ class Copier:
             proposal.warnings += check(self._mapping, present, asked)
         proposal.lines += dict.fromkeys(self._lines(proposal.restore))
         proposal.lines.append(
-            f"addresses and keys that are stored in the data stay those of {proposal.restore.source}"
+            f"any addresses and keys stored in the data of {proposal.restore.source} are copied unchanged"
         )
         self._rename(backups, proposal.restore)
         return proposal
@@ -60,7 +60,9 @@ class Copier:
         has_told = False
         while (record := await read_record(self._swarm.proxy)) and record.running:
             if not has_told:
-                self._report(f"waiting for the {record.running.kind} that runs: see `shoal backup status`")
+                self._report(
+                    f"waiting for the running {record.running.kind} to finish: see `shoal backup status`"
+                )
             has_told = True
             await asyncio.sleep(PAUSE_SECONDS)
 
@@ -80,8 +82,14 @@ class Copier:
             origin = (
                 f"the dump of {part.service}" if isinstance(part, DumpPart) else f"the data of {part.name}"
             )
-            yield f"volume {copy.target.name} gets {origin}"
+            yield f"volume {copy.target.name} will be filled with {origin}"
         for step in restore.steps:
             for replica, host_name in step.host_names.items():
-                yield f"{replica} takes the host name {host_name}, under which the data is filed"
-        yield f"{restore.subject} keeps its services, secrets and variables. Its deployers can read the copy"
+                yield (
+                    f"replica {replica} will use the host name {host_name}, because the copied data is "
+                    "stored under that name"
+                )
+        yield (
+            f"{restore.subject} keeps its services, secrets and variables. Anyone who can deploy it can "
+            "read the copied data"
+        )

@@ -73,13 +73,13 @@ class DataMapping:
         filled = {each.target.name for each in self.copies}
         copied = {each.source.name for each in self.copies}
         kept = [
-            f"{use.data} keeps its present data: backup {self.backup.id} has nothing of {self.source.stack} "
-            "that can take its place"
+            f"{use.data} keeps its current data, because backup {self.backup.id} has no matching data from "
+            f"stack {self.source.stack}"
             for use in self.target.uses
             if use.name not in filled and use.data.written
         ]
         unused = [
-            f"volume {each.part.name} is not copied: no replica of {self.target.stack} has a volume for it"
+            f"volume {each.part.name} is not copied, because stack {self.target.stack} has no matching volume"
             for each in self._volumes
             if each.part.stack == self.source.stack and each.part.name not in copied
         ]

@@ -140,4 +140,4 @@ def login_lines(restore: Restore) -> Iterator[str]:
     for step in restore.steps:
         if step.login and not step.done:
             variables = ", ".join(step.login.variables)
-            yield f"service {step.name} sets its present {variables} in the restored data"
+            yield f"the current {variables} of service {step.name} will be set in the restored data"
