@@ -50,7 +50,7 @@ def test_a_dump_is_loaded_only_into_an_empty_volume(tmp_path: Path, driver: str)
         shop.shoal("backup", "now")
         shop.run_in(DB, *PSQL, "INSERT INTO orders VALUES (0)")
         said = shop.shoal("backup", "restore", "stack", STACK)
-        assert "its previous data is" in said
+        assert "the previous data is" in said
         assert "the dump of shop_db is loaded" in said
         assert rows(shop) == ROWS
 

@@ -53,17 +53,17 @@ def test_the_shop_comes_back(tmp_path: Path) -> None:
         beside = ("backup", "restore", "volume", DB.full_name, "--as", "beside")
         assert "complete" in shop.shoal(*beside)
         assert "beside" in cluster.docker("volume", "ls", "-q", host="host2").split()
-        with pytest.raises(CommandFailed, match="choose another name"):
+        with pytest.raises(CommandFailed, match="Choose another name"):
             shop.shoal(*beside)
 
         with writing(cluster, shop.ledger):
             shop.await_writes()
         shop.docker("service", "rm", f"{STACK}_web", DB.full_name)
-        assert shop.shoal("backup", "restore", "stack", STACK).count("its previous data") == len(STORES)
+        assert shop.shoal("backup", "restore", "stack", STACK).count("the previous data") == len(STORES)
         check(shop, original, backed_up)
         assert shop.host(DB) == "host2"
 
         before = shop.task(DB)["ID"]
-        assert "its previous data" in shop.shoal("backup", "restore", "volume", DB.full_name)
+        assert "the previous data" in shop.shoal("backup", "restore", "volume", DB.full_name)
         assert shop.task(DB)["ID"] != before
         check(shop, original, backed_up)

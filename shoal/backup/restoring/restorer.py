@@ -92,7 +92,7 @@ class Restorer:
         """Restore one volume, in its place or beside it."""
         if (target := asked.target or "") == name:
             raise InvalidArgument(
-                f"--as requires a name other than {name}. To replace the volume itself, omit --as"
+                f"--as requires another name, not {name}. To replace the volume itself, omit --as"
             )
         check_name(target or name)
         await self._open(asked)

@@ -100,7 +100,7 @@ def test_a_restored_database_accepts_the_present_password(name: str) -> None:
 
         def restore(command: str, service: str, password: str) -> None:
             printed = project.run(command)
-            assert f"service {service} sets its present" in printed
+            assert f"of service {service} will be set in the restored data" in printed
             assert "changed since the backup" not in printed
             soon("the present password works", lambda: works(service, database.read, password))
             assert not works(service, database.read, FIRST)
@@ -112,7 +112,7 @@ def test_a_restored_database_accepts_the_present_password(name: str) -> None:
         (folder / "repository.pass").write_text("a long passphrase")
         project.run(f"shoal backup setup {folder}/repository --passphrase-file repository.pass")
         project.run("shoal backup now")
-        assert "sets its present" not in project.run("shoal restore stack shop --dry-run")
+        assert "will be set in the restored data" not in project.run("shoal restore stack shop --dry-run")
 
         restore(drill(), "shop-staging_db", STAGING)
         assert works("shop_db", database.read, FIRST)

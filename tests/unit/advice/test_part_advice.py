@@ -22,7 +22,7 @@ from tests.unit.cli.conftest import Run, engine, run  # noqa: F401 (fixtures)
 from tests.unit.deployments.command_line import Ended, Shell
 
 
-@pytest.mark.parametrize(("node", "why"), [("new", "was not up before"), ("old", "has changed meanwhile")])
+@pytest.mark.parametrize(("node", "why"), [("new", "was unavailable when"), ("old", "before the load began")])
 async def test_a_dump_that_is_not_loaded(engine, run: Run, tmp_path: Path, node: str, why: str) -> None:  # noqa: F811
     async def verified(_):
         yield b"rows"

@@ -209,7 +209,7 @@ async def test_volumes_that_a_stack_can_t_get_back(shoal: Shell, backups: Backup
         "b2", DATA, failed=(Missing("local shop_new host1", "volume shop_new", "full", stack="shop"),)
     )
     assert "--allow-incomplete" in (await backups.restore("stack shop")).err
-    assert "ended without volume shop_new" in (await backups.restore("stack shop --allow-incomplete")).err
+    assert "did not restore volume shop_new" in (await backups.restore("stack shop --allow-incomplete")).err
     backups.present[0] = replace(backups.present[0], driver="shoal")
     await backups.follow(await backups.restore("stack shop --backup b1"))
     assert backups.written == [("shop_data", "host1"), ("shop_data-restored", "host1")]
@@ -229,7 +229,7 @@ async def test_flags_that_are_to_be_left_out(shoal: Shell, backups: Backups) -> 
     backups.manifests["point"] = replace(backups.manifests["point"], stack="other")
     backups.take("b2", DATA)
     for flag in ("--backup gone", "--backup point", "--node host2"):
-        assert "leave" in (await backups.restore(f"stack shop {flag}")).err.lower()
+        assert "omit" in (await backups.restore(f"stack shop {flag}")).err.lower()
     await backups.restore("stack shop", 0)
     assert await running(shoal) == RUNS
 
@@ -274,7 +274,7 @@ async def test_a_volume_that_no_backup_has(shoal: Shell, backups: Backups) -> No
     refusal = await backups.restore("resume")
     assert "no backup has it" in refusal.err
     ended = await backups.restore(advised_command(refusal.err, "--without").partition(" restore ")[2], 0)
-    assert "ended without volume shop_data" in ended.out
+    assert "did not restore volume shop_data" in ended.out
     assert shoal.live.view.cluster().restore is None
 
 
@@ -318,7 +318,7 @@ async def test_a_service_that_could_not_start(shoal: Shell, backups: Backups) ->
     shoal.live.api.manager.agents.lost_images.add("old:1")
     refusal = await backups.restore("stack shop --detach")
     assert "no node has its image old:1" in refusal.err
-    assert "would find no node" in refusal.err
+    assert "no node could run" in refusal.err
     assert not backups.written
     await backups.follow(refusal)
     assert "service shop_web is not ready" in (await backups.restore("stack shop --allow-unready")).err
@@ -336,7 +336,7 @@ async def test_a_dry_run_shows_what_is_at_stake(shoal: Shell, backups: Backups) 
     assert "host1 still has volume shop_data with newer data" in plan.err
     backups.manifests["b2"] = replace(backups.manifests["b2"], time=2**62)
     plan = await backups.restore("volume shop_data --node host1=host2 --dry-run", 0)
-    assert "may be newer than the backup's, as a clock was wrong" in plan.err
+    assert "may be newer than the backup's (a clock was wrong" in plan.err
     assert not backups.written
 
 
@@ -422,7 +422,9 @@ async def test_a_node_without_room(backups: Backups) -> None:
     backups.room = Room(obstacle="mount its disk")
     assert "on host1: mount its disk" in (await backups.restore("stack shop")).err
     backups.room = Room(free=1)
-    assert "host1 has no room for shop_data, shop_new" in (await backups.restore("stack shop")).err
+    assert (
+        "host1 has too little disk space for shop_data, shop_new" in (await backups.restore("stack shop")).err
+    )
     assert not backups.written
     backups.room = Room(free=2)
     await backups.restore("stack shop --detach", 0)
@@ -449,14 +451,14 @@ async def test_a_stack_does_not_wait_for_an_excluded_volume(shoal: Shell, backup
     backups.take("b2", DATA)
     await set_state(shoal, "host1", NodeState.DOWN)
     restorer.claimed_data.side_effect = lambda _: list(awaited_data(shoal.live.view))
-    assert "volume shop_new starts empty" in (await backups.restore("stack shop --node host2", 0)).err
+    assert "volume shop_new will start empty" in (await backups.restore("stack shop --node host2", 0)).err
     assert shoal.live.images() == RUNS
 
 
 async def test_a_replicated_volume_needs_room_too(backups: Backups) -> None:
     backups.take("b2", replace(DATA, kind="replicated", driver="shoal"))
     backups.room = Room(hostname="host2")
-    assert "host2 has no room for shop_data" in (await backups.restore("volume shop_data")).err
+    assert "host2 has too little disk space for shop_data" in (await backups.restore("volume shop_data")).err
     backups.room = Room(hostname="host2", reserved=1)
     await backups.restore("volume shop_data --dry-run", 0)
 
@@ -500,7 +502,7 @@ async def test_an_interrupted_restore(shoal: Shell, backups: Backups) -> None:
     record = Restore(run="died", subject="volume shop_data", backup="b1", steps=(step,))
     await shoal.live.api.ok("POST", RECORD, {"expected": "", "restore": msgspec.to_builtins(record)})
     plan = await backups.restore("stack shop --dry-run", 0)
-    assert "can begin only after" in plan.err
+    assert "cannot begin until" in plan.err
     assert "no node" not in plan.err
     status = await backups.restore("status", 0)
     assert "b1 was interrupted" in status.out
@@ -516,7 +518,9 @@ async def test_no_dump_is_promised_without_an_excluded_volume(shoal: Shell, back
         backups.take("b2", DATA)
         dump = DumpPart(service="shop_db", stack="shop", stored=STORED)
         backups.manifests["b2"] = replace(backups.manifests["b2"], dumps=(dump,))
-        assert ("gets its dump" in (await backups.restore("stack shop --dry-run", 0)).out) is bool(exclude)
+        assert ("will load its dump" in (await backups.restore("stack shop --dry-run", 0)).out) is bool(
+            exclude
+        )
 
 
 @pytest.mark.parametrize("users", [("shop_db",), ("shop_db", "blog_db")])
@@ -538,7 +542,7 @@ async def test_a_restore_without_its_dump_is_not_complete(backups: Backups) -> N
     backups.manifests["b1"] = replace(backups.manifests["b1"], volumes=(), dumps=(dump,))
     ended = await backups.restore("stack shop")
     assert "only as a dump, which can't be loaded" in ended.out + ended.err
-    assert "without the dump of shop_db" in ended.err.splitlines()[-1]
+    assert "did not restore the dump of shop_db" in ended.err.splitlines()[-1]
 
 
 async def test_a_sidecars_dump_is_named_and_fails_no_restore(shoal: Shell, backups: Backups) -> None:
@@ -547,7 +551,7 @@ async def test_a_sidecars_dump_is_named_and_fails_no_restore(shoal: Shell, backu
     dump = DumpPart(service="shop_dumper", stack="shop", stored=STORED)
     backups.manifests["b2"] = replace(backups.manifests["b2"], dumps=(dump,))
     ended = await backups.restore("stack shop", 0)
-    assert "without the dump of shop_dumper" in ended.out.splitlines()[-1]
+    assert "did not restore the dump of shop_dumper" in ended.out.splitlines()[-1]
 
 
 async def back_up_only_a_dump(backups: Backups) -> None:
@@ -571,7 +575,7 @@ async def test_a_dump_needs_a_node_for_its_service(shoal: Shell, backups: Backup
     await back_up_only_a_dump(backups)
     for host in ("host1", "host2"):
         await succeeds(shoal, f"node update --availability pause {host}")
-    assert "would find no node" in (await backups.restore("stack shop")).err
+    assert "no node could run" in (await backups.restore("stack shop")).err
     assert not backups.written
 
 
@@ -601,7 +605,7 @@ async def test_a_copy_names_no_missing_image(shoal: Shell, backups: Backups) -> 
 
 async def test_a_full_device_is_named(backups: Backups) -> None:
     backups.room = Room(path="/mnt/db")
-    assert "no room for shop_data in /mnt/db" in (await backups.restore("stack shop")).err
+    assert "too little disk space for shop_data in /mnt/db" in (await backups.restore("stack shop")).err
 
 
 async def test_a_copy_in_the_wrong_direction(shoal: Shell, backups: Backups) -> None:
@@ -617,7 +621,7 @@ async def test_a_copy_goes_on_without_a_volume_that_failed(shoal: Shell, backups
     failed = Missing(key=replace(DATA, name="shop_new").key, what="volume shop_new", reason="no room")
     backups.take("b2", DATA, failed=(failed,))
     refusal = await backups.restore("stack shop --into shop-staging")
-    assert "shop-staging_new would keep its present data" in refusal.err
+    assert "shop-staging_new would keep its current data" in refusal.err
     await backups.follow(refusal, "--allow-mismatch")
     assert [name for name, _ in backups.written] == ["shop-staging_data"]
 
@@ -634,7 +638,7 @@ async def test_a_dump_needs_room(shoal: Shell, backups: Backups, into: str, exis
         await set_state(shoal, "host2", NodeState.DOWN)
     backups.room = Room(free=99)
     refusal = await backups.restore(f"stack shop {into} --dry-run")
-    assert "has no room for shop" in refusal.err
+    assert "has too little disk space for shop" in refusal.err
     await backups.follow(refusal)
     backups.room = Room(free=100)
     await backups.restore(f"stack shop {into} --dry-run", 0)
@@ -647,7 +651,7 @@ async def test_images_need_room(backups: Backups, monkeypatch, size: int, warns:
     step = RestoreStep(kind=StepKind.IMAGE, name=image.id, backup="b1")
     monkeypatch.setattr("shoal.backup.restoring.plan._images", lambda *_: [step])
     plan = await backups.restore("stack shop --dry-run", 0)
-    assert ("may lack room for images" in plan.out + plan.err) is warns
+    assert ("may have too little disk space for images" in plan.out + plan.err) is warns
 
 
 @pytest.mark.parametrize("subject", ["volume shop_data", "stack shop"])

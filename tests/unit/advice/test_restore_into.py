@@ -85,7 +85,7 @@ async def test_the_steps_name_only_the_target(shoal: Shell) -> None:
     part = renamed(mapping.backup, plan.steps, mapping.target).volumes[0]
     assert (part.driver, part.options, part.labels[STACK], part.stored) == ("local", {}, STAGING, STORED)
     kept, unused = check(mapping, [], ASKED)
-    assert "shop-staging_web.new.1 keeps its present data" in kept
+    assert "shop-staging_web.new.1 keeps its current data" in kept
     assert "rabbitmq.2 is not copied" in unused
 
     swapped = mapped(shoal, "shop-staging_data", source=STAGING, target="shop")
@@ -101,7 +101,7 @@ async def test_all_that_is_in_the_way_of_a_copy(shoal: Shell) -> None:
     await deploy(shoal, "shop", services % ("hush", "image: v1:2", ""))
     await deploy(shoal, STAGING, services % ("other", "image: v1:1", ""))
     text = str(refusal(mapped(shoal, "shop_data")))
-    assert "folder /srv/up of service shop-staging_web is also data of service shop_web" in text
+    assert "folder /srv/up of service shop-staging_web is shared with service shop_web" in text
     assert "hush" not in text
     advised = ", ".join(re.findall("under services.db: `(.*?)`", text))
     await deploy(shoal, STAGING, services % ("other", advised, ":ro"))
@@ -131,7 +131,7 @@ async def test_own_data_gets_the_password_of_the_service_that_has_the_volume_now
     logins = own_logins(restore, {"b1": saved}, present, present.all(Service))
     plan = with_logins(restore, logins, list(present.all(Service)))
     assert list(login_lines(plan)) == [
-        "service shop_sql sets its present MYSQL_PASSWORD in the restored data"
+        "the current MYSQL_PASSWORD of service shop_sql will be set in the restored data"
     ]
     assert plan.held == restore.held
     assert too_early(plan.steps[-1], plan.steps)
@@ -156,7 +156,7 @@ async def test_a_volume_that_the_source_has_too(shoal: Shell) -> None:
     for stack, volume in {"disk": on_disk, "named": "data: {name: shop_data, external: true}"}.items():
         await deploy(shoal, stack, services, volume)
         error = refusal(mapped(shoal, "shop_data", target=stack))
-        assert "is also data of service shop_db" in str(error)
+        assert "is shared with service shop_db" in str(error)
         assert not error.overrides
 
 
@@ -187,7 +187,7 @@ async def test_a_broker_leaves_the_network_of_the_source(shoal: Shell) -> None:
     )
     await succeeds(shoal, f"{DEPLOY} -p shop", f"{DEPLOY} -p {STAGING}")
     await shoal.live.run(15)
-    assert "out of services.mq.networks" in str(refusal(mapped(shoal, "shop_data")))
+    assert "from services.mq.networks" in str(refusal(mapped(shoal, "shop_data")))
     edit("default, common", "default")
     await succeeds(shoal, f"{DEPLOY} -p {STAGING}")
     await shoal.live.run(15)

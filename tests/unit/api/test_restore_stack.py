@@ -32,5 +32,5 @@ async def test_a_restore_does_not_undo_a_rotation(api: Api, kind: str, rotated: 
     assert present.keys() == ({"key", "key.1"} if rotated else {"key"})
     service = await proxy.call("GET", "/services/shop_db")
     assert service["Spec"]["TaskTemplate"]["ContainerSpec"][f"{kind}s"][0][f"{kind}ID"] == present["key"]
-    told = f"{kind.lower()} key was replaced since the backup, and keeps its present content"
+    told = f"{kind.lower()} key was replaced since the backup, and keeps its current content"
     assert said == ([told] if rotated else [])

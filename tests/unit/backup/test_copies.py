@@ -136,7 +136,10 @@ async def test_a_replica_gets_the_copy_that_it_used_though_another_is_written_la
     done = await restore(world, replace(plan, steps=live_first), {})
     assert world.node_of("re_db") == a
     (warning,) = unused_copies(done)
-    assert f"re_data of {b} is restored, but its replicas get that of {a}" in warning
+    assert (
+        f"re_data of {b} is restored but will not be used. The service's replicas use the volume of the "
+        f"same name from {a}" in warning
+    )
 
 
 async def test_a_copy_that_a_failover_had_to_leave_is_still_asked_for(world: World) -> None:
@@ -186,7 +189,7 @@ async def test_a_moved_volume_is_restored_where_it_is_and_stands_in_under_its_ol
     plan = plan_of(second, first)
     assert hosts(plan) == [(a, "first")]
     assert hosts(volume_plan([second[0], first[0]], "re_data", now, "", [], second[1])) == [(a, "first")]
-    with pytest.raises(Conflict, match=f"is on {now} now, which is not up"):
+    with pytest.raises(Conflict, match=f"is now on {now}, which is unavailable"):
         following(plan.steps, present, {}, {a, other})
     assert following(plan.steps, present, {"": other}, {a, other})[0].destination == other
     await restore(world, plan, {a: other})
@@ -207,8 +210,8 @@ async def test_a_restore_names_the_folder_for_which_a_service_will_wait(world: W
     await world.lose(a)
     (warning,) = still_awaited((await restore(world, plan, {a: b})).steps, survey(world.live.view).claimed)
     assert warning == (
-        f"service re_db will wait for its folder /srv/my files on {a}, which the restore did not bring back. "
-        f"To go on without it, run `shoal volume abandon --node {a} '/srv/my files'`"
+        f"service re_db will wait for its folder /srv/my files on {a}, which was not restored. "
+        f"To start the service without that data, run `shoal volume abandon --node {a} '/srv/my files'`"
     )
 
 
@@ -287,7 +290,9 @@ async def test_a_node_that_is_down_may_still_write_until_it_is_removed(world: Wo
     await world.lose(a)
     present = survey(world.live.view).volumes
     (warning,) = maybe_cut_off(steps, present)
-    assert warning.startswith(f"{a} may only be cut off, and still write to volume re_data")
+    assert warning.startswith(
+        f"node {a} is unreachable, but may still be running and writing to volume re_data"
+    )
     assert list(maybe_cut_off([replace(steps[0], host="before a move")], present)) == [warning]
     assert not list(maybe_cut_off([replace(steps[0], target="beside")], present))
     await world.api.ok("DELETE", f"/nodes/{a}?force=1")
@@ -304,7 +309,7 @@ async def test_a_restore_brings_no_service_back_beside_its_successor(world: Worl
     declared = replace(kv, spec=replace(kv.spec, labels={**kv.spec.labels, "shoal.data.shared": "/d"}))
     for harmless in ({}, {"re_db": db, "re_kv": kv}, {"re_kv": declared}):
         assert check_writers(state, "re", harmless) == []
-    advice = ", or first run `shoal service rm re_kv`"
+    advice = ". To restore the whole stack, first run `shoal service rm re_kv`"
     if extra:
         (warning,) = check_writers(state, "re", {"re_kv": kv})
         assert advice in warning

@@ -49,10 +49,10 @@ def test_the_excluded_volumes_of_a_single_replica_are_those_to_fill():
 @pytest.mark.parametrize(
     ("given", "reason"),
     [
-        (spec({EXCLUDE.label: "/data"}), "no label"),
+        (spec({EXCLUDE.label: "/data"}), "no load command"),
         (spec(mode={"Replicated": {"Replicas": 2}}), "one replica"),
         (spec(mode={"Global": {}}), "one replica"),
-        (spec(Target="/other"), "excludes no volume"),
+        (spec(Target="/other"), "excluded from backups, and the service has none"),
         (spec(Type="bind"), "can't tell"),
         (spec(Source="data-{{.Node.ID}}"), "can't tell"),
         (spec(VolumeOptions={"DriverConfig": {"Options": {"type": "nfs"}}}), "can't tell"),
@@ -87,7 +87,7 @@ async def test_a_failed_load_quotes_its_command_and_what_that_wrote():
     loader._load = AsyncMock(side_effect=CommandFailed("code 2", "psql: no such database"))
     with pytest.raises(CommandFailed) as failure:
         await loader.take(RestoreStep(kind=StepKind.DUMP, name="db"), backup("b", "db"), None)
-    for words in ("no such database", "has to be empty", "`shoal exec db psql < FILE`"):
+    for words in ("no such database", "make sure that the database is empty", "`shoal exec db psql < FILE`"):
         assert words in failure.value.quote
     assert "psql" not in str(failure.value)
 
@@ -167,7 +167,7 @@ def test_only_harmful_errors_of_psql_fail_a_load(prefix, size):
     feed(b'role "postgres" already exists', b'database "a" already exists', b"current user cannot be dropped")
     errors.check()
     feed(b'relation "users" already exists', b"duplicate key value")
-    with pytest.raises(StatementsFailed, match="2 of its statements") as failure:
+    with pytest.raises(StatementsFailed, match="2 of the dump's SQL statements") as failure:
         errors.check()
     assert "duplicate key" in failure.value.quote
 
@@ -180,7 +180,7 @@ def test_errors_are_told_apart_in_any_language(severity):
     errors.check()
     errors.feed(f"{severity}:  42710: translated\nORT:  DefineEnum, typecmds.c:1180\n".encode())
     errors.feed(f"{severity}:  translated, without a code\n".encode())
-    with pytest.raises(StatementsFailed, match="2 of its statements"):
+    with pytest.raises(StatementsFailed, match="2 of the dump's SQL statements"):
         errors.check()
 
 

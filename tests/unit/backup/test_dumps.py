@@ -55,7 +55,7 @@ def test_a_dump_is_the_standard_output_and_all_output_earns_credit():
             'code 3; it wrote "no role"$',
         ),
         ([Frame(Kind.CLOSE, 0, b"the task has ended")], "the task has ended"),
-        ([], "broke off"),
+        ([], "task was lost"),
     ],
 )
 def test_a_dump_that_does_not_end_well_fails(ending, reason):

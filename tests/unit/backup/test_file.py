@@ -38,7 +38,7 @@ def test_a_state_of_many_pieces_comes_out_too() -> None:
 
 
 def test_another_passphrase_opens_nothing(content: bytes) -> None:
-    with pytest.raises(Unauthorized, match="not the passphrase"):
+    with pytest.raises(Unauthorized, match="the passphrase is wrong"):
         read_backup(io.BytesIO(content).read, PASSPHRASE + "!")
     with pytest.raises(InvalidArgument, match="at least 8"):
         check_passphrase("short")
@@ -82,5 +82,5 @@ def test_a_backup_of_a_newer_version_asks_for_an_upgrade(monkeypatch: pytest.Mon
     monkeypatch.setattr(snapshot, "SCHEMA", 99)
     newer = backup(state())
     monkeypatch.undo()
-    with pytest.raises(InvalidArgument, match="newer Shoal"):
+    with pytest.raises(InvalidArgument, match="newer version of Shoal"):
         read_backup(io.BytesIO(newer).read, PASSPHRASE)

@@ -55,7 +55,7 @@ async def test_set_up_names_each_missing_right_until_backups_work(restic, tmp_pa
         with pytest.raises(Refused, match=needed):
             await keeps_all(tmp_path)
     restic("forget", form.format("Remove", "snapshot"))
-    with pytest.raises(FailedPrecondition, match="leave out --expiry"):
+    with pytest.raises(FailedPrecondition, match="omit --expiry"):
         await keeps_all(tmp_path, replace(WANTED, expiry=True))
     assert await keeps_all(tmp_path)
     restic()
@@ -71,7 +71,7 @@ async def test_a_backup_is_stored_without_expiry_and_despite_stale_locks(restic)
         Contents()
     )
     assert result.complete
-    assert "must delete its own locks" in result.warnings[0]
+    assert "must delete its own lock files" in result.warnings[0]
 
 
 @pytest.mark.parametrize("in_json", [False, True])

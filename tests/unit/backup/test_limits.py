@@ -46,10 +46,14 @@ def run(now=int, repository=None, **limits):
 @pytest.mark.parametrize(
     ("limits", "reason"),
     [
-        ({"dump_size": 100}, "it is larger than 100 bytes: see `shoal backup setup --dump-size`"),
+        (
+            {"dump_size": 100},
+            "the dump is larger than 100 bytes. Raise the limit with `shoal backup setup --dump-size`",
+        ),
         (
             {"dump_timeout": 1000},
-            "its stack's dumps took longer than 1µs: see `shoal backup setup --dump-timeout`",
+            "its stack's dumps took longer than 1µs. Raise the limit with `shoal backup setup "
+            "--dump-timeout`",
         ),
     ],
 )

@@ -76,7 +76,7 @@ async def test_redis_saves_before_its_volume_is_read_or_the_lack_is_named(saves)
     contents.inventory, opened = inventory, SimpleNamespace(repository=Sink())
     result = await Run("b", "c", BackupSettings(), opened, int, confirm, stack="shop").back_up(contents)
     assert (events, len(result.volumes), result.warnings) == (["save", "read"], 1, ())
-    assert result.unsaved == (() if saves else ("what Redis had not yet saved to db (why)",))
+    assert result.unsaved == (() if saves else ("data that Redis had not yet saved to db (why)",))
 
 
 @pytest.mark.parametrize(

@@ -61,12 +61,18 @@ def test_each_host_gets_its_node() -> None:
 @pytest.mark.parametrize(
     ("steps", "hosts", "nodes", "error", "words"),
     [
-        ([A], {"x": "c"}, "ac", InvalidArgument, "x=c has no effect: OLD must be a"),
+        ([A], {"x": "c"}, "ac", InvalidArgument, "x=c has no effect: the hostname before = must be a"),
         ([], {"a": "c"}, "ac", InvalidArgument, "no local volume"),
         ([A], {"": "c"}, "ac", InvalidArgument, "say --node=a=c"),
         ([A], {"a": "x"}, "ac", NotFound, "hostname x"),
-        ([A], {}, "c", Conflict, "was on a, which is not up"),
-        ([A, B], {"": "c"}, "c", Conflict, "data of a and b would replace each other on c"),
+        ([A], {}, "c", Conflict, "was on a, which is unavailable"),
+        (
+            [A, B],
+            {"": "c"},
+            "c",
+            Conflict,
+            "a and b each had a volume data, and these volumes would overwrite each other on c",
+        ),
         ([A, B], {"a": "c", "b": "c"}, "abc", Conflict, "each other on c"),
         ([A, B], {"a": "b"}, "ab", Conflict, "each other on b"),
     ],
@@ -93,7 +99,7 @@ async def test_a_run_does_not_write_over_what_it_has_restored() -> None:
     run = Run(manager, Restore(subject="s", backup="b1", steps=(A, B), hosts={"": "c"}), take, print)
     await run.run("")
     assert taken == ["a"]
-    assert "would replace each other on c" in run.errors[0]
+    assert "would overwrite each other on c" in run.errors[0]
 
 
 @pytest.mark.parametrize("constraint", ["node.hostname==a", "node.labels.disk!=ssd", "node.role==manager"])
@@ -117,7 +123,9 @@ def test_a_guarded_volume_that_will_move_gets_no_warning() -> None:
     assert not list(warnings([ON_C], [node("c"), node("d")], guarded("node.hostname==d")))
     for nodes in ([node("c", "drain")], [node("c", "pause"), node("d")]):
         (warning,) = warnings([ON_C], nodes, guarded())
-        assert warning.endswith("It may wait there with its data: see `shoal service explain db`")
+        assert warning.endswith(
+            "may stay pending, because its data is on that node. See `shoal service explain db`"
+        )
 
 
 def test_a_volume_that_stays_behind_is_named() -> None:

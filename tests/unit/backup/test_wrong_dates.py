@@ -140,7 +140,9 @@ def test_data_that_was_set_aside_last_is_listed_last():
     assert [each.id for each in volume.set_aside] == ["1", "365", "2"]
 
 
-@pytest.mark.parametrize(("day", "hint"), [(1, "is newer"), (3, "lost: run"), (365, "may be newer")])
+@pytest.mark.parametrize(
+    ("day", "hint"), [(1, "is newer"), (3, "to be restored: run"), (365, "may be newer")]
+)
 def test_a_backup_that_is_dated_ahead_hides_no_copy(day, hint):
     saved = [
         VolumePart(

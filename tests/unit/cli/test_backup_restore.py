@@ -23,14 +23,14 @@ from tests.unit.cli.conftest import Run
 def test_blank_values_are_refused(run: Run, words: tuple[str, ...]) -> None:
     done = run("restore", *words)
     assert done.status
-    assert "it is empty" in done.err
+    assert "must not be empty" in done.err
 
 
 @pytest.mark.parametrize("nodes", [("",), ("=b",), ("a= ",), ("a=b", "a=c"), ("b", "c")])
 def test_unclear_nodes_are_refused(run: Run, nodes: tuple[str, ...]) -> None:
     done = run("restore", "stack", "shop", *(f"--node={each}" for each in nodes))
     assert done.status
-    assert "--node takes" in done.err or "--node names both" in done.err
+    assert "--node takes" in done.err or "--node gives two destinations" in done.err
 
 
 def test_warnings_are_shown(tmp_path: Path, engine: FakeEngine, run: Run) -> None:
@@ -38,7 +38,7 @@ def test_warnings_are_shown(tmp_path: Path, engine: FakeEngine, run: Run) -> Non
     engine.on("POST", "/shoal/backup/restore/volumes/db", outcome)
     done = run("restore", "volume", "db")
     command = f"shoal -H unix://{tmp_path}/e.sock service ls"
-    starting = f"the services may still be starting: `{command}` shows when they run\n"
+    starting = f"the services may still be starting. Check them with `{command}`\n"
     assert (done.status, done.err) == (0, "warning: db can't run there\n" + starting)
 
 
@@ -69,7 +69,7 @@ def test_an_earlier_spelling_does_the_same_and_only_todays_is_offered(
 def test_the_wrong_kind_of_backup_names_the_command_that_reads_it(run: Run, tmp_path: Path) -> None:
     done = run("restore", "cluster", __file__)
     assert done.status == 2
-    assert "`shoal restore managers` reads" in done.err
+    assert "use `shoal restore managers`" in done.err
     for repository in (str(tmp_path), "s3:example.com/backups"):
         done = run("restore", "managers", repository)
         assert done.status == 2
@@ -81,7 +81,7 @@ def test_a_restore_that_lacks_a_part_offers_the_command_that_can_finish(engine: 
     engine.on(
         "POST", "/shoal/backup/restore/resume", outcome | {"Resume": "shoal restore resume --without db"}
     )
-    assert " restore resume --without db` goes on without" in run("restore", "resume").err
+    assert " restore resume --without db` continues the restore without" in run("restore", "resume").err
 
 
 @pytest.mark.parametrize(

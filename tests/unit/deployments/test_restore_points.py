@@ -97,7 +97,7 @@ async def test_a_rollback_names_the_restore_point_and_waits_for_none(shop: Live)
     [
         ({"Error": "s3:bucket is full"}, "s3:bucket"),
         (STORED | {"Warnings": ["a dump failed"]}, "a dump failed"),
-        ({"Complete": True}, "left out volume shop_data"),
+        ({"Complete": True}, "does not include volume shop_data"),
     ],
 )
 async def test_a_failed_backup_changes_nothing(shop: Live, result: Json, cause: str) -> None:

@@ -156,7 +156,7 @@ async def test_a_second_restore_runs_the_migration_that_has_failed(live: Live, r
     if retried:
         assert (await live.deploy(*shop("v1")))["Status"] != "deployed"
     live.amend = usual
-    assert "runs again" in (await migrations.plan_lines(Proxy(live), plan))[0]
+    assert "will run again" in (await migrations.plan_lines(Proxy(live), plan))[0]
     assert await carry_out(live, plan) == ([], [])
     assert live.starts["rows", "v1"] == 2
 

@@ -114,8 +114,8 @@ async def test_a_restore_tells_of_the_releases_that_are_lost(live: Live, volumes
     number = 1 + anew if volumes else 3
     assert (len(listed["Releases"]), listed["RollbackTo"]) == (number, int(anew))
     warning = (
-        "warning: the releases that stack shop had at the backup are not restored, so `shoal rollback` "
-        f"can't return to them. This restore is release {number}"
+        "warning: the release history of stack shop is not restored, so `shoal rollback` "
+        f"can't return to releases from before the backup. This restore is release {number}"
     )
     assert warnings == [warning] * volumes
 
