@@ -5,7 +5,10 @@ import msgspec
 from cluster.objects.data_claim import DataMark
 
 NODE_DOWN = "its node is down"
-DATA_MISSING = "its data is missing there: put it back, restore it, or give it up by `shoal volume abandon`"
+DATA_MISSING = (
+    "its data is missing from the node. Put the data back, restore it from a backup, or abandon it with "
+    "`shoal volume abandon`"
+)
 
 
 class VolumeSource(msgspec.Struct, frozen=True, kw_only=True):

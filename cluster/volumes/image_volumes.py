@@ -50,6 +50,6 @@ def inner_volume_warning(service: str, path: str, outer: Mount) -> tuple[str, st
     """Return what is wrong with a volume of the image inside a mount, and what to do."""
     return (
         f"service {service} keeps {path} in a volume that its image declares, so {outer.source} at "
-        f"{outer.target} does not get that data",
-        f"Save what a task has there with `shoal cp`, and mount {outer.source} at {path}.",
+        f"{outer.target} does not contain that data",
+        f"Save the task's files in {path} with `shoal cp`, and mount {outer.source} at {path}.",
     )

@@ -18,13 +18,13 @@ class Verdict(StrEnum):
 
     USABLE = "is here"
     MISSING = "is missing"
-    MADE_ANEW = "was removed and made anew"
-    UNMOUNTED = "is empty, as its disk is not mounted"
-    BLANK = "is empty, as its disk or folder was replaced"
-    UNMARKED = "has files of unknown age, as its disk or folder was replaced"
+    MADE_ANEW = "was removed and created again"
+    UNMOUNTED = "is empty because its disk is not mounted"
+    BLANK = "is empty because its disk or folder was replaced"
+    UNMARKED = "has files of unknown age because its disk or folder was replaced"
     OLDER = "is an older copy than the one that was used last"
     RESTORING = "is being restored"
-    OTHER = "holds other data than the service has used"
+    OTHER = "contains different data from what the service last used"
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -67,7 +67,10 @@ def options(given: Mapping[str, str] | None) -> Wanted:
     other = ASYNC if replication == SYNC else SYNC
     for name in _OPTIONS_WITH[other]:
         if name in given:
-            raise InvalidArgument(f"option {name} needs {REPLICATION}={other}: leave it out, or set that")
+            raise InvalidArgument(
+                f"option {name} needs {REPLICATION}={other}: remove the option, or change the replication "
+                "mode"
+            )
     return _sync_options(given) if replication == SYNC else _async_options(given)
 
 
@@ -189,8 +192,8 @@ def check_mount(mount: Mount, spec: ServiceSpec, replicas: int) -> None:
     """Refuse a replicated volume with bad options, or a name that two tasks share. Raises InvalidArgument."""
     if not (source := mount.source):
         raise InvalidArgument(
-            f"a volume of the driver {DRIVER} needs a name: name it: an anonymous volume is found by nobody "
-            "on another node"
+            f"a volume of the driver {DRIVER} needs a name, because an anonymous volume cannot be found "
+            "from another node"
         )
     options(_given(mount))
 
@@ -211,13 +214,13 @@ def check_mount(mount: Mount, spec: ServiceSpec, replicas: int) -> None:
 
     if named("one", "1") != named("other", "1"):
         raise InvalidArgument(
-            f"volume {source}: a volume of the driver {DRIVER} has the same name on every node and for every "
-            "task of a slot: name it with .Service or .Task.Slot only"
+            f"volume {source}: a volume of the driver {DRIVER} must have the same name on every node and "
+            "for every task of a replica. Use only .Service or .Task.Slot in the name template"
         )
     if replicas > 1 and named("one", "1") == named("one", "2"):
         raise InvalidArgument(
-            f"volume {source}: a volume of the driver {DRIVER} belongs to one task, and the service may have "
-            f"{replicas}: name one for each, as {source}-{{{{.Task.Slot}}}}"
+            f"volume {source}: a volume of the driver {DRIVER} belongs to one task, but the service may "
+            f"have {replicas} tasks. Give each task its own volume, for example {source}-{{{{.Task.Slot}}}}"
         )
 
 

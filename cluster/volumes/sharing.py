@@ -32,11 +32,14 @@ def how_to_share(spec: ServiceSpec, data: Iterable[Data]) -> str:
         name = spec.name.removeprefix(f"{stack}_")
         advice = f"write `{line}` in the Compose file, directly under service {name}"
         if SHARED.get(spec.labels):
-            advice += ", in place of its present list"
+            advice += ", replacing the current list"
     else:
         advice = f"add the label {shared_label(spec, data)}"
     if SHARED.label in ((spec.task_template.container_spec or ContainerSpec()).labels or ()):
-        advice += f". {SHARED.label} has no effect under `labels`, which are the container's"
+        advice += (
+            f". {SHARED.label} has no effect under `labels`, which sets container labels rather than "
+            "service labels"
+        )
     return advice
 
 

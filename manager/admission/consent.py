@@ -27,10 +27,13 @@ def consent_to(refusal: DataLoss) -> str:
 
 
 def add_docker_advice(refusal: DataLoss, *, is_new: bool, is_rollback: bool) -> None:
-    """End a refusal with the way in which a user of docker's client can go on."""
+    """Append to a refusal how to confirm the data loss with docker's client."""
     name, stack, value = refusal.service.spec.name, stack_of(refusal.service), consent_to(refusal)
     if is_rollback:  # it sends no spec that could have the label
-        advice = "make this change by `docker service update`, which can confirm it"
+        advice = (
+            "make this change with `docker service update`, because a rollback cannot carry the "
+            "confirmation label"
+        )
     else:
         advice = f"add `{'--label' if is_new else '--label-add'} {ALLOW_EMPTY}={value}`"
         if stack:
@@ -39,4 +42,4 @@ def add_docker_advice(refusal: DataLoss, *, is_new: bool, is_rollback: bool) -> 
     losses = "\n".join(text for text, _ in refusal.obstacles)  # without the flag, which docker lacks
     # `docker stack deploy` may have changed or removed other services already.
     outcome = f"Service {name} was not {'created' if is_new else 'changed'}"
-    refusal.args = (f"{losses}\n{outcome}. To go on all the same with docker, {advice}",)
+    refusal.args = (f"{losses}\n{outcome}. To continue anyway with docker, {advice}",)

@@ -46,7 +46,7 @@ def while_stopped(view: View, spec: ServiceSpec, mount: Mount, command: str) -> 
         stop = f"`shoal compose -p {stack} stop {names}` and " if names else ""
         return f"run {stop}{command}, and repeat this command"
     if spec.mode.replicated is None or not replicas(spec):
-        return f"run {command} while no task writes there, and repeat this command"
+        return f"run {command} while no task writes to the volume, and repeat this command"
     stop, start = (f"`shoal service scale {spec.name}={count}`" for count in (0, replicas(spec)))
     return f"run {stop} and {command}, repeat this command, and run {start}"
 
@@ -54,10 +54,10 @@ def while_stopped(view: View, spec: ServiceSpec, mount: Mount, command: str) -> 
 def how_to_keep_name(view: View, stack: str, former: str) -> str:
     """Say how a renamed service gets its volume. Docker's `--prune` has removed the `former` one already."""
     if view.by_name(Service, former) is not None:
-        return "Keep the service's name, or mount that volume by its name"
+        return "Keep the service's previous name, or mount the volume by its name"
     return (
-        f"Service {former} has been removed, and its data is kept. To get it back, name the service "
-        f"`{former.removeprefix(f'{stack}_')}` again and deploy, or mount that volume by its name"
+        f"Service {former} has been removed, but its data still exists. To use the data, name the service "
+        f"`{former.removeprefix(f'{stack}_')}` again and deploy, or mount the volume by its name"
     )
 
 

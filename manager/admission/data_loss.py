@@ -140,7 +140,9 @@ def losses(
     for level in reversed(Level):
         alike = [each for each in dict.fromkeys(every) if each.level is level]
         more = Loss(
-            level, f"service {new.spec.name} has {len(alike) - MAX_TOLD} more such mounts", at_stake(alike)
+            level,
+            f"service {new.spec.name} has {len(alike) - MAX_TOLD} more mounts with similar problems",
+            at_stake(alike),
         )
         told += [*alike[:MAX_TOLD], more] if len(alike) > MAX_TOLD else alike
     return told
@@ -196,7 +198,10 @@ class _Paths:
                 yield from self._hidden(path, mount)
         known = {name for names in self._sources.values() for name in names}
         for name in () if is_guarded(self._new.labels) else sorted(self._unnamed - known):
-            text = f"only {GUARD.label} gives its tasks that volume. Keep the label, or mount the volume"
+            text = (
+                f"the volume is mounted only because of the label {GUARD.label}. Keep the label, or mount "
+                "the volume explicitly"
+            )
             yield self._without(Level.WARNED, f"in volume {name} on {self._nodes.where(name)}: {text}")
 
     def _is_gone(self, mount: Mount) -> bool:
@@ -250,8 +255,9 @@ class _Paths:
             if _place(mount) not in places:
                 yield Loss(
                     Level.WARNED,
-                    f"service {self._name} has the {shown(mount)} at {_place(mount)}, and would have it at "
-                    f"{', '.join(places)}: its data is kept, but is no longer at the same paths",
+                    f"service {self._name} mounts the {shown(mount)} at {_place(mount)}, and would mount it "
+                    f"at {', '.join(places)} instead. The data is kept, but the service would no longer "
+                    "find it at the same paths",
                 )
             return
         now, is_folder = self._after.get(path), name.startswith("/")
@@ -265,30 +271,36 @@ class _Paths:
                 level = Level.DEPLOY if of_project else Level.EMPTY if filled else Level.WARNED
                 empty = next(each for each in self._names(now) if not nodes.has_content(each))
                 how = "" if is_folder else how_to_name(self._new, now, mount.source)
-                text = f"its data is in {data}. Keep that name{how}, or fill the new volume first"
+                text = (
+                    f"its data is in {data}. Keep using that name{how}, or copy the data to the new volume "
+                    "first"
+                )
                 if not is_folder and is_local(now):
                     text += f": {self._how_to_copy(mount, now, self._copies(mount, now) or [(name, empty)])}"
                 start = f"service {self._name} would start on an empty volume {empty} at {now.target}"
                 yield Loss(level, f"{start}: {text}")
             elif not self._is_filled(now) and is_guarded(self._new.labels):
-                text = f"that is in {data}, and {now.source} is not known to have it. Copy the data first"
+                text = (
+                    f"the data is in {data}, and Shoal cannot confirm that {now.source} has a copy. Copy "
+                    "the data first"
+                )
                 yield self._without(Level.WARNED, f"at {path}: {text}")
             elif self._is_filled(now) and (stale := self._stale(mount, now)):
                 yield stale
             elif is_guarded(self._new.labels):
-                text = f"that stays in {data}, and it gets what {shown(now)} has"
+                text = f"the data stays in {data}, and the service uses the contents of {shown(now)} instead"
                 yield self._without(Level.NOTED, f"at {path}: {text}")
         elif empty_at := path if now and now.type == "tmpfs" else self._first_empty(nested):
-            text = f"at {path}: that is in {data}, and the new mount at {empty_at} does not have it"
+            text = f"at {path}: the data is in {data}, and the new mount at {empty_at} does not contain it"
             yield self._without(level, f"{text}. Keep the old mount, or copy the data first")
         elif not any(self._is_filled(added[each]) for each in nested if self._is_new(added[each])):
             kept = f"the label {GUARD.label}" if now and now.type == "volume" else "the mount"
-            text = f"which it would no longer mount. Keep {kept}"
+            text = f"which the service would no longer mount. Keep {kept}"
             if now is not None and now.source.startswith("/"):
                 text += (
                     f", or stop the service and copy the data to {now.source} on that node. If you have "
-                    "copied it, allow this change: the service then starts on those files, and nothing is "
-                    "emptied"
+                    "already copied the data, allow this change: the service then starts on the copied "
+                    "files, and nothing is emptied"
                 )
             yield self._without(level, f"at {path}: that is in {data}, {text}")
 
@@ -303,7 +315,7 @@ class _Paths:
         ]
 
     def _stale(self, old: Mount, new: Mount) -> Loss | None:
-        """Return the loss if a filled volume takes the place of data that the service has written since."""
+        """Return the loss if the new volume has data, but lacks the service's latest writes."""
         copies = [] if old.read_only else self._copies(old, new)
         if not copies:
             return None
@@ -311,16 +323,16 @@ class _Paths:
         if not _is_volume(old):
             advice = "Keep the mount, or stop the service and import the folder's files again"
         elif self._is_rollback and not stack_in(self._new.labels):  # scaling would replace the previous spec
-            advice = "Keep the mount, and take the other changes back by an update"
+            advice = "Keep the mount, and revert the other changes with an update instead of a rollback"
         elif is_local(new):
-            keep = f"Keep the present volume{how_to_name(self._new, new, old.source)}"
-            advice = f"{keep}, or copy the present data first: {self._how_to_copy(old, new, copies)}"
+            keep = f"Keep the current volume{how_to_name(self._new, new, old.source)}"
+            advice = f"{keep}, or copy the current data first: {self._how_to_copy(old, new, copies)}"
         else:  # the managers keep no time of an import into a replicated volume that exists
-            advice = "Keep the mount, or stop the service, copy the present data, and then allow this change"
+            advice = "Keep the mount, or stop the service, copy the current data, and then allow this change"
         return Loss(
             Level.WARNED,
-            f"service {self._name} would start on older data at {new.target}: volume {other} lacks what the "
-            f"service has written since to {present} on {self._nodes.where(present)}. {advice}",
+            f"service {self._name} would start on older data at {new.target}: volume {other} lacks the "
+            f"service's latest writes, which are in {present} on {self._nodes.where(present)}. {advice}",
         )
 
     def _how_to_copy(self, old: Mount, new: Mount, copies: Sequence[tuple[str, str]]) -> str:
@@ -337,7 +349,10 @@ class _Paths:
         return next((each for each in paths if self._is_empty(self._after[each])), None)
 
     def _hidden(self, path: PurePosixPath, mount: Mount) -> Iterator[Loss]:
-        """Yield the new mounts and files inside a mount. Below a folder they count once it was written."""
+        """Yield the losses from new mounts and files that cover a part of an existing mount.
+
+        A bind-mounted folder counts only if the service has written to it.
+        """
         if not _is_volume(mount) and self._names(mount)[0] not in self._nodes.used:
             return
         level = Level.DEPLOY if _is_volume(mount) else Level.WARNED
@@ -349,8 +364,9 @@ class _Paths:
             ):
                 yield Loss(
                     level,
-                    f"the new mount at {inner} hides from service {self._name} whatever the {shown(mount)} "
-                    "has there: that data is kept, and is not copied. Mount it at another path",
+                    f"the new mount at {inner} would hide files from service {self._name}. Any files that "
+                    f"the {shown(mount)} has at this path are kept, but are not copied into the new mount. "
+                    "Use another path for the new mount",
                     self._on_nodes(mount, [inner]),
                 )
         if (now := self._after.get(path)) is None or now.source != mount.source:
@@ -359,16 +375,16 @@ class _Paths:
         gained = sorted(str(each) for each in _files(self._new) - had if _around(each, self._after) == path)
         if gained:
             more = f" and {len(gained) - MAX_TOLD} more" if len(gained) > MAX_TOLD else ""
-            effect = "files displace for" if SEED.get(self._new.labels) else "read-only files hide from"
+            effect = "files would displace" if SEED.get(self._new.labels) else "read-only files would hide"
             yield Loss(
                 Level.NOTED if had else level,
-                f"new {effect} service {self._name} whatever its tasks have written to "
-                f"{', '.join(gained[:MAX_TOLD])}{more}: that data is kept in the {shown(mount)}",
+                f"new {effect} anything that service {self._name} has written to "
+                f"{', '.join(gained[:MAX_TOLD])}{more}. The existing data is kept in the {shown(mount)}",
                 self._on_nodes(mount, [PurePosixPath(each) for each in gained]),
             )
 
     def _without(self, level: Level, text: str) -> Loss:
-        return Loss(level, f"service {self._name} would start without the data that it has {text}")
+        return Loss(level, f"service {self._name} would start without its data {text}")
 
 
 def _other_drivers(nodes: DataNodes, old: Service | None, new: Service) -> Iterator[str]:
@@ -385,14 +401,18 @@ def _other_drivers(nodes: DataNodes, old: Service | None, new: Service) -> Itera
             )
         elif not _is_replicated(mount) and nodes.owner(name):
             yield (
-                f"only where the data of volume {name} is, which is a replicated volume on "
-                f"{nodes.where(name)}: give the mount the driver {replicated.DRIVER}, or take the data "
-                f"out with `shoal volume export {name} {name}.tar`"
+                f"only on the node that has the data of volume {name}, because the mount does not declare "
+                f"that the volume is replicated. The data is on {nodes.where(name)}. Give the mount the "
+                f"driver {replicated.DRIVER}, or export the data with `shoal volume export {name} "
+                f"{name}.tar`"
             )
 
 
 def _anonymous(view: View, old: Service, new: Service) -> Iterator[Loss]:
-    """Yield the anonymous volumes that end with their tasks: now, or in spite of the guard that comes."""
+    """Yield the loss of anonymous volumes whose tasks this update replaces.
+
+    An update that turns the data guard on counts too: the guard cannot preserve existing anonymous volumes.
+    """
     opts_in = is_guarded(new.spec.labels) and not is_guarded(old.spec.labels)
     paths = {
         path
@@ -404,15 +424,16 @@ def _anonymous(view: View, old: Service, new: Service) -> Iterator[Loss]:
     if paths:
         yield Loss(
             Level.DEPLOY,
-            f"service {new.spec.name} would lose what its tasks have in {', '.join(sorted(paths))}, as no "
-            "new task gets their anonymous volumes: save it first, with `shoal cp`",
+            f"service {new.spec.name} would lose the data in {', '.join(sorted(paths))}, because new tasks "
+            "do not reuse the anonymous volumes of the old tasks. Save the data first with `shoal cp`",
         )
 
 
 def _renamed(view: View, new: Service, left_out: Collection[Service]) -> Iterator[Loss]:
-    """Yield the volumes that are named after a service whose place a new one seems to take.
+    """Yield the volumes that would be left behind if the new service is an old service under a new name.
 
-    That has left the stack, and ran the same image or, where that is not known any more, had the same path.
+    A service counts as renamed if it has left the stack and ran the same image. If its image is no longer
+    known, it must have had a volume at the same path.
     """
     name, stack, mounts = new.spec.name, stack_in(new.spec.labels), _by_path(new.spec)
     own = [str(path) for path, each in mounts.items() if each.source == anonymous_name(name, each.target)]
@@ -437,8 +458,9 @@ def _renamed(view: View, new: Service, left_out: Collection[Service]) -> Iterato
         if source not in mounted and not any(holds(view, each) for each in view.claims_on(successor)):
             yield Loss(
                 Level.WARNED,
-                f"service {name} would start without the data of service {former}, if it takes its place: "
-                f"volume {source} on {where} is named after that. {how_to_keep_name(view, stack, former)}",
+                f"service {name} would start without the data of service {former}, which it appears to "
+                f"replace. The data is in volume {source} on {where}, which is named after the old service. "
+                f"{how_to_keep_name(view, stack, former)}",
                 frozenset(each for each in paths if each.source == source) or None,
             )
 

@@ -108,13 +108,15 @@ class DataNodes:
             other = next((node for node in holders if not self._unfit(node)), None)
             if lost and other:
                 yield (
-                    f"without the data of its local volume {name} on {lost.display_name}, as "
-                    f"{self._unfit(lost)}: {other.display_name} has other data under that name"
+                    f"without the data of its local volume {name} on {lost.display_name}. That node cannot "
+                    f"run the task because {self._unfit(lost)}. Node {other.display_name} has a volume with "
+                    "the same name but different data"
                 )
             elif lost:
                 yield (
-                    f"without the data of its local volume {name}: that is on {lost.display_name}, and "
-                    f"{self._unfit(lost)}. Keep the task there, or {_how_to_follow(self._old, name)}"
+                    f"without the data of its local volume {name}: the volume is on {lost.display_name}, "
+                    f"which cannot run the task because {self._unfit(lost)}. Keep the task on that node, or "
+                    f"{_how_to_follow(self._old, name)}"
                 )
 
     def immovable(self) -> Iterator[str]:
@@ -122,17 +124,18 @@ class DataNodes:
         for source, ids in () if self._everywhere else self.used.items():
             for node in filter(self._unfit, self._fitted(self._view.get(Node, id) for id in sorted(ids))):
                 if source.startswith("/"):
-                    why = "a bound folder does not move"
+                    why = "Shoal does not move bind-mounted folders"
                 elif self._held:
                     tied = (each for each in bundles(self._view, node.id) if source in each.sources)
                     why = next((obstacle(self._view, node, each) for each in tied), "")
                 else:
                     unnamed = source.startswith(f"{self._spec.name}.") and source not in self.before
-                    why = "a volume of its image does not move" if unnamed else ""
+                    why = "Shoal does not move a volume that only the image declares" if unnamed else ""
                 if why:
                     yield (
-                        f"without the data in {source}: that is on {node.display_name}, and "
-                        f"{self._unfit(node)}, but {why}. Keep the task there, or copy the data first"
+                        f"without the data in {source}: the data is on {node.display_name}, which cannot "
+                        f"run the task because {self._unfit(node)}. The data cannot follow the task because "
+                        f"{why}. Keep the task on that node, or copy the data first"
                     )
 
     def elsewhere(self, placed: Collection[str]) -> Iterator[str]:
@@ -144,8 +147,9 @@ class DataNodes:
             reasons = [self._why_not_on(node, placed) for node in holders]
             if all(reasons):
                 yield (
-                    f"on an empty volume {name}: its data is on {holders[0].display_name}, and {reasons[0]}. "
-                    f"Run the task there, or {_how_to_follow(None, name)}"
+                    f"on an empty volume {name}: its data is on {holders[0].display_name}, which would not "
+                    f"run the task ({reasons[0]}). Run the task on that node, or "
+                    f"{_how_to_follow(None, name)}"
                 )
             elif replicas(spec) <= 1 or "{{" in mount.source or affinity(spec.labels):  # else they spread
                 yield from self._other_copy(name, holders, placed)
@@ -156,9 +160,10 @@ class DataNodes:
             last = max(holders, key=lambda node: last_use(node, [name]))
             if reason := self._why_not_on(last, placed):
                 yield (
-                    f"on older data in volume {name}: it was last used on {last.display_name}, and {reason}. "
-                    "Run the task there, or remove that volume with "
-                    f"`shoal volume rm --node {last.display_name} {name}`"
+                    f"on older data in volume {name}: the most recently used copy is on "
+                    f"{last.display_name}, which would not run the task ({reason}). Run the task on that "
+                    f"node, or delete the newer copy with `shoal volume rm --node {last.display_name} "
+                    f"{name}`"
                 )
         elif sum(not self._unfit(node) for node in holders) > 1:
             removals = (f"`shoal volume rm --node {each.display_name} {name}`" for each in holders[:MAX_TOLD])
@@ -175,7 +180,7 @@ class DataNodes:
             return reason
         if node.spec.availability is not Availability.ACTIVE and not affinity(self._spec.labels):
             return f"its availability is {node.spec.availability}"  # a group would wait
-        return "no task would be placed there" if placed else ""
+        return "the scheduler would choose another node" if placed else ""
 
     def left(self, placed: Collection[str]) -> Iterator[str]:
         """Yield the kept local volumes whose nodes would have none of the updated service's tasks."""
@@ -186,13 +191,16 @@ class DataNodes:
             fits = any(node.id in ran and not self._unfit(node) for node in holders)  # else: ruled_out
             if fits and all(node.id not in placed for node in holders):
                 yield (
-                    f"without the data of its local volume {name}: that is on {self.where(name)}, where no "
-                    "task would be placed. Wait until that node can take the task"
+                    f"without the data of its local volume {name}: the volume is on {self.where(name)}, "
+                    "where no task would be placed. Wait until that node can run the task"
                 )
 
 
 def _how_to_follow(user: Service | None, volume: str) -> str:
-    return f"give the volume the driver {DRIVER}, so that the data follows it. {how_to_convert(user, volume)}"
+    return (
+        f"give the volume the driver {DRIVER}, so that the data follows the task. "
+        f"{how_to_convert(user, volume)}"
+    )
 
 
 def how_to_convert(user: Service | None, volume: str) -> str:

@@ -21,7 +21,7 @@ def named(view: View, spec: ServiceSpec, old: Service | None) -> ServiceSpec:
     if not (ingress := ingress_of(view.cluster())).domain:
         label = min(filter(HTTP.find, spec.labels or ()))
         raise InvalidArgument(
-            f"label {label} goes with {HOST} only, as the cluster has no base domain: add {HOST}=NAME, or "
-            "have an admin run `shoal ingress enable --domain DOMAIN`"
+            f"label {label} requires the label {HOST}, because the cluster has no base domain. Add "
+            f"{HOST}=NAME, or have an admin run `shoal ingress enable --domain DOMAIN`"
         )
     return with_host(spec, ingress)

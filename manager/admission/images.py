@@ -20,7 +20,8 @@ def check_images(view: View, old: ServiceSpec | None, spec: ServiceSpec) -> None
     for name in names_in(spec.task_template):
         if not (reference := pinned(name)):
             raise InvalidArgument(
-                f"image {name}: a name in {DOMAIN} needs its digest, as `shoal image ls --cluster` shows it"
+                f"image {name}: an image name in {DOMAIN} must include a digest. Run `shoal image ls "
+                "--cluster` to find the digest"
             )
         if reference in had:
             continue
@@ -30,12 +31,12 @@ def check_images(view: View, old: ServiceSpec | None, spec: ServiceSpec) -> None
         )
         if foreign or (image is not None and not may_run(view, stack, image)):
             raise Forbidden(
-                f"stack {stack} is a team's, and may run only its own images, not {short(reference)}"
+                f"stack {stack} belongs to a team and may run only its own images, not {short(reference)}"
             )
         if image is None:
             raise NotFound(
-                f"image {reference} is not in the cluster: `shoal deploy` builds it, and "
-                "`shoal image ls --cluster` lists those that are"
+                f"image {reference} is not in the cluster. Build it with `shoal deploy`, or list the "
+                "available images with `shoal image ls --cluster`"
             )
 
 

@@ -66,8 +66,8 @@ def choose(candidates: Candidates, answers: Mapping[str, RegistryAnswer], servic
     warnings = [_warning(candidates, ranked, answers)]
     if dropped := set(kept) - set(ranked) - useless:
         warnings.append(
-            f"there is no room for more logins for {registry_of(ranked[0])}, so {len(dropped)} that may "
-            f"still work had to go. `shoal service refresh-auth {service}` stores yours again"
+            f"the service has too many logins for {registry_of(ranked[0])}, so Shoal removed {len(dropped)} "
+            f"that may still work. To store your login again, run `shoal service refresh-auth {service}`"
         )
     return Choice(tuple(ranked), _change(candidates, ranked), "; ".join(filter(None, warnings)))
 
@@ -92,7 +92,7 @@ def _change(candidates: Candidates, ranked: Sequence[str]) -> str:
     if not own:
         return f"{whose} login for {registry} is stored"
     if ranked[0] == own[0]:
-        return f"the login for {registry} stays, and its fallbacks change"
+        return f"the main login for {registry} is unchanged, but the fallback logins change"
     return f"{whose} login for {registry} is tried first, and the former one is a fallback"
 
 

@@ -130,8 +130,8 @@ def prepare_encryption(tx: Transaction, now: int) -> None:
             if (encryption := node.description.encryption)
         )
         raise InvalidArgument(
-            "no node of this cluster can encrypt networks, and they are never left plain instead "
-            f"({'; '.join(reasons)})"
+            "no node of this cluster can encrypt networks, and Shoal does not fall back to an unencrypted "
+            f"network ({'; '.join(reasons)})"
         )
     old = sorted(
         node.display_name
@@ -142,8 +142,8 @@ def prepare_encryption(tx: Transaction, now: int) -> None:
     )
     if old:
         raise InvalidArgument(
-            "managers of an older version know no encrypted networks, and would tell nodes no keys: upgrade "
-            f"or remove them first ({', '.join(old)})"
+            "managers with an older version of Shoal do not support encrypted networks: upgrade or remove "
+            f"them first ({', '.join(old)})"
         )
     cluster = tx.cluster()
     assert cluster is not None

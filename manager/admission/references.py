@@ -124,7 +124,8 @@ def _check_host_network(
         raise InvalidArgument("a service on the network host can't be attached to other networks")
     if is_routed(spec.labels):
         raise InvalidArgument(
-            f"label {HTTP_HOST} can't be used with the network host: HTTP requests would not get there"
+            f"label {HTTP_HOST} can't be used with the network host: the HTTP ingress could not reach the "
+            "service"
         )
     for port in spec.ports:
         if port.publish_mode != "host":

@@ -178,7 +178,8 @@ def login_warnings(service: Service, old: Service | None) -> list[str]:
         return []
     return [
         f"the login of service {service.spec.name} is for {registry_of(login)}, and is not sent to the "
-        "registry of its image: if that needs one, log in there and update with --with-registry-auth"
+        "registry of its image. If the image's registry requires a login, log in to it and update the "
+        "service with --with-registry-auth"
     ]
 
 

@@ -156,7 +156,10 @@ def admit(
     elif origin is Origin.ROLLBACK:
         new = rolled_back(with_safe_previous_spec(tx, picked_up(tx, old)), tx.index, now)
         if lost := ", ".join(sorted(claims(old.spec) - claims(new.spec))):
-            warnings = [f"service {old.spec.name} no longer gets {lost}: its previous spec lacks that"]
+            warnings = [
+                f"service {old.spec.name} no longer receives requests for {lost}, because the previous spec "
+                "lacks that host name or port"
+            ]
     elif origin is Origin.AUTOSCALER:
         new = scaled(tx, old, spec)
     else:
@@ -184,7 +187,9 @@ def admit(
         new = replace(new, allows_empty_volumes=allow_empty_volumes)
         if new.stopped:
             new, changed = started(new, tx.index), True
-            warnings += [] if with_stack else [f"service {new.spec.name} was stopped, and this starts it"]
+            warnings += (
+                [] if with_stack else [f"service {new.spec.name} was stopped, and this command starts it"]
+            )
     return Admitted(
         new,
         [
@@ -249,8 +254,8 @@ def _replica_warnings(given: ServiceSpec, spec: ServiceSpec) -> list[str]:
     if asked is None or asked == kept:
         return []
     return [
-        f"service {spec.name} keeps {kept} replicas, not {asked}: its load decides. To have more or fewer, "
-        f"change its labels {MIN} and {MAX}"
+        f"service {spec.name} keeps {kept} replicas, not {asked}, because it is autoscaled. To change the "
+        f"number of replicas, set the labels {MIN} and {MAX}"
     ]
 
 

@@ -124,12 +124,14 @@ def _with_former_settings(view: View, spec: ServiceSpec, former: Service) -> tup
             check_routes(view, checked_and_mutated(view, None, candidate), former.id)
         except ShoalError as error:
             outcomes[extension] = (
-                f"service {spec.name} does not get {', '.join(options[extension])} back: {error}"
+                f"service {spec.name} is created again without its previous setting "
+                f"{', '.join(options[extension])}: {error}"
             )
         else:
             spec = candidate
             outcomes[extension] = (
-                f"service {spec.name} gets {', '.join(options[extension])} back, as its stack is safe"
+                f"service {spec.name} is created again with its previous setting "
+                f"{', '.join(options[extension])}, because its stack uses safe defaults"
             )
     return spec, [*warnings, *outcomes.values()]
 
@@ -150,13 +152,15 @@ def _with_unread_settings(
         related = (label for label in stored.labels or () if extension_of(label) in reasons)
         flags = " ".join(f"--label-rm {label}" for label in related)
         raise InvalidArgument(
-            f"service {spec.name} keeps {', '.join(unfit)}, but {'; '.join(reasons.values())}. Deploy with "
-            f"`shoal deploy`, or first run `docker service update {flags} {spec.name}`"
+            f"service {spec.name} keeps its existing setting {', '.join(unfit)}, which conflicts with this "
+            f"update: {'; '.join(reasons.values())}. Deploy with `shoal deploy`, or first run `docker "
+            f"service update {flags} {spec.name}`"
         )
     if labels:
         warnings.append(
-            f"service {spec.name} keeps {', '.join(labels)}, as its stack is safe. To remove an option, use "
-            f"`shoal deploy`, or for example `docker service update --label-rm {labels[0]} {spec.name}`"
+            f"service {spec.name} keeps {', '.join(labels)}, because its stack uses safe defaults. To "
+            "remove an option, use `shoal deploy`, or for example `docker service update --label-rm "
+            f"{labels[0]} {spec.name}`"
         )
     return spec, warnings
 
@@ -166,10 +170,10 @@ def _removal_warnings(stack: str, sent: ServiceSpec, stored: ServiceSpec) -> lis
     warnings = []
     for label, value in {STACK: stack, **DEFAULT_LABELS}.items():
         if (stored.labels or {}).get(label) == value and not (sent.labels or {}).get(label):
-            warning = f"service {sent.name} keeps the label {label}, as stack {stack} is safe"
+            warning = f"service {sent.name} keeps the label {label}, because stack {stack} uses safe defaults"
             if label == GUARD.label:
                 command = f"docker service update --label-add {label}=false {sent.name}"
-                warning += f". To turn the guard off, run `{command}`"
+                warning += f". To turn the data guard off, run `{command}`"
             warnings.append(warning)
     return warnings
 

@@ -1,4 +1,4 @@
-"""A setting that can't follow a task's version is refused in a trial, or gets a warning. Pure."""
+"""During a canary, changes to settings that old and new tasks share are refused or warned about. Pure."""
 
 from collections.abc import Iterator
 
@@ -22,8 +22,8 @@ def check_trial(old: Service | None, new: Service) -> None:
     """
     if (what := _conflict(new)) and (old is None or what != _conflict(old)):
         raise InvalidArgument(
-            f"{what} can't change together with a canary, as it holds for the tasks of both versions: "
-            "change it in an update without a canary, while no version is on trial"
+            f"{what} can't change together with a canary, because the old and new tasks share this setting. "
+            "Change it in an update without a canary, while no canary is running"
         )
 
 
@@ -60,7 +60,10 @@ def trial_warnings(old: Service | None, new: Service) -> list[str]:
     ]
     warnings = []
     if at_once:
-        warnings.append(f"the canary does not hold back {', '.join(at_once)}: all tasks get that at once")
+        warnings.append(
+            f"the change to {', '.join(at_once)} is not limited to the canary: it applies to all tasks "
+            "immediately"
+        )
     for name, was, now in _shared_names(good.spec, new.spec):
         if now not in http_routes(old.spec):
             warnings += _route_warnings(name, was, now)
@@ -83,9 +86,12 @@ def _route_warnings(name: str, was: HttpRoute, now: HttpRoute) -> Iterator[str]:
         ):
             continue
         if field in ("password", "allow") and getattr(now, field):
-            yield f"the canary does not hold back http.{key} of {name}: it counts at once, until an abort"
+            yield (
+                f"the change to http.{key} of {name} is not limited to the canary: it applies immediately, "
+                "and is reverted if you abort the canary"
+            )
         else:
-            yield f"{name} keeps the last good version's http.{key} until the update has completed"
+            yield f"{name} keeps the previous value of http.{key} until the update has completed"
 
 
 def share_warnings(service: Service, slots: int) -> list[str]:
@@ -96,16 +102,17 @@ def share_warnings(service: Service, slots: int) -> list[str]:
         allowed, largest = share(rollout.share).of, max(slots, rollout.slots)
         if allowed(largest) < largest:
             held = (
-                f"the trial goes on: one task keeps the last good version, so {slots - 1} of {slots} get the "
-                f"new one until `shoal release promote {service.spec.name}`"
+                f"the canary is still in progress: one task keeps the last good revision, so {slots - 1} of "
+                f"{slots} tasks run the new revision until you run `shoal canary promote "
+                f"{service.spec.name}`"
             )
             return [held] if allowed(slots) == slots else []
     tried = release(service.spec.labels)
     if tried.canary in ("", ALL) or tried.canaries(slots) < slots:
         return []
     return [
-        f"label {CANARY} covers every replica, so an update waits for neither a promotion nor {AFTER}: "
-        "give the service more replicas or a smaller share"
+        f"label {CANARY} covers every replica, so an update waits for neither a promotion nor {AFTER}. Add "
+        "replicas, or reduce the canary's share"
     ]
 
 

@@ -24,8 +24,8 @@ def _check_managers(tx: Transaction) -> None:
     for node in tx.all(Node):
         if node.stops_at(Volume.kind):
             raise Unavailable(
-                f"manager {node.display_name} has a version of Shoal that knows no "
-                "cluster volumes: upgrade all managers first"
+                f"manager {node.display_name} has a version of Shoal that does not support cluster volumes: "
+                "upgrade all managers first"
             )
 
 

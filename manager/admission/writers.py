@@ -41,7 +41,10 @@ def check_writers(tx: Transaction, old: Service | None, new: Service, *, with_st
     guarded, was_guarded = is_guarded(labels), old is not None and is_guarded(old.spec.labels)
     warnings = []
     if guarded and not allows(view, DATA_GUARD):
-        warnings.append(f"until `{FINALIZE}`, the data guard keeps no folder's node, and moves no volume")
+        warnings.append(
+            f"until you run `{FINALIZE}`, the data guard does not keep tasks on the node of their "
+            "bind-mounted folders, and does not move volumes"
+        )
     if (overlap := _overlap(new)) and (guarded or old is None or overlap != _overlap(old)):
         if guarded:
             raise InvalidArgument(overlap)
@@ -57,24 +60,26 @@ def check_writers(tx: Transaction, old: Service | None, new: Service, *, with_st
         if same_stack and with_stack:
             continue
         name = f"service {other.spec.name}" if tx.get(Service, other.id) else "a service of another stack"
-        rival = f"{named(data)} beside {name}"
+        rival = f"{named(data)} at the same time as {name}"
         if guarded or is_guarded(other.spec.labels):
             rivals.append(rival)
             refused += data
             all_of_stack &= same_stack
         elif not (same_stack and stack_in(labels)) or is_twin(new.spec, other.spec):
-            warnings.append(f"service {new.spec.name} would write {rival}. {_advice(new, data, same_stack)}")
+            warnings.append(
+                f"service {new.spec.name} would write to {rival}. {_advice(new, data, same_stack)}"
+            )
     if refused:
         advice = _advice(new, refused, all_of_stack) + (
             _docker_advice(new.spec, refused) if all_of_stack else ""
         )
-        raise Conflict(f"service {new.spec.name} would write {', and '.join(rivals)}. {advice}")
+        raise Conflict(f"service {new.spec.name} would write to {', and '.join(rivals)}. {advice}")
     if guarded and old is not None:
         told = sharing_warnings(view, old.id, old.spec)
         warnings += [each for each in sharing_warnings(view, new.id, new.spec) if each not in told]
     if was_guarded and GUARD.label not in (labels or {}) and data_of_spec(new.id, new.spec):
         warnings.append(
-            f"service {new.spec.name} loses its data guard, as it has no label {GUARD.label} any more"
+            f"service {new.spec.name} loses its data guard, because the label {GUARD.label} was removed"
         )
     return warnings[:_MAX_TOLD]
 
@@ -93,15 +98,18 @@ def _overlap(service: Service) -> str:
     if "start-first" in orders:
         cause, advice = "the order start-first", f"Use stop-first ({_how_to_stop_first(spec)})"
     elif 0 < replicas(spec) <= min_running(spec.labels, replicas(spec)):
-        cause, advice = f"{MIN_RUNNING}, which lets no task stop first,", "Lower it"
+        cause, advice = (
+            f"{MIN_RUNNING}, which requires the new task to start before the old task stops,",
+            "Lower that setting",
+        )
     else:
         return ""
     data = [] if is_job(service) else exclusive_data(service.id, spec)
     if not data:
         return ""
     return (
-        f"{cause} would let two tasks of {spec.name} write {named(data)} at once. {advice}, or, if the "
-        f"program allows two writers, {how_to_share(spec, data)}"
+        f"{cause} would let two tasks of {spec.name} write to {named(data)} at the same time. {advice}, or, "
+        f"if the program allows two writers, {how_to_share(spec, data)}"
     )
 
 
@@ -118,14 +126,17 @@ def _how_to_stop_first(spec: ServiceSpec) -> str:
 def _advice(service: Service, data: list[Data], same_stack: bool) -> str:
     has_folder = any(each.kind is DataKind.FOLDER for each in data)
     if same_stack:
-        first = "Remove that first, or mount it read-only"
+        first = "Remove the other service first, or make the mount read-only"
     elif has_folder:
-        first = "Bind another folder, or this one read-only"
+        first = "Mount another folder, or mount this folder read-only"
     else:
-        first = "Mount it read-only, or use another volume"
+        first = "Mount the volume read-only, or use another volume"
     if not same_stack and not has_folder and stack_in(service.spec.labels):
-        return f"{first}; if both are to write it, declare it `external: true` in the top-level `volumes`"
-    return f"{first}; if both are to write it, {how_to_share(service.spec, data)}"
+        return (
+            f"{first}. If both services need to write to the data, declare the volume `external: true` in "
+            "the top-level `volumes`"
+        )
+    return f"{first}. If both services need to write to the data, {how_to_share(service.spec, data)}"
 
 
 def _docker_advice(spec: ServiceSpec, data: list[Data]) -> str:

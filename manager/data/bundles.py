@@ -114,7 +114,7 @@ def cause(view: View, node: Node, bundle: Bundle) -> str:
     for name, slot in sorted(bundle.slots):
         service = bundle.services[name]
         if (why := unfit(service.spec.task_template, node)) and not _stays(view, node, service, slot):
-            return f"node {node.display_name} no longer fits service {name}: {why}"
+            return f"node {node.display_name} can no longer run service {name}: {why}"
     return ""
 
 
@@ -148,7 +148,7 @@ def immovable(node: Node, bundle: Bundle) -> str:
     """Return why a bundle can't leave its node for any other, or ""."""
     name, sources = node.display_name, bundle.sources
     if folder := next((claim.source for claim in bundle.claims if claim.is_folder), ""):
-        return f"{folder} is a bound folder, and only volumes move"
+        return f"{folder} is a bind-mounted folder, and Shoal moves only volumes"
     with_options = set(node.description.host_volumes)
     for claim in bundle.claims:
         service = bundle.services.get(claim.service_name)

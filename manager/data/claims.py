@@ -173,8 +173,8 @@ def abandon(tx: Transaction, source: str, node_id: str, to: str = "", mark: Data
             tx.update(replace(task, given_up=node.status.down_at))
         elif node is not None and not task.lacks_data:
             raise FailedPrecondition(
-                f"task {task.name} uses {source} on {node.display_name}, which is up: scale it to 0 first, "
-                f"with `shoal service scale {task.service_name}=0`"
+                f"task {task.name} uses {source} on {node.display_name}, which is up. Scale the service to "
+                f"0 first with `shoal service scale {task.service_name}=0`"
             )
     for task in tx.all(Task):  # what only a node reports has no claim yet
         if not task.node_id and not task.desired_state.stops and is_bound(tx, task):

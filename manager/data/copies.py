@@ -17,8 +17,8 @@ from manager.data.claims import is_used
 from manager.data.location import Location, holds, is_replicated, location_of
 from manager.store import View
 
-SET_ASIDE_COPY = "a restore, an import or a move has set it aside"
-GIVEN_UP_COPY = "it was given up, or replaced by the volume on another node"
+SET_ASIDE_COPY = "it is an old copy that was set aside by a restore, an import or a move"
+GIVEN_UP_COPY = "it was abandoned, or replaced by the volume on another node"
 
 
 def located_claims(view: View, source: str = "") -> Iterator[tuple[DataClaim, Location]]:

@@ -43,7 +43,7 @@ def second_server(view: View, service_id: str, spec: ServiceSpec) -> str:
     return (
         f"service {spec.name} can't have {replicas(spec)} replicas: a second server would corrupt "
         f"{database}. Keep one replica: set `deploy.replicas: 1` in the Compose file, or run "
-        f"{one_replica_advice(spec)}. If the replicas are not servers of that data, "
+        f"{one_replica_advice(spec)}. If the replicas do not run a database server on that data, "
         f"{sharing_advice(spec, database.data)}"
     )
 
@@ -55,8 +55,9 @@ def sharing_warnings(view: View, service_id: str, spec: ServiceSpec) -> list[str
     if not (data := shared_by_replicas(view, service_id, spec)):
         return []
     return [
-        f"the replicas of {spec.name} will all write {named(data)}, which suits uploads but can corrupt a "
-        f"database. If the program allows several writers, {sharing_advice(spec, *data)}"
+        f"the replicas of {spec.name} will all write to {named(data)}. This is fine for files such as "
+        "uploads, but can corrupt a database. If the program allows several writers, "
+        f"{sharing_advice(spec, *data)}"
     ]
 
 

@@ -56,12 +56,12 @@ def _written_sources(task: Task) -> set[str]:
 
 
 def unopened_port(view: View, task: Task) -> str:
-    """Describe the wait for a first task's port that its node has given up; or return ""."""
+    """Return a warning if the node timed out waiting for a first task to open its port, or ""."""
     port = task.status.served.awaited_in_vain if task.status.served else 0
     if not port or first_start(view, task) is not FirstStart.UNFINISHED:
         return ""
     return (
-        f"nothing listens on port {port} yet. The task may still be setting "
-        "up its data, so a drain waits for it, and a release would interrupt it. If it is no server, give it "
+        f"nothing listens on port {port} yet. The task may still be setting up its data, so a drain waits "
+        "for it, and a new deployment would interrupt it. If the service does not listen on any port, set "
         "`x-shoal: {ready: {ports: none}}`"
     )

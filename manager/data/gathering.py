@@ -27,8 +27,8 @@ def check_together(view: View, service: Service) -> None:
     located = locations(view, task) if is_bound(view, task) else []
     if commands := gathering_moves(view, task, located):
         raise Conflict(
-            f"service {spec.name} could not start: {', and '.join(map(str, located))}. First bring the data "
-            f"to one node, with {commands}, and repeat this command when it has arrived"
+            f"service {spec.name} would be unable to start: {', and '.join(map(str, located))}. First move "
+            f"the data to one node with {commands}, and repeat this command when the move has finished"
         )
 
 

@@ -32,8 +32,9 @@ class LaterImage(NamedTuple):
 
     def __str__(self) -> str:
         return (
-            f"its image {self.stale} may refuse or damage the database in {self.location.data}: "
-            f"after the managers' backup, the service ran {self.later}"
+            f"its image {self.stale} may refuse or damage the database in {self.location.data}. The "
+            f"managers were restored from a backup, and the service ran {self.later} after that backup was "
+            "taken"
         )
 
 

@@ -35,8 +35,9 @@ class LaterMount(NamedTuple):
 
     def __str__(self) -> str:
         return (
-            f"its {self.older} has older data: after the managers' backup, the service used {self.newer} "
-            f"on node {self.copy.node.display_name} at {self.use.path}"
+            f"its {self.older} has older data. The managers were restored from a backup, and after that "
+            f"backup was taken the service used {self.newer} on node {self.copy.node.display_name} at "
+            f"{self.use.path}"
         )
 
 

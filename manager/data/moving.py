@@ -40,7 +40,7 @@ def hindrance(view: View, task: Task, move: DataMove, location: Location) -> str
     drained = node.spec.availability is Availability.DRAIN and not move.keeps_tasks
     if move.phase is MovePhase.BLOCKED:
         state = "is drained" if drained else unfit(task.spec, node).removeprefix("it ")
-        return state and f"{location}, which {state}, and can't move: {move.obstacle or move.error}"
+        return state and f"{location}, which {state}. The data can't move: {move.obstacle or move.error}"
     waits = move.phase.excludes_tasks or drained or unfit(task.spec, node) or (task.moves and move.asked)
     return describe(view, move) if waits else ""
 
@@ -64,7 +64,7 @@ def describe(view: View, move: DataMove) -> str:
         case MovePhase.FAILED:
             return f"{what} could not move from node {source}: {move.error}"
         case MovePhase.WAITING if move.error:
-            then = move.obstacle if move.obstacle not in ("", move.error) else "Shoal tries again"
+            then = move.obstacle if move.obstacle not in ("", move.error) else "Shoal will retry"
             return f"{what} could not move from node {source}: {move.error}; {then}"
         case MovePhase.WAITING:
             return f"{what} will move from node {source}" + (f": {move.obstacle}" if move.obstacle else "")
@@ -76,7 +76,7 @@ def describe(view: View, move: DataMove) -> str:
         case MovePhase.STOPPING | MovePhase.FINISHING | MovePhase.INSTALLING:
             return f"copying the last changes of {what} from node {source} to {target}"
         case MovePhase.RETIRING if move.error:
-            return f"node {source} can't set its old {what} aside: {move.error}"
+            return f"node {source} can't set aside its old copy of {what}: {move.error}"
     return f"{what} moved from node {source} to {target}"
 
 

@@ -23,7 +23,7 @@ class Divergence(NamedTuple):
     def __str__(self) -> str:
         return (
             f"the copies of {self.newer.source} have diverged: node {self.newer.node.display_name} has the "
-            f"newer one, but a task has since used the older one on node {self.older.node.display_name}"
+            f"newer copy, but a task has since used the older copy on node {self.older.node.display_name}"
         )
 
 
@@ -197,7 +197,7 @@ def writers_of(view: View, copy: Copy) -> list[Task]:
 
 
 def doubt(view: View, sources: list[str], node_id: str) -> str:
-    """Return why it is not certain that a node has the copies to go on with, or ""."""
+    """Return why the node's copies may not be the newest, or ""."""
     if silent := awaited_nodes(view, sources):
         names = ", ".join(sorted(node.display_name for node in silent))
         who = f"nodes {names} have" if len(silent) > 1 else f"node {names} has"

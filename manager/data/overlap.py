@@ -83,6 +83,6 @@ def finishing_notes(view: View, services: Iterable[Service]) -> Iterator[str]:
             name = service.spec.name
             subject = "an old task is" if len(hosts) == 1 else f"{len(hosts)} old tasks are"
             yield (
-                f"service {name}: {subject} still finishing on {', '.join(sorted(set(hosts)))}, at most for "
-                f"the stop_grace_period. See `shoal service ps {name}`"
+                f"service {name}: {subject} still finishing on {', '.join(sorted(set(hosts)))}, until "
+                f"stop_grace_period expires at the latest. See `shoal service ps {name}`"
             )

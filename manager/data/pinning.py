@@ -38,12 +38,16 @@ def pinning(view: View, service: Service, *, planned: bool = False) -> Pinning |
     unknown = unknown if planned else []
     if not holding and not unknown:
         return None
-    reasons = [f"while its {each} is not replicated" for each in holding]
-    reasons += [f"once its image's {each}, which is not replicated, has files" for each in unknown]
+    reasons = [f"because its {each} is not replicated" for each in holding]
+    reasons += [
+        f"once files are written to {each}, which the image declares and which is not replicated"
+        for each in unknown
+    ]
     steps = "; ".join(dict.fromkeys(_how_to_replicate(spec, each) for each in (*holding, *unknown)))
     return Pinning(
         f"service {spec.name} can't fail over with volume {', '.join(replicated)} {', or '.join(reasons)}",
-        f"To replicate that data too, {steps}. If it may be lost in a failover, {_how_to_give_up(spec)}",
+        f"To replicate that data too, {steps}. If you accept losing that data in a failover, "
+        f"{_how_to_give_up(spec)}",
     )
 
 

@@ -46,7 +46,7 @@ def data_rule(view: View, task: Task) -> DataRule:
     if removal is None or not removal.nodes or task.pulls_for:
         return rule
     uncleared = {
-        id: f"node {node.display_name} has yet to delete the volumes of the stack that was removed"
+        id: f"node {node.display_name} has not yet deleted the volumes of a removed stack with the same name"
         for id in removal.nodes
         if (node := view.get(Node, id)) is not None
     }
@@ -103,5 +103,5 @@ def _written_by(view: View, task: Task, writer: Writer) -> str:
     other, node = writer.task, view.get(Node, writer.task.node_id)
     same = stack_in(other.service_labels) == stack_in(task.service_labels)
     who = f"task {other.name.rpartition('.')[0]}" if same else "a task of another stack"
-    verb = "has yet to stop writing" if other.desired_state.stops else "writes"
-    return f"{who} {verb} its {writer.data} on node {node.display_name if node else other.node_id}"
+    verb = "has not yet stopped writing to" if other.desired_state.stops else "is writing to"
+    return f"{who} {verb} {writer.data} on node {node.display_name if node else other.node_id}"

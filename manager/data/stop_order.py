@@ -81,7 +81,7 @@ def awaited(view: View, move: DataMove) -> str:
     task = max(turns[present], key=lambda each: (each.desired_state.stops, _grace(each), each.id))
     name = f"task {task.service_name}.{task.slot}"
     if present is _Turn.JOB and not task.desired_state.stops:
-        return f"{name} to finish its run, which is stopped after {JOB_TIMEOUT / SECOND:g} s"
+        return f"{name} to finish its job (timeout: {JOB_TIMEOUT / SECOND:g} s)"
     return f"{name} to stop; its grace period is {_grace(task) / SECOND:g} s"
 
 

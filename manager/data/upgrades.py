@@ -151,7 +151,7 @@ def interruption_warnings(view: View, steps: Sequence[DeploymentStep]) -> list[s
     """Warn of each planned step that replaces a task which may be working on its data."""
     return [
         f"service {step.name} is still starting, and may be setting up or upgrading its data. Replacing its "
-        f"task now can damage the data: `shoal service logs {step.name}` shows what it does"
+        f"task now can damage the data. Check its progress with `shoal service logs {step.name}`"
         for step in steps
         if step.changed and step.before and step.service and DEFAULTS in (step.service.labels or ())
         if _is_working_on_data(view, step) and not same_version(step.before.spec, step.service)
@@ -181,7 +181,10 @@ def _running_migration(view: View, task: Task) -> str:
             continue
         runs = (run for run in view.tasks_of_service(step.object_id) if run.status.state is TaskState.RUNNING)
         if any(not run.desired_state.stops and not on_down_node(view, run) for run in runs):
-            return f"migration {step.name} to finish. `shoal service rm {step.name}` stops it half-way"
+            return (
+                f"migration {step.name} to finish. To interrupt the migration, run `shoal service rm "
+                f"{step.name}`"
+            )
     return ""
 
 
@@ -201,8 +204,8 @@ def _own_upgrade(view: View, task: Task) -> str:
         return ""
     return (
         f"task {task.service_name}.{task.slot or task.node_id}, which may be setting up or upgrading its "
-        f"data. `shoal service update --force --detach {service.spec.name}` ends the wait, even in the "
-        "middle of that work"
+        "data. To stop waiting and interrupt the task, run `shoal service update --force --detach "
+        f"{service.spec.name}`"
     )
 
 

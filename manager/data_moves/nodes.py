@@ -98,7 +98,7 @@ def _completed(view: View, move: DataMove, now: int) -> DataMove:
             return failed(move, unsure, now)
         whole = any(each.sources == move.sources for each in bundles(view, move.source_id))
         if not (whole and is_idle(view, move)) or is_claimed(view, move, move.target_id):
-            return failed(move, "the use of the data changed while it was copied", now)
+            return failed(move, "the tasks or services that use the data changed during the copy", now)
     if move.phase is MovePhase.INSTALLING:
         move = replace(move, since=now, error="", failed_on=())
     return replace(move, phase=_NEXT[move.phase])

@@ -30,7 +30,7 @@ def failure(view: View, move: DataMove) -> str:
     """Return why the target can't get an image, or ""."""
     for service, pull in _pulls(view, move):
         if pull is not None and pull.status.state.terminal:
-            return f"the target can't get the image of service {service.spec.name}: {pull.status.error}"
+            return f"the target node can't pull the image of service {service.spec.name}: {pull.status.error}"
     return ""
 
 

@@ -74,7 +74,7 @@ def ask(tx: Transaction, task: Task, target: Node, reason: str) -> bool:
         return False
     old = tx.get(DataMove, id := move_id(node.id, bundle))
     busy = old is not None and old.phase is not MovePhase.FAILED
-    if why := "its data is moving already" if busy else Targets(tx).confirm(node, bundle, target):
+    if why := "its data is already being moved" if busy else Targets(tx).confirm(node, bundle, target):
         raise FailedPrecondition(f"task {task.name} can't move: {why}")
     slots = tuple(sorted(bundle.slots))
     new = DataMove(
@@ -115,7 +115,7 @@ def _before_flip(
     if unsure := doubt(view, list(bundle.sources), node.id):  # a move would make a stale copy the newest
         return replace(move, phase=MovePhase.WAITING, obstacle=unsure)
     if move.phase.under_way or move.asked:
-        why = targets.confirm(node, bundle, target) if target is not None else "the target was removed"
+        why = targets.confirm(node, bundle, target) if target is not None else "the target node was removed"
         if why := why or pulls.failure(view, move):
             return failed(move, why, now)
     if not move.phase.under_way:
@@ -142,7 +142,9 @@ def _begun(view: View, targets: Targets, node: Node, bundle: Bundle, move: DataM
         move, phase=MovePhase.COPYING, target_id=target.id, since=now, obstacle="", copied=0, size=0
     )
     if _ahead(view, begun):
-        return replace(move, phase=MovePhase.WAITING, obstacle="another task of its service moves first")
+        return replace(
+            move, phase=MovePhase.WAITING, obstacle="another task of the same service must move first"
+        )
     return begun
 
 
@@ -173,7 +175,9 @@ def _after_flip(view: View, move: DataMove, now: int) -> DataMove | None:
         lost = target is None or target.status.state is NodeState.DOWN
         back = lost and source is not None and source.status.state is NodeState.READY
         return (
-            failed(move, "the target was lost before it had taken the data into use", now) if back else move
+            failed(move, "the target node became unavailable before it started using the data", now)
+            if back
+            else move
         )
     if is_claimed(view, move, move.source_id):
         return None

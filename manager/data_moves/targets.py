@@ -67,7 +67,10 @@ class Targets:
                     fitting.append(info)
         if not fitting:
             reasons = (f"{why} on {n} node{'s' * (n > 1)}" for why, n in sorted(refusals.items()))
-            return None, f"no other node fits: {'; '.join(reasons)}" if refusals else "there is no other node"
+            return (
+                None,
+                f"no other node is suitable: {'; '.join(reasons)}" if refusals else "there is no other node",
+            )
         failures, services = {id: at for at, id in enumerate(failed_on)}, {task.service_id for task in tasks}
 
         def rank(info: NodeInfo) -> tuple[int, int, bool, int, str]:
@@ -85,7 +88,7 @@ class Targets:
             return why
         tasks = self._successors(bundle)
         if why := self._refusal(self._info(target), bundle, tasks):
-            return f"node {target.display_name} does not fit: {why}"
+            return f"node {target.display_name} is not suitable: {why}"
         self._chosen.setdefault(target.id, []).extend(tasks)
         return ""
 
@@ -106,7 +109,9 @@ class Targets:
         view, node = self._view, info.node
         if not available(node):
             return (
-                "no new tasks are taken" if node.status.state is NodeState.READY else "shoald does not answer"
+                "new tasks are not accepted"
+                if node.status.state is NodeState.READY
+                else "shoald does not answer"
             )
         if why := unable(node):
             return why
@@ -117,7 +122,7 @@ class Targets:
         used = {each.source for task in info.tasks.values() for each in data_of(task)}
         for name in bundle.sources:
             if name in used or name in node.description.host_volumes or _is_taken(view, name, node, bundle):
-                return f"another volume {name} is in use"
+                return f"another volume named {name} is in use"
         for task in tasks:
             networks = list(filter(None, (view.get(Network, each.network_id) for each in task.networks)))
             try:
@@ -158,5 +163,5 @@ def obstacle(view: View, node: Node, bundle: Bundle) -> str:
     for task in view.tasks_on_node(node.id) if node.spec.availability is not Availability.DRAIN else ():
         used = [each.source for each in data_of(task) if each.source in sources]
         if used and writes(task) and not task.desired_state.stops and not is_bound(view, task):
-            return f"a task that does not move with its data uses volume {used[0]}"
+            return f"volume {used[0]} is in use by a task that would not move with the volume"
     return ""

@@ -31,7 +31,8 @@ def permit(view: View, change: LocalChange, now: int) -> Permit:
         ends = (reached(view.by_id(Node), id) for id in (move.source_id, move.target_id))
         if active and name in move.sources and all(ends):
             raise Conflict(
-                f"volume {name} is moving to {host(view.by_id(Node), move.target_id)}: wait for that"
+                f"volume {name} is moving to {host(view.by_id(Node), move.target_id)}. Try again when the "
+                "move has finished"
             )
     if tasks := uses.tasks_at(name, change.node_id):
         raise _in_use(view, name, tasks[0])
@@ -41,9 +42,9 @@ def permit(view: View, change: LocalChange, now: int) -> Permit:
         if services and not change.force:
             node = host(view.by_id(Node), change.node_id)
             raise Conflict(
-                f"volume {name} on {node} has the data of service {', '.join(services)}: remove the service "
-                f"first, with `shoal service rm {' '.join(services)}`, or have it start empty, with "
-                f"`shoal volume rm --force --node {node} {name}`"
+                f"volume {name} on {node} has the data of service {', '.join(services)}. Remove the service "
+                f"first with `shoal service rm {' '.join(services)}`. To delete the data and let the "
+                f"service start with an empty volume, run `shoal volume rm --force --node {node} {name}`"
             )
         return Permit()
     if is_replicated(view, name):
@@ -70,9 +71,9 @@ def device_options(mounts: Iterable[Mount]) -> dict[str, str]:
 
 
 def _in_use(view: View, name: str, task: Task) -> Conflict:
-    cure = "wait until it has ended"
+    cure = "wait until the task has stopped"
     if not task.desired_state.stops:
-        cure = f"first stop it, as by `shoal service scale {task.service_name}=0`"
+        cure = f"stop the service first, for example with `shoal service scale {task.service_name}=0`"
     where = f"on {host(view.by_id(Node), task.node_id)} is in use" if task.node_id else "is about to be used"
     return Conflict(f"volume {name} {where} by task {task.name}: {cure}")
 
@@ -104,13 +105,13 @@ def _replaced_node(uses: Uses, change: LocalChange) -> str | None:
         hosts = sorted(host(nodes, id) for id in (old, *others))
         commands = " or ".join(f"`shoal volume abandon {name} --node {each}`" for each in hosts)
         raise Conflict(
-            f"{', '.join(hosts)} each have their own volume {name}: import it on one of them, or first give "
-            f"one up by {commands}"
+            f"{', '.join(hosts)} each have their own volume {name}. Import the data on one of these nodes, "
+            f"or first abandon one of the volumes with {commands}"
         )
     if lost and nodes.get(old) is not None and not change.force:
         raise Conflict(
-            f"{host(nodes, old)} may only be cut off, and still write to volume {name}. Make sure that its "
-            "machine is off, then add --force"
+            f"{host(nodes, old)} is unreachable, but may still be running and writing to volume {name}. "
+            "Make sure that the machine is powered off, then add --force"
         )
     return old
 

@@ -111,12 +111,14 @@ def catalog(view: View, listings: Listings, stacks: tuple[str, ...] = ()) -> Cat
             row = _row(uses, listings, listed.get((name, node_id)), name, node_id, hostnames[node_id], stacks)
             rows += [row] if row is not None else []
     warnings = [
-        f"{node.display_name}: {why}. Its volumes are listed as far as the managers know them"
+        f"{node.display_name}: {why}. The list shows only the volumes of this node that the managers know "
+        "about"
         for node in view.all(Node)
         if (why := _unreached(view, listings, node.id))
     ]
     warnings += [
-        f"{hostnames[id]} has an older release: it tells no sizes, plain containers or anonymous volumes"
+        f"{hostnames[id]} runs an older version of Shoal, which does not report volume sizes, standalone "
+        "containers or anonymous volumes"
         for id, answer in listings.answers.items()
         if not answer.detailed and id in hostnames
     ]

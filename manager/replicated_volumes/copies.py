@@ -97,14 +97,15 @@ def by_hand(
         task = using(view, volume)
         if not force or (task is not None and task.status.state >= TaskState.STARTING):
             raise FailedPrecondition(
-                f"volume {volume.id} is on {owner}, which is up: a drain or `shoal task move` moves it "
-                "without loss. To go back to a copy all the same, scale its service to 0 and add --force"
+                f"volume {volume.id} is on {owner}, which is up. To move the volume without losing data, "
+                "drain the node or use `shoal task move`. To switch to an older copy anyway, scale the "
+                "service to 0 and add --force"
             )
     copy = _chosen(nodes, volume, node_id)
     if not force and not (isinstance(copy, VolumeCopy) and failover.fenced(nodes, volume, copy)):
         raise FailedPrecondition(
-            f"{owner} may only be cut off, and still write to volume {volume.id}. Make sure that its machine "
-            "is off, then add --force"
+            f"{owner} is unreachable, but may still be running and writing to volume {volume.id}. Make sure "
+            "that the machine is powered off, then add --force"
         )
     return failover.failed_over(nodes, volume, copy, user or "a user", now)
 
@@ -153,7 +154,7 @@ class Copies:
         nodes = view.by_id(Node)
         copies = sorted(volume.copies, key=lambda copy: -copy.at)
         ages = {copy.node_id: f"{copy_age(copy, now)} old" for copy in copies}
-        ages |= {node_id: "not whole yet" for node_id in volume.receivers if node_id not in ages}
+        ages |= {node_id: "incomplete" for node_id in volume.receivers if node_id not in ages}
         return {f"copy on {host(nodes, node_id)}": age for node_id, age in ages.items()}
 
     def summary(self, view: View, volume: ReplicatedVolume, now: int) -> str:

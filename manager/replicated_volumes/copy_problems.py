@@ -38,7 +38,7 @@ def _of_copies(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Probl
     unreplaced = copies if len(volume.receivers) < volume.most_copies else {}
     for node_id in sorted({*volume.receivers, *volume.errors, *unreplaced} - {volume.node_id}):
         there, copy = host(nodes, node_id), copies.get(node_id)
-        look = f"Look at the disk of {there} and its link to {host(nodes, volume.node_id)}"
+        look = f"Check the disk of {there} and its network connection to {host(nodes, volume.node_id)}"
         if error := volume.errors.get(node_id):
             last = f"its copy is {copy_age(copy, now)} old" if copy else "it has no copy"
             text = f"volume {name} can't be copied to {there} ({last}): {error}"
@@ -49,9 +49,9 @@ def _of_copies(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Probl
                 problem = of_volume(
                     volume,
                     kinds.COPY_FAILING,
-                    f"the copy of volume {name} on {there} is {copy_age(copy, now)} old and is not renewed: "
-                    "that node is down or takes no tasks, and no other one can keep a copy",
-                    f"Bring {there} back, or add a node",
+                    f"the copy of volume {name} on {there} is {copy_age(copy, now)} old and is not being "
+                    "updated. That node is down or does not accept tasks, and no other node can store a copy",
+                    f"Make {there} available again, or add a node",
                     node_id,
                 )
                 yield problem.planned(DRAINED_FOR) if is_resting(nodes, node_id) else problem
@@ -63,7 +63,7 @@ def _of_copies(view: View, volume: ReplicatedVolume, now: int) -> Iterator[Probl
                 yield problem.planned(copy_time(volume.size)) if replaces else problem
         elif _lags(view, volume, copy, now):
             text = f"the copy of volume {name} on {there} is {copy_age(copy, now)} old"
-            text += f", and one is due every {duration_text(volume.every)}"
+            text += f", but should be updated every {duration_text(volume.every)}"
             yield of_volume(volume, kinds.COPY_OLD, text, look, node_id)
 
 

@@ -68,8 +68,9 @@ def hides_data(view: View, name: str, task: Task | None) -> str:
     if not hosts:
         return ""
     return (
-        f"volume {name} would begin empty, and a local volume of that name on {', '.join(hosts)} has data: "
-        f"`shoal volume convert {name}` replicates that; else remove it, or deploy with {FLAG}"
+        f"volume {name} would be created empty, but a local volume of that name on {', '.join(hosts)} has "
+        f"data. To replicate that data, run `shoal volume convert {name}`. Otherwise remove the local "
+        f"volume, or deploy with {FLAG}"
     )
 
 

@@ -45,7 +45,10 @@ def ignores_size(nodes: Nodes, volume: ReplicatedVolume, node_id: str) -> str:
     node = nodes.get(node_id)
     if not volume.capacity or node is None or (format_of(node.description) or 0) >= FEATURES[VOLUME_SIZES]:
         return ""
-    return f"volume {volume.id} has a size, which {host(nodes, node_id)} can't keep: upgrade Shoal there"
+    return (
+        f"volume {volume.id} has a size limit, which the version of Shoal on {host(nodes, node_id)} does "
+        "not support. Upgrade Shoal on that node"
+    )
 
 
 def host(nodes: Nodes, node_id: str) -> str:

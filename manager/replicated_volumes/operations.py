@@ -240,8 +240,8 @@ def removed_if_unused(
         raise Conflict(f"remove {volume.id}: volume is in use by a container on {owner_host(nodes, volume)}")
     if not force and (unique := list(_unique_data(view, volume))):
         raise Conflict(
-            f"remove {volume.id}: {'; '.join(unique)} (`shoal volume inspect {volume.id}`). "
-            "--force removes the volume all the same"
+            f"remove {volume.id}: {'; '.join(unique)} (`shoal volume inspect {volume.id}`). To remove the "
+            "volume anyway, add --force"
         )
     return decide.removed(volume)
 
@@ -254,9 +254,9 @@ def _unique_data(view: View, volume: ReplicatedVolume) -> Iterator[str]:
     lost = {each.from_node_id for each in volume.failovers if not each.acknowledged_at}
     kept = {each.node_id for each in volume.set_aside}
     for node_id in sorted(lost.intersection(volume.overtaken) - kept):
-        yield f"{host(nodes, node_id)} has the writes that a failover left out"
+        yield f"{host(nodes, node_id)} has writes that were lost in a failover"
     if UNKNOWN_OWNER in lost and not kept:
-        yield "a node that has not joined may have the writes that a failover left out"
+        yield "a node that has not joined may have writes that were lost in a failover"
     if volume.set_aside:
         yield "it has data that was set aside"
 
@@ -267,7 +267,7 @@ def replaced(
     """Let a node put a user's data in the volume's place. Raises Conflict, InvalidArgument."""
     nodes = view.by_id(Node)
     if volume.sync is not None if volume is not None and exists(volume) else options(asked.options).size:
-        raise Conflict(f"volume {asked.volume} has just got {REPLICATION}={SYNC}: try again")
+        raise Conflict(f"volume {asked.volume} was just changed to {REPLICATION}={SYNC}: try again")
     if volume is None or not exists(volume):
         new = created(volume, Folder(asked.volume, options=asked.options, labels=asked.labels), node_id, now)
         if volume is not None and (node_id in volume.folders or volume.sync is not None):
@@ -278,16 +278,16 @@ def replaced(
         raise Conflict(f"a replicated volume {volume.id} exists, on {owner_host(nodes, volume)}")
     if (task := using(view, volume)) is not None and not (asked.commit and volume.node_id == node_id):
         raise Conflict(
-            f"volume {volume.id} is in use by task {task.name}: first `docker service scale "
-            f"{task.service_name}=0`"
+            f"volume {volume.id} is in use by task {task.name}. Stop the service first with `docker service "
+            f"scale {task.service_name}=0`"
         )
     up = reached(nodes, volume.node_id)
     if up and volume.in_use and volume.node_id != node_id:
         raise Conflict(f"volume {volume.id} is in use by a container on {owner_host(nodes, volume)}: stop it")
     if not up and not asked.force:
         raise Conflict(
-            f"{owner_host(nodes, volume)} may only be cut off, and still write to volume {volume.id}. Make "
-            "sure that its machine is off, then add --force"
+            f"{owner_host(nodes, volume)} is unreachable, but may still be running and writing to volume "
+            f"{volume.id}. Make sure that the machine is powered off, then add --force"
         )
     response = Replaced(volume.generation, up and volume.node_id != node_id, volume.plain, volume.capacity)
     if not asked.commit:
@@ -302,7 +302,9 @@ def located(view: View, asked: Locate) -> Located:
     """Say which node does what a user asks. Raises NotFound, Conflict, InvalidArgument."""
     nodes, node_id = view.by_id(Node), _node_for(view, asked)
     if not reached(nodes, node_id):
-        raise Conflict(f"that data of volume {asked.volume} is on {host(nodes, node_id)}, which is away")
+        raise Conflict(
+            f"the requested data of volume {asked.volume} is on {host(nodes, node_id)}, which is unavailable"
+        )
     if not knows_leases(nodes, node_id):
         raise Conflict(f"volume {asked.volume} is on {host(nodes, node_id)}: upgrade Shoal there first")
     sync = _is_sync(view, view.get(ReplicatedVolume, asked.volume), asked)
@@ -348,7 +350,10 @@ def _node_for(view: View, asked: Locate) -> str:
             )
         return volume.node_id if volume is not None else local[0].id
     if volume is None and local:
-        raise Conflict(f"{name} is a local volume of {hosts}: `shoal volume convert {name}` replicates it")
+        raise Conflict(
+            f"{name} is a local volume on {hosts}. To make it a replicated volume, run `shoal volume "
+            f"convert {name}`"
+        )
     if asked.action == "import" and (volume is None or not reached(nodes, volume.node_id)):
         return _free_node(view, volume, local)
     if volume is None:
@@ -371,8 +376,8 @@ def _node_for_sync(view: View, volume: ReplicatedVolume | None, asked: Locate, l
     if volume is None:
         if local or asked.action == "convert":
             raise Conflict(
-                f"{name} is no replicated volume: make it one with `shoal volume convert {name}`, and "
-                f"then convert that to {REPLICATION}={SYNC}"
+                f"{name} is not a replicated volume. First run `shoal volume convert {name}`, and then "
+                f"convert the volume to {REPLICATION}={SYNC}"
             )
         return _free_node(view, None, _without_drbd(view))
     if asked.set_aside:
@@ -386,8 +391,8 @@ def _node_for_sync(view: View, volume: ReplicatedVolume | None, asked: Locate, l
         if asked.action == "import" and volume.sync is not None:
             return _free_node(view, volume, [*local, *_without_drbd(view)])
         raise Conflict(
-            f"volume {name} is on {owner_host(nodes, volume)}, which is away: wait for it, or first run "
-            f"`shoal volume failover {name}`"
+            f"volume {name} is on {owner_host(nodes, volume)}, which is unavailable. Wait for the node, or "
+            f"first run `shoal volume failover {name}`"
         )
     return volume.node_id
 
@@ -402,7 +407,7 @@ def _free_node(view: View, volume: ReplicatedVolume | None, taken: list[Node]) -
     nodes, near = view.by_id(Node), volume.receivers if volume is not None else ()
     free = [node.id for node in view.all(Node) if able(node) and node not in taken]
     if not free:
-        raise Conflict("no active node can keep a replicated volume: that takes rsync")
+        raise Conflict("no active node can store a replicated volume: a node needs rsync installed")
     return min(free, key=lambda id: (not knows_leases(nodes, id), id not in near, id))
 
 

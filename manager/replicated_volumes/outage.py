@@ -18,36 +18,49 @@ def blocked(nodes: Nodes, volume: ReplicatedVolume, down: int | None = None) -> 
     if volume.sync is not None:
         return _mirror_blocked(nodes, volume, volume.sync, down)
     name, copy = volume.id, newest_copy(nodes, volume)
-    away = f"the content of volume {name} is on {owner_host(nodes, volume)}, which is away"
+    away = f"the data of volume {name} is on {owner_host(nodes, volume)}, which is unavailable"
     if phase(volume) is Phase.OWNER_UNKNOWN:
-        away = f"the content of volume {name} has moved since the managers' backup, or is lost on its node"
+        away = (
+            f"the data of volume {name} has moved since the managers' backup was taken, or is missing from "
+            "its node"
+        )
     if better := _better_than_copy(nodes, volume, copy):
         return f"{away}; {better}"
     if copy is None:
         hosts = ", ".join(host(nodes, each.node_id) for each in volume.copies)
-        copies = f", and its copies on {hosts} are away, too" if hosts else " without a copy"
+        copies = (
+            f", and the copies on {hosts} are also unavailable" if hosts else ", and the volume has no copy"
+        )
         if volume.set_aside:
             copies += f" (`shoal volume inspect {name}` lists IDs for `shoal restore set-aside --force`)"
         if left := left_behind(nodes, volume):
             there = host(nodes, left[-1].node_id)
             return (
-                f"{away}{copies}: bring it back, or go on with the older data that a move left on {there}: "
-                f"`shoal volume failover --force --node {there} {name}`"
+                f"{away}{copies}. Recover the volume's node, or continue with the older data that a move "
+                f"left on {there}: `shoal volume failover --force --node {there} {name}`"
             )
         return (
-            f"{away}{copies}: bring it back, restore a backup with `shoal restore volume {name} --force`, "
-            f"or give the content up: remove its service, then `docker volume rm {name}`"
+            f"{away}{copies}. Recover the volume's node, or restore a backup with `shoal restore volume "
+            f"{name} --force`. To discard the data instead, remove the volume's service, then run `docker "
+            f"volume rm {name}`"
         )
     there = host(nodes, copy.node_id)
     by_hand = f"`shoal volume failover {'' if fenced(nodes, volume, copy) else '--force '}{name}`"
     if wait(volume) >= NEVER:
-        return f"{away}, and no copy takes over unasked: bring it back, or take that on {there}: {by_hand}"
+        return (
+            f"{away}, and automatic failover is off. Recover the volume's node, or fail over to the copy on "
+            f"{there} with {by_hand}"
+        )
     if too_old(volume, copy):
         age = duration_text((volume.lost_at - copy.at) // SECOND * SECOND)
-        return f"{away}; the copy on {there} was {age} old by then: bring it back, or take that: {by_hand}"
+        return (
+            f"{away}. The copy on {there} was {age} old when the outage began, which is too old for "
+            f"automatic failover. Recover the volume's node, or fail over to the copy with {by_hand}"
+        )
     return (
-        f"{away}; the copy on {there} takes over once it has been down for {duration_text(wait(volume))}"
-        f"{_left(wait(volume), down)}. If its machine is off for good, {by_hand} does that now"
+        f"{away}. The copy on {there} takes over once the volume's node has been down for "
+        f"{duration_text(wait(volume))}{_left(wait(volume), down)}. If that node is permanently off, fail "
+        f"over now with {by_hand}"
     )
 
 
@@ -56,14 +69,14 @@ def _left(delay: int, down: int | None) -> str:
         return ""
     if (seconds := -((down - delay) // SECOND)) > 0:
         return f" ({duration_text(seconds * SECOND)} left)"
-    return " (that is over: it waits until this is safe, and until a node can run the service)"
+    return " (the delay has passed; Shoal is waiting until failover is safe and a node can run the service)"
 
 
 def unfinished(volume: ReplicatedVolume) -> str:
     """Say why nobody may use a volume that is being filled; "" if it is not."""
     return volume.unfinished and (
-        f"volume {volume.id} is being filled: if that was interrupted, "
-        f"`shoal restore set-aside {volume.id} {volume.unfinished}` finishes it"
+        f"data is being loaded into volume {volume.id}. If the operation was interrupted, finish it with "
+        f"`shoal restore set-aside {volume.id} {volume.unfinished}`"
     )
 
 
@@ -73,8 +86,9 @@ def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror, down: 
     strange = sync.unheard and not sync.claimants and all(nodes.get(each) is None for each in sync.unheard)
     if strange and sync.brought_by and sync.brought_by in (volume.node_id, sync.secondary):
         return (
-            f"{host(nodes, sync.brought_by)} has brought a copy of volume {name}, which may be outdated, and "
-            f"the other one is not in this cluster: {force} takes it, and `shoal volume rm {name}` deletes it"
+            f"{host(nodes, sync.brought_by)} joined with a copy of volume {name} that may be outdated, and "
+            f"the other copy is not in this cluster. To use this copy, run {force}. To delete it, run "
+            f"`shoal volume rm {name}`"
         )
     if sync.unheard:
         hosts = ", ".join(host(nodes, each) for each in sync.unheard)
@@ -82,37 +96,51 @@ def _mirror_blocked(nodes: Nodes, volume: ReplicatedVolume, sync: Mirror, down: 
         choices = (
             f"`shoal volume failover --force --node {host(nodes, each)} {name}`" for each in sync.claimants
         )
-        later = f". A later copy is reported by {claimants}: if you trust that, run {' or '.join(choices)}"
+        later = (
+            f". A newer copy is reported by {claimants}. If you trust that report, run {' or '.join(choices)}"
+        )
         return (
             f"volume {name} may have changed since the managers were restored, and {hosts} has not reported "
-            f"on it: bring that back, or go on without it: {force}{later if claimants else ''}"
+            "on the volume. Start the missing node, or continue without it by running "
+            f"{force}{later if claimants else ''}"
         )
     up = reached(nodes, volume.node_id)
-    lost = f"the primary of volume {name} is {owner}, " + ("whose copy has failed" if up else "which is away")
+    lost = f"the primary of volume {name} is {owner}, " + (
+        "whose copy has failed" if up else "which is unavailable"
+    )
     if sync.in_sync and not reached(nodes, sync.secondary):
-        return f"{lost}, and its secondary {there} is away: bring one of them back"
+        return f"{lost}, and its secondary {there} is unavailable. Recover one of the two nodes"
     if sync.in_sync and (up or volume.delay < NEVER):
         after = f" after {duration_text(volume.delay)}" if volume.delay and not up else ""
         return f"{lost}; the secondary {there} takes over{after}{after and _left(volume.delay, down)}"
     if sync.in_sync:
-        return f"{lost}: bring it back, or let {there} take over without loss: `shoal volume failover {name}`"
+        return (
+            f"{lost}. Recover the primary, or let {there} take over without data loss: `shoal volume "
+            f"failover {name}`"
+        )
     has_copy = sync.outdated_at or sync.rooms.get(sync.secondary)
     whole = [there] if has_copy and sync.secondary not in sync.unusable else []
     if hosts := " or ".join([*whole, *(host(nodes, each.node_id) for each in volume.left_behind)]):
-        return f"{lost}, and the copy on {hosts} is outdated: bring it back, or accept the loss: {force}"
+        return (
+            f"{lost}, and the copy on {hosts} is outdated. Recover the primary, or accept losing the latest "
+            f"writes and run {force}"
+        )
     if up and (volume.overtaken or any(not each.incomplete for each in volume.set_aside)):
         return (
-            f"{lost}. The other nodes set their data aside when they are up (`shoal volume inspect {name}`): "
-            f"scale the service to 0, then `shoal restore set-aside --force {name} ID`, or restore a backup"
+            f"{lost}. The other nodes set their data aside when they are up (`shoal volume inspect "
+            f"{name}`). Scale the service to 0 and run `shoal restore set-aside --force {name} ID`, or "
+            "restore a backup"
         )
-    return f"{lost}, and there is no other whole copy: bring it back, or restore a backup"
+    return f"{lost}, and there is no other complete copy. Recover the primary, or restore a backup"
 
 
 def _better_than_copy(nodes: Nodes, volume: ReplicatedVolume, copy: VolumeCopy | None) -> str:
     """Say how to go on with data that is newer than the newest copy; "" if none is known."""
     if volume.ahead:
         hosts = ", ".join(sorted(host(nodes, each) for each in volume.ahead))
-        return f"{hosts} has newer data: wait until that is set aside, within 2 minutes"
+        return (
+            f"{hosts} has newer data. Wait until Shoal has set that data aside, which takes up to 2 minutes"
+        )
     overtaken = (
         each for each in volume.set_aside if each.reason == "overtaken" and reached(nodes, each.node_id)
     )
@@ -124,9 +152,9 @@ def _better_than_copy(nodes: Nodes, volume: ReplicatedVolume, copy: VolumeCopy |
     ):
         return ""
     return (
-        f"the newest data that is known, last written at {utc(data.modified)}, is set aside on "
-        f"{host(nodes, data.node_id)}. If no node that is away can have newer data, scale the service to 0, "
-        f"then `shoal restore set-aside --force {volume.id} {data.id}`"
+        f"the newest known data, last written at {utc(data.modified)}, is set aside on "
+        f"{host(nodes, data.node_id)}. If no unavailable node can have newer data, scale the service to 0, "
+        f"then run `shoal restore set-aside --force {volume.id} {data.id}`"
     )
 
 

@@ -15,22 +15,26 @@ _of_mirror = partial(_kind, ended="The two copies of volume {subject} are in syn
 UNAVAILABLE = _kind(
     "volume-unavailable",
     level=Level.CRITICAL,
-    meaning="No task can get a volume's data. While a command fills the volume, that is planned work.",
-    cure="Bring its node back. The message says when a copy takes over, and how to go on by hand.",
+    meaning="No task can access a volume's data. This counts as planned work while a command loads data into "
+    "the volume.",
+    cure="Recover the volume's node. The message says when a copy takes over, and how to fail over manually.",
     ended="Volume {subject} is available again.",
 )
 NEWER_DATA = _kind(
     "volume-newer-data",
     level=Level.CRITICAL,
-    meaning="A node has newer data of a volume than the restored managers know of.",
-    cure="Wait until it takes over or is set aside. `shoal restore set-aside` puts it back.",
-    ended="The newer data of volume {subject} has taken over, or was set aside.",
+    meaning="The managers were restored from a backup, and a node has newer data for a volume than "
+    "the backup "
+    "records.",
+    cure="Wait until Shoal either uses the newer data or sets it aside. Restore set-aside data with `shoal "
+    "restore set-aside`.",
+    ended="The newer data of volume {subject} is now in use, or was set aside.",
     hold=0,
 )
 FAILOVER = _kind(
     "volume-failover",
     level=Level.CRITICAL,
-    meaning="A copy has taken the place of a volume's data, and lacks the last writes.",
+    meaning="A volume failed over to a copy that lacks the most recent writes.",
     cure="Restore the data that is set aside, or accept the loss. Then run `shoal volume acknowledge NAME`.",
     ended="The failover of volume {subject} is no longer on record.",
     hold=0,
@@ -38,7 +42,7 @@ FAILOVER = _kind(
 OWNER = _kind(
     "volume-owner",
     meaning="The node that has a volume's data reports an error of its disk or network.",
-    cure="Run `shoal doctor` there, and look at its disk and its kernel's log.",
+    cure="Run `shoal doctor` on that node, and check its disk and kernel log.",
     ended="The node of volume {subject} no longer reports an error.",
 )
 VERIFICATION = _kind(
@@ -51,54 +55,60 @@ VERIFICATION = _kind(
 SECONDARY = _of_mirror(
     "volume-secondary",
     meaning="The secondary of a sync volume reports an error.",
-    cure="Run `shoal doctor` there. After `rebuild-after`, another node takes its place if one can.",
+    cure="Run `shoal doctor` on the secondary node. After the volume's `rebuild-after` time, a suitable "
+    "node, if there is one, replaces it.",
 )
 ONE_COPY = _of_mirror(
     "volume-one-copy",
-    meaning="A sync volume has no secondary that is up. After a drain, that is planned work for 30 minutes.",
-    cure="Bring the secondary back, or add a node that can keep sync volumes.",
+    meaning="A sync volume has only one copy, because no secondary node is up. After a drain, this counts as "
+    "planned work for 30 minutes.",
+    cure="Start the secondary node again, or add a node that supports sync volumes.",
 )
 RESYNC = _of_mirror(
     "volume-resync",
-    meaning="A sync volume's secondary is not in sync. While data is copied, that is planned work for 5 "
-    "minutes, and a second more for every 5 MiB.",
+    meaning="A sync volume's secondary is not in sync. While data is copied, this counts as planned "
+    "work for 5 "
+    "minutes, plus one second for every 5 MiB.",
     cure="Run `shoal doctor` on both nodes, and look at the secondary's disk and the link between them.",
 )
 NEARLY_FULL = _kind(
     "volume-nearly-full",
-    meaning="A volume that has a size is about to run out of room or of inodes.",
+    meaning="A volume with a size limit is about to run out of space or inodes.",
     cure="Grow it with `shoal volume resize NAME SIZE`, or delete files.",
-    ended="Volume {subject} has room again.",
+    ended="Volume {subject} has free space again.",
 )
 COPY_FAILING = _of_copies(
     "volume-copy-failing",
-    meaning="A volume's copy is not renewed. On a node that is drained or paused, that is planned work for "
-    "30 minutes.",
+    meaning="A volume's copy is not being updated. On a node that is drained or paused, this counts "
+    "as planned "
+    "work for 30 minutes.",
     cure="Remove the cause that the message names, or add a node.",
 )
 COPY_MISSING = _of_copies(
     "volume-copy-missing",
-    meaning="A volume's first copy on a node takes over 5 minutes, and a second more for every 5 MiB.",
-    cure="Look at that node's disk, and at its link to the volume's node.",
+    meaning="The first copy of a volume to a node is overdue. Shoal allows 5 minutes, plus one "
+    "second for every "
+    "5 MiB.",
+    cure="Check the disk of the node that stores the copy, and its network connection to the volume's node.",
 )
 COPY_OLD = _of_copies(
     "volume-copy-old",
     meaning="The copy of a volume in use is more than three intervals old, and over a minute late.",
-    cure="Look at the disk of the copy's node, and at its link to the volume's node.",
+    cure="Check the disk of the node that stores the copy, and its network connection to the volume's node.",
     hold=120 * SECOND,
 )
 SET_ASIDE = _kind(
     "volume-set-aside",
-    meaning="A node keeps data that is not the volume's present data. That is planned after a conversion, a "
-    "repair or an acknowledged failover, and during a restore.",
+    meaning="A node stores set-aside data: a version of a volume's data that is no longer in use. This is "
+    "expected after a conversion, a repair or an acknowledged failover, and during a restore.",
     cure="Save it with `shoal volume export`, then restore it or delete it as the message says.",
     ended="The set-aside data of volume {subject} was restored or deleted.",
     hold=0,
 )
 NAME_TAKEN = _kind(
     "volume-name-taken",
-    meaning="A node has a local volume with the name of a replicated one, and with other data.",
-    cure="Save what you need of it, then run `docker volume rm NAME` there.",
+    meaning="A node has a local volume with the same name as a replicated volume, but with different data.",
+    cure="Save any files that you need from the local volume, then run `docker volume rm NAME` on that node.",
     ended="No local volume has the name of the replicated volume {subject} now.",
 )
 ILLEGAL_CHANGE = Kind(

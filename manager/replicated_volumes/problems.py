@@ -51,7 +51,8 @@ def _of_volume(view: View, volume: ReplicatedVolume, now: int) -> Iterator[model
             volume,
             kinds.NEWER_DATA,
             f"volume {name} has newer data on {hostname(view, node_id)} than the restored managers know of",
-            "Unless it takes over, it is set aside within 2 minutes; `shoal restore set-aside` puts it back",
+            "Within 2 minutes, Shoal either uses the newer data or sets it aside. Restore set-aside data "
+            "with `shoal restore set-aside`",
         )._replace(causes=(node_id,))
     yield from _of_failovers(view, volume)
     for node in view.all(Node):
@@ -61,7 +62,8 @@ def _of_volume(view: View, volume: ReplicatedVolume, now: int) -> Iterator[model
                 volume,
                 kinds.NAME_TAKEN,
                 f"volume {name} is replicated, and {there} has a local volume of that name with other data",
-                f"Save what you need of it, then `docker volume rm {name}` on {there}",
+                f"Save any files that you need from the local volume, then run `docker volume rm {name}` on "
+                f"{there}",
             )._replace(causes=(node.id,))
 
 
@@ -76,17 +78,20 @@ def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[model.Proble
             continue
         own = [each for each in waiting if each.reason == "overtaken" and is_left_by(each, failover)]
         waiting = [each for each in waiting if each not in own]
-        advice = f"{_way_back(view, volume, failover, own)}`shoal volume acknowledge {name}` accepts the loss"
+        advice = (
+            f"{_way_back(view, volume, failover, own)}To accept the loss, run `shoal volume acknowledge "
+            f"{name}`"
+        )
         text = f"volume {name} {failover_text(failover)}"
         problem = of_volume(volume, kinds.FAILOVER, text, advice, which=str(failover.at))
         yield problem._replace(since=failover.at)
     for data in sorted(waiting, key=lambda each: -each.modified):
         why = {
-            "overtaken": "it is not the present data",
-            "failover": "it is not the present data",
+            "overtaken": "another copy has replaced this data",
+            "failover": "another copy has replaced this data",
             "repair": "it is the copy that differed from the primary's",
             "convert": "it is the data from before a conversion",
-        }.get(data.reason, "the node found it where the volume was to go")
+        }.get(data.reason, "the node found these files in the volume's location")
         if data.incomplete:
             why = "it is an incomplete copy, whose resync had not ended or whose disk had failed"
         elif data.modified:
@@ -128,6 +133,6 @@ def _uses(volume: ReplicatedVolume, data: SetAside) -> str:
     restorable = volume.sync is None or data.node_id == volume.node_id
     command = f"restore set-aside {name} {data.id}" if restorable else f"volume import {name} FILE"
     return (
-        f"`shoal volume export {name} FILE --set-aside {data.id}` saves it, "
-        f"`shoal {command}` makes it the present data"
+        f"`shoal volume export {name} FILE --set-aside {data.id}` saves it, `shoal {command}` makes it the "
+        "volume's current data"
     )

@@ -31,13 +31,13 @@ def obstacle(view: View, name: str, founder_id: str = "") -> Answer | None:
     holder, absent = newest_holder(view, name), silent_nodes(view)
     if holder is not None and holder.status.state is NodeState.DOWN:
         absent.append(holder)
-    unknown = f"the recovered managers don't know volume {name}"
+    unknown = f"the recovered managers have no record of volume {name}"
     if awaited := [node for node in absent if not node.status.presumed_lost]:
         hosts = ", ".join(sorted(node.display_name for node in awaited))
         ids = " ".join(sorted(node.id for node in awaited))
         return Answer(
-            wait=f"{unknown}, and its newest data may be on {hosts}. Bring {hosts} back, or go on with what "
-            f"the other nodes have: `shoal node rm --force {ids}`"
+            wait=f"{unknown}, and its newest data may be on {hosts}. Start {hosts} again. To continue with "
+            f"the data on the other nodes instead, run `shoal node rm --force {ids}`"
         )
     if absent or (holder is not None and holder.id != founder_id):
         return Answer(wait=f"{unknown} until the nodes have reported: wait a few seconds", pending=True)

@@ -77,7 +77,7 @@ def _problem(view: View, node_id: str) -> str:
     nodes = view.by_id(Node)
     if not reached(nodes, node_id):
         return NODE_DOWN
-    return "" if knows_leases(nodes, node_id) else "its node has an older release: upgrade Shoal there"
+    return "" if knows_leases(nodes, node_id) else "its node runs an older version of Shoal: upgrade the node"
 
 
 def _volumes(view: View, hosts: dict[str, Host]) -> Iterator[VolumeSource]:
@@ -135,7 +135,7 @@ def _volumes(view: View, hosts: dict[str, Host]) -> Iterator[VolumeSource]:
                 yield source
     for (name, node_id), (claim, *_) in copies.claims.items():
         if node_id not in hosts and users[name]:
-            why = "its node was removed: restore the volume, or give it up by `shoal volume abandon`"
+            why = "its node was removed: restore the volume, or abandon it with `shoal volume abandon`"
             yield replace(local(name, Host(node_id, claim.hostname, why)), node_id="")
     for volume in filter(exists, view.all(ReplicatedVolume)):
         stack, services = _owners(users[volume.id].values())

@@ -62,8 +62,8 @@ def check_size(volume: ReplicatedVolume, size: int) -> None:
     present = volume.capacity if volume.sync is None else volume.sync.size
     if not present and 0 < size < volume.size:
         raise InvalidArgument(
-            f"volume {volume.id} holds {size_option(volume.size)}, which is more than {SIZE}="
-            f"{size_option(size)}: ask for more, or delete files first"
+            f"volume {volume.id} holds {size_option(volume.size)}, which is more than "
+            f"{SIZE}={size_option(size)}: choose a larger size, or delete files first"
         )
     if 0 < size < present:
         has = size_option(present)
@@ -86,7 +86,7 @@ def check_possible(
         _check_port(view, name, service)
     if (cluster := view.cluster()) is not None and (port := _port(view)) in cluster.ingress.ports:
         raise FailedPrecondition(
-            f"volume {name}: {REPLICATION}={SYNC} needs port {port}: give the HTTP ingress another one"
+            f"volume {name}: {REPLICATION}={SYNC} needs port {port}: give the HTTP ingress another port"
         )
     faults = {node.id: _fault(node, task) for node in view.all(Node)}
     fitting = [id for id, fault in faults.items() if not fault]
@@ -94,12 +94,12 @@ def check_possible(
         return
     blamed = [node for node in view.all(Node) if faults[node.id] and (len(fitting) < 2 or node.id == node_id)]
     named = sorted(f"{node.display_name} {faults[node.id]}" for node in blamed)
-    why = "; ".join(named[:MAX_NAMED]) or "the cluster has only one"
+    why = "; ".join(named[:MAX_NAMED]) or "the cluster has only one node"
     advice = "`shoal doctor` on a node says what to install there"
     if sum(not _fault(node, None) for node in view.all(Node)) >= 2 > len(fitting):
         advice = "Let the service's constraints allow a second node"
     raise FailedPrecondition(
-        f"volume {name}: {REPLICATION}={SYNC} needs two nodes that can keep it, but {why}. "
+        f"volume {name}: {REPLICATION}={SYNC} needs two nodes that can store the volume, but {why}. "
         f"{advice}; or add a node, or use {REPLICATION}={ASYNC}"
     )
 
@@ -116,7 +116,7 @@ def _check_port(view: View, name: str, service: Service) -> None:
     if any(each.published_port == port and each.protocol != "sctp" for each in ports):
         raise FailedPrecondition(
             f"volume {name}: {REPLICATION}={SYNC} needs port {port} on its nodes, which service "
-            f"{service.spec.name} publishes: publish another one"
+            f"{service.spec.name} publishes. Change the service's published port"
         )
 
 
@@ -127,7 +127,8 @@ def _check_drivers(old: Service | None, new: Service) -> None:
         driver = mount.volume_options.driver_config if mount.volume_options else None
         if driver is not None and driver.name in ("", "local") and is_sync(mount) and mount not in before:
             raise InvalidArgument(
-                f"volume {mount.source}: {REPLICATION}={SYNC} needs the driver {DRIVER}: add that"
+                f"volume {mount.source}: {REPLICATION}={SYNC} needs the driver {DRIVER}: set the volume's "
+                "driver"
             )
 
 

@@ -47,7 +47,7 @@ def unsupported(view: View, name: str, node_id: str) -> str:
     if node is not None and SYNC_VOLUMES in node.description.engine.knows:
         return ""
     there = host(view.by_id(Node), node_id)
-    return f"{there} can't keep sync volume {name}: `shoal doctor` on that node says what it lacks"
+    return f"{there} can't store sync volume {name}. Run `shoal doctor` on that node to see what is missing"
 
 
 def minors(view: View) -> set[int]:

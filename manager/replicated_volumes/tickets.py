@@ -24,7 +24,7 @@ def check_ticket(view: View, shown: str, name: str, node_id: str, now: int) -> N
     if not fresh or not hmac.compare_digest(
         shown.encode(), _signed(view, name, node_id, int(until)).encode()
     ):
-        raise Forbidden(f"volume {name} has moved or changed since this was asked for: try again")
+        raise Forbidden(f"volume {name} has moved or changed since the command started: try again")
 
 
 def _signed(view: View, name: str, node_id: str, until: int) -> str:

@@ -30,7 +30,10 @@ def group_home(table: NodeTable, task: Task, needs: Requirements) -> Home | None
     info = min(candidates, key=lambda info: (refusal(info, needs) is not None, info.active, info.node.id))
     if available(info.node):
         return Home(info)
-    return Home(info, f"{_group(task)} is constrained to node {info.node.display_name}, which takes no tasks")
+    return Home(
+        info,
+        f"{_group(task)} is constrained to node {info.node.display_name}, which does not accept new tasks",
+    )
 
 
 def _allowed(table: NodeTable, task: Task) -> set[str]:
@@ -86,7 +89,10 @@ def _with_data(table: NodeTable, task: Task, needs: Requirements, nodes: list[No
         return None
     if available(info.node):
         return Home(info)
-    return Home(info, f"the data of {_group(task)} is on node {info.node.display_name}, which takes no tasks")
+    return Home(
+        info,
+        f"the data of {_group(task)} is on node {info.node.display_name}, which does not accept new tasks",
+    )
 
 
 def where(task: Task, info: NodeInfo) -> str:

@@ -51,7 +51,7 @@ def home(table: NodeTable, task: Task, needs: Requirements) -> Home | None:
     if later == DISK and not owner:  # elsewhere it would start with an empty volume
         return Home(info, f"its data is on node {name}, whose disk is too full")
     if later is None:
-        return Home(info, f"its data is on node {name}, where the task before it has yet to stop")
+        return Home(info, f"its data is on node {name}, where the previous task has not stopped yet")
     return None
 
 
@@ -104,7 +104,7 @@ def _first_with_room(nodes: list[NodeInfo], task: Task, needs: Requirements) -> 
             return Home(info)
         if refusal(_after_predecessors(info, task), needs) is None:
             name = info.node.display_name
-            return Home(info, f"its image is on node {name}, where the task before it has yet to stop")
+            return Home(info, f"its image is on node {name}, where the previous task has not stopped yet")
     return None
 
 

@@ -29,7 +29,9 @@ from manager.scheduler.nodes import NodeInfo
 from manager.scheduler.table import NodeTable
 from manager.scheduler.volume_locality import RESTORING, nearness, waits_for
 
-_LAST_RESORT = "no other node fitted, and this one ran the task before it, though its disk is too full"
+_LAST_RESORT = (
+    "no other node was suitable, so the node of the previous task was chosen although its disk is too full"
+)
 
 
 class Placement(Struct, frozen=True):
@@ -105,7 +107,11 @@ def _with_data(table: NodeTable, group: Sequence[Task], needs: Requirements, rul
     if rule.waits or info is None:
         return Decision.held(group, rule.waits)
     placement = _Candidate(info, needs, 0).placement(group[0], "the node has its data")
-    return Decision((placement,), tuple(group[1:]), "no suitable node (another task of its slot comes first)")
+    return Decision(
+        (placement,),
+        tuple(group[1:]),
+        "no suitable node (another task of the same replica is scheduled first)",
+    )
 
 
 def _placed(table: NodeTable, group: Sequence[Task], needs: Requirements, now: int) -> Decision:
@@ -161,9 +167,9 @@ def _spread(table: NodeTable, group: Sequence[Task], needs: Requirements, now: i
     tree = _Branch(choice, preferences, index.everywhere, untried or fits.nodes)
     faulty = sum((nodes & fits.nodes).bit_count() for _, nodes in failing[1:])
     placements: list[Placement] = []
-    fitted = f"{fits.nodes.bit_count()} of {len(table)} nodes fitted"
+    fitted = f"{fits.nodes.bit_count()} of {len(table)} nodes were suitable"
     if faulty:
-        fitted += f", those where the service's tasks keep failing ({faulty}) come last"
+        fitted += f", and nodes where the service's tasks keep failing ({faulty}) were ranked last"
     former = table.get(needs.ran_on)
     full = _Candidate(former, needs, 0) if former and former.node.description.disk_full else None
     for task in group:
@@ -198,11 +204,11 @@ def _volume_errors(needs: Requirements, nodes: Iterable[NodeInfo]) -> set[str]:
 def _why_there(candidate: "_Candidate", preferences: Sequence[str]) -> str:
     """By what the node was chosen among those that fitted, in words."""
     info, others = candidate.info, candidate.service_tasks - 1
-    order = "where fewest tasks of the service run comes first"
+    order = "the node with the fewest tasks of the service is preferred"
     if preferences:
         values = (f"{key}={expression.attribute(info.node, key) or '(not set)'}" for key in preferences)
-        order = f"spread over {', '.join(preferences)}, then {order}; this one has {', '.join(values)}"
-    return f"{order}; {others} ran here already"
+        order = f"spread over {', '.join(preferences)}, then {order}; this node has {', '.join(values)}"
+    return f"{order}; this node already ran {others}"
 
 
 def confirm(table: NodeTable, task: Task) -> Decision:

@@ -216,7 +216,7 @@ def ignored_labels(knows: Collection[str], needs: Requirements) -> list[str]:
 
 def unencrypted(node: Node) -> str:
     """Return why the node can't encrypt networks."""
-    return node.description.encryption.trouble or "its version of Shoal knows no encryption"
+    return node.description.encryption.trouble or "its version of Shoal does not support encryption"
 
 
 def explain(

@@ -12,7 +12,7 @@ from manager.store import View
 
 Alike = tuple[str, int, int, str]
 _CONTENT, _COPY = -2, -1
-RESTORING = "its service waits for a restore from a backup, which `shoal restore status` shows"
+RESTORING = "its service is waiting to be restored from a backup: see `shoal restore status`"
 
 
 def alike(task: Task, view: View | None = None) -> Alike:
@@ -67,7 +67,10 @@ def _making_room(table: NodeTable, volume: ReplicatedVolume) -> str:
         reserved = reservations(task)
         holds = host_ports(task) or reserved.nano_cpus or reserved.memory_bytes or reserved.generic_resources
         if holds and task.desired_state.stops and volume.id in volumes_of(task):
-            return f"task {task.id} is still stopping on the only node with all of volume {volume.id}"
+            return (
+                f"task {task.id} is still stopping on the only node with a complete copy of volume "
+                f"{volume.id}"
+            )
     return ""
 
 

@@ -134,7 +134,7 @@ class WantedVolumes:
         if availability != Availability.ACTIVE:
             return f"has the availability {availability}"
         if volume.info is None:
-            return f"is not made yet{': ' + volume.error if volume.error else ''}"
+            return f"has not been created yet{': ' + volume.error if volume.error else ''}"
         if driver is None or not driver.node_id:
             return f"needs the driver {name}, which the node does not have"
         if volume.info.topology and not any(map(driver.within, volume.info.topology)):
@@ -144,7 +144,9 @@ class WantedVolumes:
                 id for id, use in self._given if use.node_id == node.id
             }
             if volume.id not in there and len(there) >= driver.most:
-                return f"would be more than the {driver.most} that {name} can have on the node"
+                return (
+                    f"would exceed the limit of {driver.most} volumes that driver {name} allows on the node"
+                )
         return _taken(volume, node, held, read_only=read_only)
 
 
@@ -152,11 +154,11 @@ def _taken(volume: Volume, node: Node, held: list[Use], *, read_only: bool) -> s
     """Why others keep a task from the volume."""
     access = volume.spec.access
     if access.sharing in ("", "none") and held:
-        return "is in use by another task, and for one at a time"
+        return "is in use by another task, and allows only one task at a time"
     if access.one_node and any(use.node_id != node.id for use in held):
-        return "is in use on another node, and for one at a time"
+        return "is in use on another node, and allows only one node at a time"
     if access.sharing == "readonly" and not read_only:
         return "can only be mounted read-only"
     if access.sharing == "onewriter" and not read_only and any(not use.read_only for use in held):
-        return "has a task that writes already, and is for one"
+        return "allows only one writer, and another task already writes to it"
     return ""

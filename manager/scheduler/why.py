@@ -111,7 +111,7 @@ def _reason(info: NodeInfo, needs: Requirements, refused: int) -> str:
             ignored = filters.ignored_labels(info.node.description.engine.knows, needs)
             return f"its version of Shoal would ignore {', '.join(ignored)}: upgrade it"
         case filters.DRBD:
-            return "it can't keep sync volumes: `shoal doctor` there says what it lacks"
+            return "it does not support sync volumes: run `shoal doctor` on the node to see what is missing"
         case filters.DISK:
             return f"its disk is too full ({info.node.description.disk_full})"
         case filters.DEVICES:
@@ -132,9 +132,7 @@ def _reason(info: NodeInfo, needs: Requirements, refused: int) -> str:
         case filters.VOLUMES if needs.volumes is not None:
             return needs.volumes.why(info.node)
     running = info.active_by_service[needs.service_id]
-    return (
-        f"it has {running} of the service's tasks, and {needs.max_replicas} is the most that a node may have"
-    )
+    return f"it has {running} of the service's tasks, and the limit per node is {needs.max_replicas}"
 
 
 def _unavailable(node: Node) -> str:
@@ -152,21 +150,23 @@ def _short_of(info: NodeInfo, needs: Requirements) -> str:
     if needs.nano_cpus > info.free_cpus:
         total = info.node.description.resources.nano_cpus
         short.append(
-            f"{_cores(needs.nano_cpus)} processors are reserved by the task, "
-            f"{_cores(max(0, info.free_cpus))} of its {_cores(total)} are free"
+            f"the task reserves {_cores(needs.nano_cpus)} CPUs, but only {_cores(max(0, info.free_cpus))} "
+            f"of the node's {_cores(total)} are free"
         )
     if needs.memory_bytes > info.free_memory:
         total = info.node.description.resources.memory_bytes
         short.append(
-            f"{_mebibytes(needs.memory_bytes)} of memory are reserved by the task, "
-            f"{_mebibytes(max(0, info.free_memory))} of its {_mebibytes(total)} are free"
+            f"the task reserves {_mebibytes(needs.memory_bytes)} of memory, but only "
+            f"{_mebibytes(max(0, info.free_memory))} of the node's {_mebibytes(total)} are free"
         )
     for kind, amount in needs.generic.items():
         if amount > info.free_generic(kind):
-            short.append(f"{amount} of {kind} are asked for, {max(0, info.free_generic(kind))} are free")
+            short.append(
+                f"the task requires {amount} of {kind}, but only {max(0, info.free_generic(kind))} are free"
+            )
     if needs.named and not short:
         wanted = ", ".join(f"{kind}={name}" for kind, name in sorted(needs.named))
-        short.append(f"{wanted} is asked for, and it has no such one that is free")
+        short.append(f"the task requires {wanted}, which is missing or in use on the node")
     return "; ".join(short)
 
 
@@ -183,27 +183,32 @@ def _unmet(condition: expression.Constraint, node: Node) -> str:
     actual = node.status.address if key == "node.ip" else expression.attribute(node, condition.key)
     if actual is None:
         return f"{condition}: there is no such key"
-    return f"{condition} is asked for, and its {condition.key} is {actual or 'not set'}"
+    return f"the service requires {condition}, but the node's {condition.key} is {actual or 'not set'}"
 
 
 _ADVICE = {
-    "ready": "Bring nodes back: `shoal node ls` shows their state, and "
-    "`shoal node update --availability active NODE` lets one take tasks.",
-    "resources": "Add a node, free some by scaling or removing services, or lower the service's reservations "
-    "(`shoal service update --reserve-cpu … --reserve-memory …`).",
+    "ready": "Make a node available. `shoal node ls` shows the state of each node, and `shoal node update "
+    "--availability active NODE` lets a node accept tasks.",
+    "resources": "Add a node, free resources by scaling down or removing services, or lower the service's "
+    "reservations (`shoal service update --reserve-cpu … --reserve-memory …`).",
     "plugins": "Use drivers that the nodes have.",
-    "encryption": "Give nodes WireGuard (`modprobe wireguard`, or install wireguard-go): `shoal doctor`.",
-    "devices": "Describe the device on a node that has it, in a file in `/etc/cdi`, or ask for another one.",
-    "constraints": "Label a node (`shoal node update --label-add KEY=VALUE NODE`), or take the constraint "
-    "away (`shoal service update --constraint-rm CONSTRAINT SERVICE`).",
+    "encryption": "Enable WireGuard on the nodes (`modprobe wireguard`, or install wireguard-go), "
+    "then check with "
+    "`shoal doctor`.",
+    "devices": "Describe the device on a node that has it, in a file in `/etc/cdi`, or request "
+    "another device.",
+    "constraints": "Label a node (`shoal node update --label-add KEY=VALUE NODE`), or remove the "
+    "constraint (`shoal "
+    "service update --constraint-rm CONSTRAINT SERVICE`).",
     "platform": "Use an image for the nodes' platform, or add a node that the image is for.",
     "host-ports": "Publish another port, use the routing mesh (`mode=ingress`), or run no more tasks than "
     "there are nodes.",
-    "volumes": "Look at the volume (`docker volume inspect NAME`): nodes need its driver, and its scope and "
-    "sharing say how many tasks may have it at a time.",
+    "volumes": "Check the volume with `docker volume inspect NAME`. Nodes need the volume's driver, and the "
+    "volume's scope and sharing mode limit how many tasks can use it at a time.",
     "network-policy": "Upgrade Shoal on the nodes: older versions would not enforce the label shoal.allow.",
     "version": "Upgrade Shoal on the nodes.",
-    "disk": "Free space on the nodes: `docker system df --verbose` there shows what takes it.",
+    "disk": "Free disk space on the nodes. Run `docker system df --verbose` on a node to see what uses the "
+    "space.",
     "max-replicas": "Add a node, scale the service down, or raise `--replicas-max-per-node`.",
 }
 

@@ -94,7 +94,7 @@ def make_whole(store: VolumeStore, name: str) -> None:
     """Settle an interrupted refill before a volume is used. Raises ShoalError, also while one is at work."""
     with store.mark_lock(name):
         if name in store.refilling:
-            raise Conflict(f"volume {name} is being restored: try again when that has ended")
+            raise Conflict(f"volume {name} is being restored: try again when the restore has finished")
         if name in store.unsettled and (place := place_of(store, name)):
             try:
                 with opened(store, place) as folder:

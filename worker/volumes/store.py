@@ -234,7 +234,10 @@ class VolumeStore:
         if driver not in ("", "local", replicated.DRIVER):
             raise NotFound(f'Error looking up volume plugin {driver}: plugin "{driver}" not found')
         if known is not None and driver not in ("", known.driver):
-            raise Conflict(f"create {name}: a volume of this name is here, of the driver {known.driver}")
+            raise Conflict(
+                f"create {name}: a volume with this name already exists on this node, with the driver "
+                f"{known.driver}"
+            )
         driver = driver or "local"
         if known is None:
             try:
@@ -306,10 +309,10 @@ class VolumeStore:
         filled = moves and not known.mount_options and bool(self.users(name) or os.listdir(known.path))
         if foreign or filled:
             if moves and AS_MOUNTED in labels:
-                why = "is not this stack's" if foreign else "is a folder of this node, which is in use"
+                why = "does not belong to this stack" if foreign else "is a folder on this node and is in use"
                 raise Conflict(
-                    f"volume {name} {why}, so it can't get other driver_opts: give the volume another name "
-                    "in the file, or remove it from this node"
+                    f"volume {name} {why}, so its driver_opts can't be changed. Give the volume another "
+                    "name in the file, or remove it from this node"
                 )
             return
         if moves:

@@ -75,18 +75,20 @@ async def abandon_data(request: web.Request) -> web.Response:
             if stale := {name: image.stale for name, image in images if _key(image.location) == _key(each)}:
                 for service_name in stale:
                     allow_any_image(tx, each.data.source, service_name)
-                outcome = f"goes back to {', '.join(stale.values())}"
+                outcome = f"reverts to {', '.join(stale.values())}"
                 abandoned.append({"Source": each.data.source, "Node": each.hostname, "Outcome": outcome})
                 continue
             if forgotten := [one for one in later if _key(_location(one)) == _key(each)]:
                 for one in forgotten:
                     note_known(tx, one.use)
-                outcome = f"goes back to {forgotten[0].older}"
+                outcome = f"reverts to {forgotten[0].older}"
                 abandoned.append({"Source": each.data.source, "Node": each.hostname, "Outcome": outcome})
                 continue  # the copy stays the newest under its own name, which others may mount
             _check_target(each, target)
             outcome = (
-                f"goes on with what {target.display_name} has now" if target else abandon_outcome(tx, [each])
+                f"continues with the data that is now on {target.display_name}"
+                if target
+                else abandon_outcome(tx, [each])
             )
             abandoned.append({"Source": each.data.source, "Node": each.hostname, "Outcome": outcome})
             mark = successor_mark(tx, each.data.source, each.node_id, request.app[ACCESS].clock.now())
@@ -150,7 +152,9 @@ def _other_copies(view: View, located: list[Location], target: Node) -> list[Loc
 def _meant(located: list[Location], wanted: _Abandoned) -> list[Location]:
     """Raises ShoalError unless each name means the data of one node."""
     if not wanted.sources and not wanted.node:
-        raise InvalidArgument("name the volumes or folders, or the node whose data is given up")
+        raise InvalidArgument(
+            "specify the volumes or folders to abandon, or a node to abandon all of its data"
+        )
     there = [each for each in located if wanted.node in ("", each.node_id, each.hostname)]
     where = f" on node {wanted.node}" if wanted.node else ""
     if not wanted.sources and not there:

@@ -107,7 +107,7 @@ def _present(view: View, run: str) -> Restore | None:
             "or `shoal restore abort`"
         )
     if (restore.run if restore is not None else "") != run:
-        raise Conflict("another command has taken this restore over, or ended it")
+        raise Conflict("another command has taken over or ended this restore")
     return restore
 
 

@@ -128,8 +128,8 @@ async def _without_image(request: web.Request, view: View, definitions: Definiti
             record = view.get(ClusterImage, reference)  # without one, admission refuses the service
             if record is not None and not up(record.copies, view.by_id(Node)):
                 reasons[service.spec.name] = (
-                    f"neither the backup nor a node that is up has its image {short(reference)}. Bring back "
-                    "a node that has it"
+                    f"its image {short(reference)} is neither in the backup nor on an available node. Start "
+                    "a node that has the image"
                 )
     images = {each.spec.task_template.image for each in services}
     pulled = sorted(name for name in images if name and not is_cluster_image(name))

@@ -112,10 +112,13 @@ async def ask_for_run(request: web.Request) -> web.Response:
         if _awaits_restore(view, request.app[ACCESS].clock.now()):
             raise Conflict(_RESTORING)
         if backups.paused:
-            raise Conflict("backups are paused since the cluster was restored: `shoal backup setup` resumes")
+            raise Conflict(
+                "backups are paused because the cluster was restored. To resume them, run `shoal backup "
+                "setup`"
+            )
         if (pinned := backups.settings.node_id) and not can_run(view, pinned):
             raise FailedPrecondition(
-                f"the backups' folder is on {host(view, pinned)}, which is down or no manager"
+                f"the backups' folder is on {host(view, pinned)}, which is down or is not a manager"
             )
         waits = any(each.kind == run.kind and not each.stack for each in backups.asked)
         return backups if waits else replace(backups, asked=(*backups.asked, run))

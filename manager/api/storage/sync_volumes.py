@@ -64,7 +64,9 @@ async def verify(request: web.Request) -> web.Response:
     def write(tx: Transaction) -> int:
         volume, mirror = _existing(tx, request.match_info["name"])
         if not mirror.in_sync:
-            raise Conflict(f"volume {volume.id} has no secondary in sync: try again when it has")
+            raise Conflict(
+                f"volume {volume.id} has no secondary in sync: try again when both copies are in sync"
+            )
         if mirror.verification is not None and not mirror.verification.ended_at:
             return mirror.verification.asked_at
         known = mirror.verification.different if mirror.verification else 0
@@ -87,7 +89,10 @@ async def repair(request: web.Request) -> web.Response:
         volume, mirror = _existing(tx, request.match_info["name"])
         last, nodes = mirror.verification, tx.by_id(Node)
         if last is None or not last.different or not last.ended_at:
-            raise Conflict(f"no finished `shoal volume verify {volume.id}` has found its copies to differ")
+            raise Conflict(
+                f"there is nothing to repair: no completed `shoal volume verify {volume.id}` has found a "
+                "difference between the copies"
+            )
         up = reached(nodes, volume.node_id) and reached(nodes, mirror.secondary)
         if not (up and mirror.in_sync) or mirror.unusable or mirror.unheard:
             raise Conflict(f"volume {volume.id} needs both nodes up and in sync: try again when they are")
@@ -102,8 +107,8 @@ def _with_capacity(view: View, volume: ReplicatedVolume, size: int) -> Replicate
     check_size(volume, size)
     if volume.plain or volume.storage == FOLDER:
         raise Conflict(
-            f"volume {volume.id} is a plain folder, which has no size: leave out storage=folder, stop its "
-            f"service, and run `shoal volume convert {volume.id}`"
+            f"volume {volume.id} is a plain folder, which has no size limit. To set one, remove the option "
+            f"storage=folder, stop the volume's service, and run `shoal volume convert {volume.id}`"
         )
     sized = replace(volume, capacity=size)
     if why := ignores_size(view.by_id(Node), sized, volume.node_id):
@@ -124,5 +129,5 @@ def _existing(view: View, name: str) -> tuple[ReplicatedVolume, Mirror]:
     if volume is None or volume.removed:
         raise NotFound(f"replicated volume {name} not found: `shoal volume ls` shows them")
     if volume.sync is None:
-        raise Conflict(f"volume {name} has replication=async, and so has no copy that must equal it")
+        raise Conflict(f"volume {name} has replication=async, but this command requires replication=sync")
     return volume, volume.sync

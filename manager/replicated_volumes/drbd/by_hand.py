@@ -24,7 +24,8 @@ def by_hand(
     sync, owner = mirror(volume), owner_host(nodes, volume)
     if reached(nodes, volume.node_id) and volume.node_id not in sync.unusable and not sync.unheard:
         raise FailedPrecondition(
-            f"volume {volume.id} is on {owner}, which is up: a drain or `shoal task move` moves it"
+            f"volume {volume.id} is on {owner}, which is up. To move the volume, drain the node or use "
+            "`shoal task move`"
         )
     copies = _copies(nodes, volume, now)
     if node_id in sync.claimants and reached(nodes, node_id):  # only a user who names it vouches for it
@@ -32,7 +33,7 @@ def by_hand(
     chosen = node_id or next(iter(copies), "")
     if chosen not in copies:
         where = f"on {host(nodes, node_id)} " if node_id else ""
-        raise FailedPrecondition(f"volume {volume.id} has no whole copy {where}that can be reached")
+        raise FailedPrecondition(f"volume {volume.id} has no complete copy {where}that can be reached")
     failover = Failover(
         generation=volume.generation + 1,
         at=now,

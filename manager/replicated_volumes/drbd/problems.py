@@ -14,7 +14,10 @@ from manager.replicated_volumes.nodes import Nodes, host, is_resting, reached
 from manager.replicated_volumes.outage import blocked
 from manager.replicated_volumes.problem_kinds import of_volume
 
-_REPLACED = ". If that lasts for `rebuild-after`, another node takes its place if one can"
+_REPLACED = (
+    ". If the error lasts for the volume's `rebuild-after` time, a suitable node, if there is one, becomes "
+    "the new secondary"
+)
 _TO_CONNECT = 120 * SECOND
 """A new pair of nodes has so long to begin its first sync."""
 
@@ -30,8 +33,8 @@ def mirror_problems(
     elif reached(nodes, owner):
         yield from _of_secondary(nodes, volume, mirror)
     else:
-        lost = f"volume {volume.id} was being created on {host(nodes, owner)}, which is away"
-        text = f"{lost}: it has no data yet, and its next task creates it elsewhere"
+        lost = f"volume {volume.id} was being created on {host(nodes, owner)}, which is unavailable"
+        text = f"{lost}. The volume has no data yet, so the next task will create it on another node"
         yield of_volume(volume, kinds.UNAVAILABLE, text, "", owner)
     for node_id, error in sorted(volume.errors.items()):
         if error and reached(nodes, node_id):
@@ -40,7 +43,7 @@ def mirror_problems(
                 volume,
                 kinds.OWNER if node_id == owner else kinds.SECONDARY,
                 f"volume {volume.id} on {there}: {error}",
-                f"Run `shoal doctor` on {there}, and look at its disk and its kernel's log"
+                f"Run `shoal doctor` on {there}, and check the node's disk and kernel log"
                 + (_REPLACED if node_id == mirror.secondary else ""),
             )
             yield problem._replace(part_of=kinds.volume_key(volume.id, kinds.UNAVAILABLE))
@@ -53,7 +56,8 @@ def mirror_problems(
             volume,
             kinds.NEARLY_FULL,
             f"volume {volume.id} is nearly full: {' and '.join(used)} are used",
-            f"It grows to {size_text(mirror.size)} once both of its nodes are up and have the room"
+            f"The volume will grow to {size_text(mirror.size)} once both of its nodes are up and have "
+            "enough free space"
             if mirror.size > capacity(mirror)
             else f"Grow it with `shoal volume resize {volume.id} SIZE`, or delete files",
         )
@@ -66,7 +70,7 @@ def _of_secondary(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
     match state(nodes, volume.node_id, mirror):
         case "none":
             advice = (
-                "Add or activate a node that can keep sync volumes; `shoal doctor` says what a node lacks"
+                "Add or activate a node that supports sync volumes; `shoal doctor` says what a node lacks"
             )
             problem = of_volume(volume, kinds.ONE_COPY, f"{alone}: it has no secondary", advice, *others)
         case "down":
@@ -75,7 +79,8 @@ def _of_secondary(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
                 volume,
                 kinds.ONE_COPY,
                 f"{alone}{since}: its secondary, {secondary}, is down",
-                f"Bring {secondary} back. After `rebuild-after`, another node takes its place if one can",
+                f"Start {secondary} again. After the volume's `rebuild-after` time, a suitable node, if "
+                "there is one, becomes the new secondary",
                 *others,
             )
         case "out of sync":
@@ -83,8 +88,8 @@ def _of_secondary(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
                 volume,
                 kinds.RESYNC,
                 f"{alone}, until {secondary} is in sync",
-                f"No data is being copied. If that lasts, run `shoal doctor` on {primary} and {secondary}, "
-                "and open the UDP port of sync volumes between them",
+                f"No data is being copied. If this continues, run `shoal doctor` on {primary} and "
+                f"{secondary}, and open the UDP port of sync volumes between them",
             )
             problem = problem if mirror.outdated_at else problem.planned(_TO_CONNECT)
         case "syncing":
@@ -93,7 +98,8 @@ def _of_secondary(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
                 volume,
                 kinds.RESYNC,
                 f"{alone}, until {secondary} is in sync{done and f' ({done})'}",
-                f"If that makes no progress, look at the disk of {secondary} and its link to {primary}",
+                f"If the sync makes no progress, check the disk of {secondary} and its network connection "
+                f"to {primary}",
             ).planned(copy_time(capacity(mirror)))
         case "in sync":
             return
@@ -112,7 +118,7 @@ def _of_verification(volume: ReplicatedVolume, mirror: Mirror) -> Iterator[Probl
             kinds.VERIFICATION,
             f"the two copies of volume {name} differed in {size_text(last.different)} when last verified",
             f"Check the disks and memory of both nodes, and the data. `shoal volume repair {name}` sets the "
-            f"secondary's copy aside and makes it anew from the primary's",
+            "secondary's copy aside and rebuilds it from the primary",
         )._replace(causes=("different",))
     elif last.error:
         text = f"volume {name} could not be verified: {last.error}"

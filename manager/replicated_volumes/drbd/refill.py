@@ -36,7 +36,7 @@ def refilled(
     _check_owner(view, volume, node_id)
     if asked.step == "end":
         if volume.unfinished != asked.source:
-            raise Conflict(f"volume {volume.id} is being filled by another command")
+            raise Conflict(f"another command is already loading data into volume {volume.id}")
         after = replace(volume, unfinished="")
     else:
         _check_idle(view, volume)
@@ -74,8 +74,8 @@ def _renewed(view: View, volume: ReplicatedVolume, asked: Refill, node_id: str, 
     """Begin a volume anew on a node. All that have files of it set them aside."""
     if not asked.force:
         raise Conflict(
-            f"{owner_host(view.by_id(Node), volume)}, the primary of volume {volume.id}, is away or has lost "
-            "its copy. Make sure that nothing writes there, then add --force"
+            f"{owner_host(view.by_id(Node), volume)}, the primary of volume {volume.id}, is unavailable or "
+            "has lost its copy. Make sure that nothing writes to the volume on that node, then add --force"
         )
     check_possible(view, volume.id, node_id=node_id, alone=True)
     old = records.mirror(volume)
@@ -93,23 +93,26 @@ def _check_owner(view: View, volume: ReplicatedVolume, node_id: str) -> None:
     if volume.node_id != node_id:
         nodes = view.by_id(Node)
         raise Conflict(
-            f"volume {volume.id} is on {owner_host(nodes, volume)}, and that data on {host(nodes, node_id)}: "
-            f"save it with `shoal volume export {volume.id} FILE --set-aside ID`, and import FILE"
+            f"volume {volume.id} is on {owner_host(nodes, volume)}, but the set-aside data is on "
+            f"{host(nodes, node_id)}. Save the data with `shoal volume export {volume.id} FILE --set-aside "
+            "ID`, and import FILE"
         )
 
 
 def _check_idle(view: View, volume: ReplicatedVolume) -> None:
     if (task := using(view, volume)) is not None:
         raise Conflict(
-            f"volume {volume.id} is in use by task {task.name}: first `docker service scale "
-            f"{task.service_name}=0`"
+            f"volume {volume.id} is in use by task {task.name}. Stop the service first with `docker service "
+            f"scale {task.service_name}=0`"
         )
 
 
 def _converted(view: View, volume: ReplicatedVolume, asked: Refill, now: int) -> ReplicatedVolume:
     name, wanted = volume.id, options(asked.options)._replace(labels=volume.labels)
     if REPLICATION not in asked.options:
-        raise InvalidArgument(f"say how to convert {name}: -o {REPLICATION}={ASYNC} or {REPLICATION}={SYNC}")
+        raise InvalidArgument(
+            f"specify how to convert {name}: -o {REPLICATION}={ASYNC} or {REPLICATION}={SYNC}"
+        )
     if bool(wanted.size) == (volume.sync is not None):
         if not volume.unfinished:
             raise Conflict(f"volume {name} has {REPLICATION}={SYNC if wanted.size else ASYNC} already")
@@ -119,8 +122,8 @@ def _converted(view: View, volume: ReplicatedVolume, asked: Refill, now: int) ->
     nodes = view.by_id(Node)
     if others := sorted(host(nodes, each) for each in {*volume.overtaken, *volume.ahead} if nodes.get(each)):
         raise Conflict(
-            f"{', '.join(others)} may have writes that volume {name} lacks: convert it once they are set "
-            "aside, or that node is removed"
+            f"{', '.join(others)} may have writes that volume {name} lacks. Convert the volume after that "
+            "data has been set aside, or after the node has been removed"
         )
     after = replace(
         decide.wanted(replace(volume, sync=None), name, wanted, now).owned_by(volume.node_id),

@@ -24,7 +24,10 @@ def admitted(
     if volume is not None and volume.removed:
         return Answer(wait=_being_deleted(view, volume), sync=bool(wants.size), pending=bool(wants.size))
     if volume is not None and volume.sync is None:
-        why = f"volume {name} has replication=async: `shoal volume convert {name}` changes that"
+        why = (
+            f"volume {name} has replication=async, but the service requires replication=sync. Change the "
+            f"mode with `shoal volume convert {name}`"
+        )
         return Answer(wait=why, sync=True)
     if why := records.unsupported(view, name, task.node_id):
         return Answer(wait=why, sync=True)
@@ -42,11 +45,13 @@ def no_room(view: View, volume: ReplicatedVolume, task: Task, spare: int | None,
     """
     sync, there = mirror(volume), host(view.by_id(Node), task.node_id)
     if task.node_id == sync.secondary and has_no_copy(volume):
-        return f"{there} can't keep volume {volume.id}: {volume.errors[task.node_id]}"
+        return f"{there} can't store volume {volume.id}: {volume.errors[task.node_id]}"
     if spare is None or spare > sync.size or (task.node_id in volume.folders and not new):
         return ""
     free = size_text(max(0, spare))
-    return f"volume {volume.id} needs {size_text(sync.size)}, and the disk of {there} has {free} to spare"
+    return (
+        f"volume {volume.id} needs {size_text(sync.size)}, but the disk of {there} has only {free} available"
+    )
 
 
 def find(view: View, volume: ReplicatedVolume, task: Task, now: int) -> tuple[ReplicatedVolume, Answer]:
@@ -104,7 +109,7 @@ def _being_deleted(view: View, volume: ReplicatedVolume) -> str:
     nodes = view.by_id(Node)
     hosts = ", ".join(host(nodes, each) for each in volume.folders)
     away = ", ".join(host(nodes, each) for each in volume.folders if not reached(nodes, each))
-    advice = f": bring {away} back, or remove it with `docker node rm`" if away else ""
+    advice = f". Start {away} again, or remove it with `docker node rm`" if away else ""
     return f"a removed volume {volume.id} is still being deleted on {hosts or 'its nodes'}{advice}"
 
 

@@ -9,22 +9,33 @@ from shoal.cli.session import Session, pass_session
 
 @click.command()
 @click.argument("sources", metavar="[VOLUME|FOLDER]…", nargs=-1)
-@one("--node", "The node that has the data; without names, all of its data is meant", default="")
-@one("--to", "Go on with what this node has under the same names; it may be the same node", default="")
+@one(
+    "--node",
+    "The node that has the data. If you name no volume or folder, all data on this node is abandoned",
+    default="",
+)
+@one(
+    "--to",
+    "Use this node's volumes or folders of the same names instead. May be the same node as --node",
+    default="",
+)
 @pass_session
 def abandon(session: Session, sources: tuple[str, ...], node: str, to: str) -> None:
-    """Give up local data, so that its tasks start without it.
+    """Abandon local data, so that the tasks that wait for it start without it.
 
-    Nothing is deleted or emptied: a task gets what a bound folder or a device holds.
+    Nothing is deleted or emptied. A task that mounts a host folder or a device sees whatever files are there
+    on the node where it starts.
     """
     answer = session.engine.post("/shoal/data/abandon", {"Sources": sources, "Node": node, "To": to})
     for each in answer["Abandoned"]:
         print_line(each["Source"])
-        outcome = each.get("Outcome", f"goes on with what {to or 'its next node'} has")  # 0.3.0 tells none
+        outcome = each.get(
+            "Outcome", f"continues with the data on {to or 'its next node'}"
+        )  # 0.3.0 tells none
         if to == each["Node"]:
-            eprint(f"{each['Source']} stays on {to} as it is: its task {outcome}")
+            eprint(f"{each['Source']} stays on {to} unchanged. Its task {outcome}")
             continue
         eprint(
-            f"the copy of {each['Source']} that was last used on {each['Node']} is given up, and not "
-            f"deleted: its task {outcome}"
+            f"the copy of {each['Source']} that was last used on {each['Node']} was abandoned, but not "
+            f"deleted. Its task {outcome}"
         )

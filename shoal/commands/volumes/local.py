@@ -16,11 +16,16 @@ COLUMNS = Columns.of("Node Name Size Services Writers LastBackup Status", Name="
 """The node comes first, so that a script which cuts the names out of the table gets no local volume's."""
 
 _MEANINGS = {
-    Standing.MISSING: "its service needs it, but the node lacks it or has another disk in its place",
-    Standing.NEWEST: "nothing uses it, but no newer copy of its data is in reach: keep it",
-    Standing.DIVERGED: "it and another copy each have writes that the other lacks",
-    Standing.GIVEN_UP: "its service went on with another copy, or without it",
-    Standing.SET_ASIDE: "the data from before a restore, import or cloning (-before-), or a move (-moved-)",
+    Standing.MISSING: "a service needs this data, but it is missing from the node, or a different "
+    "disk is mounted in its "
+    "place",
+    Standing.NEWEST: "this copy is unused, but no newer copy of the data is reachable. Do not delete it",
+    Standing.DIVERGED: "this copy and another copy each have writes that the other lacks",
+    Standing.GIVEN_UP: "this copy was abandoned. Its service continued with another copy, or "
+    "without the data",
+    Standing.SET_ASIDE: "old data that was kept after a restore, import or clone (-before- in the "
+    "name), or after a move "
+    "(-moved-)",
 }
 
 
@@ -40,8 +45,8 @@ def catalog(session: Session, name: str = "", *, sizes: bool = False) -> Catalog
             raise
         raise OlderEngine(
             404,
-            "this manager is an older Shoal, which can't reach local volumes: upgrade it with "
-            "`shoal upgrade FILE`, or use `docker volume` on the volume's node",
+            "this manager runs an older version of Shoal, which can't manage local volumes. Upgrade the "
+            "manager with `shoal upgrade FILE`, or use `docker volume` on the volume's node",
         ) from error
     return Catalog(listed["Volumes"], listed["Warnings"])
 
@@ -110,10 +115,10 @@ def remove_by_name(session: Session, name: str, *, force: bool) -> None:
     if force and not on_node(volumes, session.node_id("self")):  # scripts clean up their own node so
         session.client.remove_volume(name, force=True)
         removals = " and ".join(f"`shoal volume rm --force --node {each['Node']} {name}`" for each in volumes)
-        print_warnings(f"the local volume {name} of {hosts} stays: remove it with {removals}")
+        print_warnings(f"the local volume {name} on {hosts} was not removed. To remove it, run {removals}")
     elif len(volumes) > 1:
         commands = " or ".join(f"`shoal volume rm --node {each['Node']} {name}`" for each in volumes)
         raise InvalidArgument(f"{hosts} each have a local volume {name}: choose one with {commands}")
     else:
         remove_on(session, name, volumes[0]["NodeID"], force=force)
-        eprint(f"volume {name} was on {hosts}")
+        eprint(f"volume {name} was removed from {hosts}")

@@ -29,12 +29,12 @@ _COLUMNS = Columns.of(
 
 @click.group(cls=Group)
 def volume() -> None:
-    """Manage the volumes of all nodes: local ones, and replicated ones (of the driver shoal)."""
+    """Manage local and replicated volumes (driver shoal) on all nodes."""
 
 
 def _path(name: str, action: str = "") -> str:
     if set(name) & set("/{}"):
-        raise NotFound(f"no volume can have the name {name!r}")
+        raise NotFound(f"invalid volume name {name!r}")
     return f"/shoal/volumes/{segment(name)}" + (f"/{action}" if action else "")
 
 
@@ -48,14 +48,17 @@ def _post(session: Session, name: str, action: str, body: object, **query: objec
 
 def _tell_result(name: str, answer: Json) -> None:
     print_line(name)
-    eprint(f"its data is on {answer['Node']}")
+    eprint(f"the volume's data is on {answer['Node']}")
     if kept := answer.get("SetAside"):
         eprint(
-            f"the data before is set aside: `shoal restore set-aside {name} {kept}` brings it back, "
-            f"`shoal volume rm {name} --set-aside {kept}` deletes it"
+            f"the previous data was set aside. To restore it, run `shoal restore set-aside {name} {kept}`. "
+            f"To delete it, run `shoal volume rm {name} --set-aside {kept}`"
         )
     if kept := answer.get("SetAsideVolume"):
-        eprint(f"the data before is set aside there, as volume {kept}: `shoal volume rm {kept}` deletes it")
+        eprint(
+            f"the previous data was set aside on the same node, as volume {kept}. To delete it, run `shoal "
+            f"volume rm {kept}`"
+        )
     print_warnings(*answer.get("Warnings", ()))
 
 
@@ -76,13 +79,14 @@ def _local_node(session: Session, name: str, node: str | None) -> str | None:
 @volume.command(name="ls")
 @format_option
 @flag("-q --quiet", "Show only names")
-@flag("-a --all everything", "Have --quiet and --format list local volumes too")
+@flag("-a --all everything", "Include local volumes in the output of --quiet and --format")
 @pass_session
 def list_volumes(session: Session, form: str, quiet: bool, everything: bool = False) -> None:
     """List the volumes of all nodes, with size, writers and last backup.
 
-    Replicated volumes come first, with the age of each copy. Local volumes and claimed folders follow.
-    --quiet and --format list only replicated volumes, unless --all is given.
+    Replicated volumes are listed first, with the age of each copy. Local volumes follow, with the
+    bind-mounted folders that the data guard tracks. --quiet and --format list only replicated volumes, unless
+    --all is given.
     """
     volumes = [volume.json for volume in session.client.volumes()]
     rows = [_row(each) for each in volumes]
@@ -159,9 +163,10 @@ def _copy(copy: Json) -> str:
 @one("--node", "Show only this node's local volume", default="")
 @pass_session
 def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool, node: str = "") -> None:
-    """Show volumes in full: copies, failovers, data that is set aside, problems.
+    """Show details of volumes: copies, failovers, set-aside data and problems.
 
-    A local volume, or the path of a claimed folder, is shown once for each node that has it.
+    You can also give the path of a bind-mounted folder that the data guard tracks. A local volume or a folder
+    is shown once for each node that has it.
     """
     volumes = [each for name in names for each in _inspected(session, name, _node(session, node))]
     show_objects(form, [_readable(each) for each in volumes] if pretty else volumes, pretty=pretty)
@@ -200,13 +205,18 @@ def _readable(entry: Json) -> Json:
 @volume.command()
 @click.argument("name", metavar="VOLUME")
 @click.argument("file", default="-", type=click.Path())
-@one("--set-aside", "Export this set-aside data, not the present data", metavar="ID")
-@one("--node", "The node whose local volume is meant, if several have one")
+@one(
+    "--set-aside",
+    "Export the set-aside (previous) data with this ID instead of the current data",
+    metavar="ID",
+)
+@one("--node", "The node of the local volume, if several nodes have a volume with this name")
 @pass_session
 def export(session: Session, name: str, file: str, set_aside: str | None, node: str | None = None) -> None:
     """Write the data of VOLUME to FILE as a tar archive (default: standard output).
 
-    The archive is of one moment, also while a task writes. FILE (mode 0600) is written whole or not at all.
+    The archive is a point-in-time snapshot, even while a task writes to the volume. FILE is created with mode
+    0600, and only if the export succeeds.
     """
     if set_aside == "":
         raise InvalidArgument("--set-aside needs an id: `shoal volume ls` shows them")
@@ -221,17 +231,26 @@ def export(session: Session, name: str, file: str, set_aside: str | None, node: 
 @volume.command(name="import")
 @click.argument("name", metavar="VOLUME")
 @click.argument("file", default="-", type=click.Path())
-@flag("-f --force", "Go on although the volume's node is down; its machine must be off")
-@one("--node", "The node that gets the data, as a local volume")
-@one("--stack", "The stack that owns a new local volume, and deletes it with `stack rm --volumes`")
+@flag(
+    "-f --force",
+    "Continue even if the volume's node is down. Make sure first that the machine is powered off",
+)
+@one("--node", "Import the data into a local volume on this node")
+@one(
+    "--stack",
+    "The stack that owns a new local volume. `stack rm --volumes` deletes the volume with the stack",
+)
 @pass_session
 def import_(
     session: Session, name: str, file: str, force: bool, node: str | None = None, stack: str | None = None
 ) -> None:
-    """Make the tar archive FILE the data of VOLUME (default: standard input).
+    """Replace the data of VOLUME with the tar archive FILE (default: standard input).
 
-    The archive may be compressed. The data of a volume that exists is set aside, and no task may use it
-    meanwhile. A new volume is a replicated one; with --node it is a local one, and its service starts there.
+    The archive may be compressed. If the volume exists, its previous data is set aside (kept, but no longer
+    used). No task may use the volume during the import.
+
+    If the volume does not exist, it is created as a replicated volume. With --node it is created as a local
+    volume, and its service starts on that node.
     """
     node = _local_node(session, name, node)
     with archive_source(file) as source:
@@ -241,17 +260,18 @@ def import_(
 
 @volume.command()
 @click.argument("name", metavar="VOLUME")
-@one("--node", "The node whose local volume has the data, if several have one", default="")
+@one("--node", "The node of the local volume, if several nodes have a volume with this name", default="")
 @many(
     "-o --opt",
     "An option of the driver shoal: copies=2, storage=folder, replication=sync, size=10g",
 )
 @pass_session
 def convert(session: Session, name: str, node: str, opt: tuple[str, ...]) -> None:
-    """Make the local volume VOLUME a replicated one, with its data.
+    """Convert the local volume VOLUME to a replicated volume, keeping its data.
 
-    A replicated volume in a plain folder moves into a disk image. With the option replication, a replicated
-    volume becomes a sync or an async one, and a copy of its data is set aside.
+    If VOLUME is already replicated and is stored in a plain folder, its data is moved into a disk image. With
+    the option replication, a replicated volume is converted to sync or async replication, and a copy of its
+    data is set aside.
     """
     options = {}
     for given in opt:
@@ -265,24 +285,30 @@ def convert(session: Session, name: str, node: str, opt: tuple[str, ...]) -> Non
 @volume.command()
 @click.argument("name", metavar="VOLUME")
 @one("--node", "The node whose copy takes over (default: the newest copy)", default="")
-@flag("-f --force", "Don't wait for the old node to stop writing; its machine must be off")
+@flag(
+    "-f --force",
+    "Don't wait for the old node to stop writing. Make sure first that the machine is powered off",
+)
 @pass_session
 def failover(session: Session, name: str, node: str, force: bool) -> None:
-    """Fail VOLUME over to a copy, and print the span of time whose writes are missing.
+    """Fail VOLUME over to a copy, and print the period whose writes are lost.
 
-    The data that it overtakes is set aside when its node is back.
+    When the previous node returns, its data is set aside (kept, but no longer used).
     """
     done = session.engine.post(_path(name, "failover"), {"Node": _node(session, node), "Force": force})
     print_line(f"Volume {name} {done['Message']}.")
     if not done.get("Lossless"):
-        eprint(f"it counts as a problem until `shoal volume acknowledge {name}`")
+        eprint(f"the failover is listed as a problem until you run `shoal volume acknowledge {name}`")
 
 
 @volume.command()
 @click.argument("names", metavar="VOLUME…", nargs=-1, required=True)
 @pass_session
 def acknowledge(session: Session, names: tuple[str, ...]) -> None:
-    """Accept what failovers have lost: they are no longer problems. Set-aside data stays."""
+    """Accept the data loss from the failovers of VOLUME.
+
+    The failovers are no longer listed as problems. Set-aside data is not deleted.
+    """
 
     def one(name: str) -> None:
         answer = session.engine.post(_path(name, "acknowledge"))
@@ -304,7 +330,10 @@ def resize(session: Session, name: str, wanted: str) -> None:
     """Grow the replicated volume VOLUME to SIZE, such as 20g, while it is in use."""
     answer = session.engine.post(_path(name, "resize"), {"Size": wanted})
     print_line(name)
-    eprint(f"it grows to {size(answer['Size'])} once its nodes have room: see `shoal volume inspect {name}`")
+    eprint(
+        f"the volume will grow to {size(answer['Size'])} once its nodes have enough free space: see `shoal "
+        f"volume inspect {name}`"
+    )
 
 
 @volume.command()
@@ -314,31 +343,44 @@ def verify(session: Session, name: str) -> None:
     """Compare the two copies of the sync volume VOLUME block by block, while it is in use."""
     session.engine.post(_path(name, "verify"))
     print_line(name)
-    eprint(f"its copies are being compared: `shoal volume inspect {name}` shows the result")
+    eprint(f"the volume's copies are being compared: `shoal volume inspect {name}` shows the result")
 
 
 @volume.command()
 @click.argument("name", metavar="VOLUME")
 @pass_session
 def repair(session: Session, name: str) -> None:
-    """Make the differing copies of the sync volume VOLUME equal: the secondary's is set aside and rebuilt."""
+    """Repair the sync volume VOLUME when its two copies differ.
+
+    The secondary node's copy is set aside and rebuilt from the primary node.
+    """
     answer = session.engine.post(_path(name, "repair"))
     print_line(name)
-    eprint(f"{answer['Secondary']} sets its copy aside and gets a new one: see `shoal volume inspect {name}`")
+    eprint(
+        f"{answer['Secondary']} will set its copy aside and copy the volume again from the primary node: "
+        f"see `shoal volume inspect {name}`"
+    )
 
 
 @volume.command(hidden=True)
 @click.argument("name", metavar="VOLUME")
 @click.argument("id")
-@flag("-f --force", "Go on although the volume's node is down; its machine must be off")
+@flag(
+    "-f --force",
+    "Continue even if the volume's node is down. Make sure first that the machine is powered off",
+)
 @yes_option
 @pass_session
 def restore(session: Session, name: str, id: str, force: bool, yes: bool = False) -> None:
-    """Bring back a replicated volume's set-aside data, without a backup.
+    """Restore a replicated volume's set-aside data, without a backup.
 
-    `shoal volume inspect VOLUME` lists each ID. What is present now is set aside.
+    Set-aside data is previous data that Shoal kept, for example after an import or a failover. `shoal volume
+    inspect VOLUME` lists the IDs. The volume's current data is set aside in turn.
     """
-    consequence = f"This returns volume {name} to the data {id}, and sets its present data aside."
+    consequence = (
+        f"This replaces the data of volume {name} with the set-aside data {id}. The current data is set "
+        "aside, not deleted."
+    )
     confirm_replacing(session, _path(name, "restore"), consequence, yes=yes)
     _tell_result(name, _post(session, name, "restore", {"ID": id, "Force": force}))
 
@@ -347,12 +389,12 @@ def restore(session: Session, name: str, id: str, force: bool, yes: bool = False
 @click.argument("names", metavar="VOLUME…", nargs=-1, required=True)
 @many("--set-aside", "Delete only this set-aside data", metavar="ID")
 @flag("-f --force", "Also remove set-aside data, or a local volume whose service has no tasks")
-@one("--node", "The node whose local volume is meant, if several have one")
+@one("--node", "The node of the local volume, if several nodes have a volume with this name")
 @pass_session
 def remove(
     session: Session, names: tuple[str, ...], set_aside: tuple[str, ...], force: bool, node: str | None = None
 ) -> None:
-    """Remove volumes of any node, with their copies; or only data that is set aside."""
+    """Remove volumes and their copies from any node, or delete only set-aside data."""
     if set_aside and node is not None:
         raise InvalidArgument("--set-aside is for a replicated volume, and --node for a local one")
     if (where := _local_node(session, names[0], node)) is not None:
@@ -362,7 +404,7 @@ def remove(
         remove_each(names, lambda name: local.remove_by_name(session, name, force=force))
         return
     if len(names) > 1:
-        raise InvalidArgument("--set-aside goes with one volume")
+        raise InvalidArgument("--set-aside requires exactly one volume")
 
     def one(id: str) -> None:
         session.engine.delete(_path(names[0], f"set-aside/{segment(id, 'set-aside data')}"))

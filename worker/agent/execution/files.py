@@ -79,7 +79,10 @@ class TaskFiles:
         if is_template(stored.spec.templating):
             data = self._filled(data)
             if len(data) > _MAX_EXPANDED:
-                raise TaskRejected(f"{stored.kind} {stored.spec.name}: its template makes {len(data)} bytes")
+                raise TaskRejected(
+                    f"{stored.kind} {stored.spec.name}: the template expands to {len(data)} bytes, which "
+                    "exceeds the limit"
+                )
         return data
 
     def _file(self, target: FileTarget, directory: str, stored: Secret | Config) -> InMemoryFile:

@@ -42,7 +42,7 @@ async def run_hooks(runtime: Runtime, id: str, hooks: Sequence[Hook], timeout: i
         except (ShoalError, OSError) as error:
             raise HookFailed("a hook could not run", f"`{hook}`: {error}") from error
         if result.timed_out:
-            raise HookFailed(f"a hook took longer than {timeout / SECOND:g} s", f"it is `{hook}`")
+            raise HookFailed(f"a hook took longer than {timeout / SECOND:g} s", f"the hook is `{hook}`")
         if result.exit_code:
             raise HookFailed(
                 f"a hook ended with exit code {result.exit_code}", quoted(f"`{hook}`", result.output)
@@ -70,7 +70,7 @@ async def before_stop(runtime: Runtime, id: str, hooks: Sequence[Hook], grace: i
     try:
         for hook in hooks:
             if (left := end - clock.monotonic()) <= 0:
-                raise HookFailed("the grace period ended before a hook could run", f"it is `{hook}`")
+                raise HookFailed("the grace period ended before a hook could run", f"the hook is `{hook}`")
             await run_hooks(runtime, id, (hook,), left)
     except HookFailed as error:
         log.warning(

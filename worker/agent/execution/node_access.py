@@ -31,7 +31,10 @@ def granted(labels: Mapping[str, str], *, remapped: bool, cdi_folders: Sequence[
     hooks = any(hook.privileged for hook in (*options.post_start, *options.pre_stop))
     if remapped and (options.privileged or options.pid == "host" or hooks):
         asked = "the node's PID namespace" if options.pid == "host" else "privileged mode"
-        raise TaskRejected(f"this node gives no container {asked}: it has userns-remap in its daemon.json")
+        raise TaskRejected(
+            f"this node does not allow containers to use {asked}, because userns-remap is set in its "
+            "daemon.json"
+        )
     for device in options.paths:
         if not _is_there(device.source):
             raise TaskRejected(f"this node has no device {device.source}")

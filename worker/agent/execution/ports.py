@@ -78,21 +78,21 @@ def why_closed(port: int, listeners: Listeners) -> str:
     if addresses := listeners.get(port):
         return f"port {port} listens only on {', '.join(sorted(addresses)[:_MAX_NAMED])}, not on {_ANY}"
     others = [str(each) for each in sorted(listeners) if accepts(listeners[each])][:_MAX_NAMED]
-    return f"nothing listens on port {port}" + (f"; it listens on {', '.join(others)}" if others else "")
+    return f"nothing listens on port {port}" + (
+        f"; the task listens on {', '.join(others)}" if others else ""
+    )
 
 
 def _obstacle(rules: PortRules, missing: Missing, look: _Look, quiet: int) -> Obstacle:
     port = missing.port
     text = why_closed(port, look.listeners)
     if missing.limit is not None:
-        return Obstacle(TaskReason.WARMING_UP, f"{text}; it is awaited for up to {missing.limit // SECOND} s")
+        return Obstacle(TaskReason.WARMING_UP, f"{text}; waiting up to {missing.limit // SECOND} s")
     if quiet >= PORT_TIMEOUT and not rules.is_stated and port not in outer_ports_of(rules.task):
         others = sorted(fixed_ports(look.sockets.open, rules.declared))[:_MAX_NAMED]
         if others and rules.task.expectation and rules.task.expectation.has_unchanged_proxy:
             text += ", but the proxy in front of it is unchanged"
-        text += (
-            f"; if that is on purpose, give the service `x-shoal: {{ready: {{ports: {others or 'none'}}}}}`"
-        )
+        text += f"; if this is intended, give the service `x-shoal: {{ready: {{ports: {others or 'none'}}}}}`"
     on_loopback = port in look.listeners and not accepts(look.listeners[port])
     return Obstacle(TaskReason.NOT_LISTENING, text, loopback=(port,) if on_loopback else ())
 

@@ -173,7 +173,9 @@ class TaskExecutor:
             what = ", ".join(f"its {kinds[each]} {each} {why}" for each, why in lost.items())
             verdicts = {source: verdict.name for source, verdict in lost.items()}
             raise DataMissing(
-                f"it waits for its data on node {self.describe().hostname}: {what}", (*lost,), verdicts
+                f"the task is waiting for its data on node {self.describe().hostname}: {what}",
+                (*lost,),
+                verdicts,
             )
 
     async def _create(

@@ -157,6 +157,7 @@ def told(error: Exception, image: str, auth: RegistryAuth | None, service: str) 
     give = f"`docker service update --with-registry-auth {service}` or `shoal service refresh-auth {service}`"
     if auth is not None:
         return (
-            f"{message}; the service's credential was refused, it may have expired: log in again, then {give}"
+            f"{message}; the service's credential was refused and may have expired. Log in again, then run "
+            f"{give}"
         )
-    return f"{message}; the service was given no credential for this registry: log in, then {give}"
+    return f"{message}; the service was given no credential for this registry. Log in, then run {give}"
