@@ -302,7 +302,7 @@ class _Paths:
                     "already copied the data, allow this change: the service then starts on the copied "
                     "files, and nothing is emptied"
                 )
-            yield self._without(level, f"at {path}: that is in {data}, {text}")
+            yield self._without(level, f"at {path}: the data is in {data}, {text}")
 
     def _copies(self, old: Mount, new: Mount) -> list[tuple[str, str]]:
         """Return each replica's present data with its new volume, where that is empty or older."""

@@ -252,7 +252,7 @@ def a_node_without_room(service: Service) -> None:
     third.run(f"fallocate --length 300M {VOLUMES}/.ballast")
     update = "docker service update --detach --no-resolve-image --constraint-{} node.hostname=={} app"
     service.trio.ask(update.format("add", third.name))
-    soon("its task is refused", lambda: "to spare" in service.trio.ask("docker service ps --no-trunc app"))
+    soon("its task is refused", lambda: " has only " in service.trio.ask("docker service ps --no-trunc app"))
     assert service.pair()[1] == secondary.name
     service.trio.ask(update.format("rm", third.name))
     service.settled()

@@ -251,7 +251,7 @@ services:
     assert {each.read_text().strip() for each in files} == {task["ID"] for task in tasks}, (
         "one volume for each"
     )
-    waits = "volume shard-1 is in use by another task, and for one at a time"
+    waits = "volume shard-1 is in use by another task, and allows only one task at a time"
     assert waits in cluster.complaint("docs_shard")
     cluster.docker("stack", "rm", "docs")
 
@@ -319,7 +319,10 @@ def test_what_a_driver_refuses_is_told(disks: Disks) -> None:
         "the task says why it waits",
         lambda: text if "no such disk" in (text := cluster.complaint("greedy")) else "",
     )
-    assert "volume huge is not made yet: driver disk: CreateVolume: the storage has no such disk" in said
+    assert (
+        "volume huge has not been created yet: driver disk: CreateVolume: the storage has no such disk"
+        in said
+    )
     cluster.docker("service", "rm", "greedy")
     cluster.docker("volume", "rm", "huge")
     eventually("it is gone", lambda: "huge" not in cluster.docker("volume", "ls", "-q"))
@@ -335,7 +338,9 @@ def test_a_lost_node_has_its_volume_until_it_is_given_up(disks: Disks) -> None:
     cluster.playground.kill(lost)
     disks.drivers.pop(lost).communicate()
     (disks.storage / "attached" / "vol-safe" / f"csi-{lost}" / "staged").unlink()  # its mounts went with it
-    assert "volume safe is in use by another task, and for one at a time" in cluster.complaint("bank")
+    assert "volume safe is in use by another task, and allows only one task at a time" in cluster.complaint(
+        "bank"
+    )
     cluster.docker("node", "demote", lost)
     eventually("it has no vote", lambda: not cluster.nodes()[lost].get("ManagerStatus"))
     cluster.docker("node", "rm", "--force", lost)

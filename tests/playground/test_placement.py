@@ -150,13 +150,13 @@ def test_why_a_task_waits_is_told_in_sentences(cluster: Cluster) -> None:
     assert status == 200
     assert told["Summary"] == "Service elsewhere: 0 of 1 replicas run."
     (task,) = told["Tasks"]
-    unmet = "node.labels.disk==nvme is asked for, and its node.labels.disk is not set."
+    unmet = "the service requires node.labels.disk==nvme, but the node's node.labels.disk is not set."
     assert task["Why"][1:] == [f"Node host{number}: {unmet}" for number in (1, 2, 3)]
     assert "shoal node update --label-add" in told["Advice"][0]
     command = [sys.executable, "-m", "shoal", "-H", cluster.playground.host("host1").docker_host]
     words = [*command, "service", "explain", "elsewhere"]
     said = subprocess.run(words, capture_output=True, text=True, check=True).stdout
-    assert "Node host2: node.labels.disk==nvme is asked for" in " ".join(said.split())
+    assert "Node host2: the service requires node.labels.disk==nvme" in " ".join(said.split())
 
     cluster.docker("node", "update", "--label-add", "disk=nvme", "host3")
     try:
@@ -166,7 +166,7 @@ def test_why_a_task_waits_is_told_in_sentences(cluster: Cluster) -> None:
         ).stdout
         assert said.startswith("Task elsewhere.1 is running on host3 for ")
         assert running["ID"] in said
-        assert "1 of 3 nodes fitted" in said
+        assert "1 of 3 nodes were suitable" in said
     finally:
         cluster.docker("node", "update", "--label-rm", "disk", "host3")
     # The constraint holds no more: the task stops, and says why.

@@ -150,7 +150,9 @@ def test_a_user_has_the_newest_copy_take_the_place_of_a_lost_node(fragile: Clust
     fragile.playground.kill(lost)
     try:
         failover = ("POST", "/shoal/volumes/numbers/failover")
-        eventually("it may still write", lambda: "cut off" in str(fragile.curl(other, *failover, {})))
+        eventually(
+            "it may still write", lambda: "may still be running" in str(fragile.curl(other, *failover, {}))
+        )
         assert fragile.curl(other, *failover, {"Force": True})[0] == 200
         task = successor(fragile, counter, other)
         found = numbers(fragile, task, other)

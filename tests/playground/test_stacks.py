@@ -358,7 +358,7 @@ def test_credentials_are_refreshed_without_a_restart(cluster: Cluster, tmp_path:
     # A task on a node that has not the image yet pulls with the only credential, which is refused.
     cluster.update("tool", "--constraint-rm", "node.hostname!=host2", "--replicas", "3")
     complaint = cluster.complaint("tool")
-    assert "it may have expired" in complaint
+    assert "refused and may have expired" in complaint
     assert "shoal service refresh-auth tool" in complaint
     running = {task["ID"] for task in cluster.tasks_in("tool", "running")}
     login(PASSWORD)

@@ -76,7 +76,7 @@ def test_a_task_in_the_hosts_network_is_rejected(cluster: Cluster) -> None:
 
 def test_a_task_gets_no_rights_to_the_host(cluster: Cluster) -> None:
     cluster.create("strong", "--label", "shoal.container.privileged=true")
-    assert "this node gives no container privileged mode" in cluster.complaint("strong")
+    assert "this node does not allow containers to use privileged mode" in cluster.complaint("strong")
     cluster.run("tunnel", "--label", "shoal.container.device=/dev/fuse")
     container = cluster.docker("ps", "-q", "--filter", "label=com.docker.swarm.service.name=tunnel")
     assert cluster.docker("exec", container, "sh", "-c", "exec 3<>/dev/fuse && echo opened") == "opened"

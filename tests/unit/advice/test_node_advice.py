@@ -117,7 +117,7 @@ async def test_a_constraint_away_from_an_unguarded_volume(shoal: Shell, ran: boo
         write(db_on("host1"), PLAIN)
         await deployed(shoal)
     write(db_on("host2"), PLAIN)
-    assert "the task there" in (await refused(shoal)).err
+    assert "the task on that node" in (await refused(shoal)).err
     edit("host2", "host1")
     await deployed(shoal)
     assert nodes(shoal) == ["host1"]
@@ -140,7 +140,7 @@ async def test_an_unguarded_volume_on_a_paused_node(shoal: Shell) -> None:
     await deployed(shoal)
     await succeeds(shoal, "node update --availability pause host1")
     edit("v1", "v2")
-    assert "Wait until that node can take the task" in (await refused(shoal)).err
+    assert "Wait until that node can run the task" in (await refused(shoal)).err
     await succeeds(shoal, "node update --availability active host1")
     assert await deployed(shoal) == {"db": {"v2:1"}}
 

@@ -20,7 +20,7 @@ def test_users_of_their_own_have_no_rights_to_the_node() -> None:
     assert asked(labels, remapped=True).options.shm_size == 1 << 30
     strong = {**labels, "shoal.container.privileged": "true"}
     assert asked(strong).options.privileged
-    with pytest.raises(TaskRejected, match="gives no container privileged mode: it has userns-remap"):
+    with pytest.raises(TaskRejected, match="to use privileged mode, because userns-remap"):
         asked(strong, remapped=True)
 
 

@@ -55,7 +55,7 @@ def test_a_listener_counts_where_the_traffic_arrives(
 def test_the_reason_names_what_listens_instead() -> None:
     listeners = {8000: {"127.0.0.1"}, 3000: {"0.0.0.0"}, 40053: {"127.0.0.11"}}
     assert why_closed(8000, listeners) == "port 8000 listens only on 127.0.0.1, not on 0.0.0.0"
-    assert why_closed(80, listeners) == "nothing listens on port 80; it listens on 3000"
+    assert why_closed(80, listeners) == "nothing listens on port 80; the task listens on 3000"
     assert why_closed(80, {}) == "nothing listens on port 80"
 
 

@@ -12,8 +12,8 @@ _AUTH = RegistryAuth(username="u", password="p")
 @pytest.mark.parametrize(
     ("error", "auth", "words"),
     [
-        (RegistryUnauthorized("r: unauthorized"), _AUTH, "credential was refused, it may have expired"),
-        (AccessDenied("denied"), _AUTH, "credential was refused, it may have expired"),
+        (RegistryUnauthorized("r: unauthorized"), _AUTH, "credential was refused and may have expired"),
+        (AccessDenied("denied"), _AUTH, "credential was refused and may have expired"),
         (RegistryUnauthorized("r: no basic auth credentials"), None, "was given no credential"),
     ],
 )

@@ -222,7 +222,8 @@ async def test_a_rollback_names_the_host_name_that_it_takes_away(api: Api) -> No
     await api.ok("POST", "/services/create", service_body())
     assert await update(api, service_body(Labels=route("web.test"))) == []
     assert await update(api, service_body(), "&rollback=previous") == [
-        "service web no longer gets web.test/: its previous spec lacks that"
+        "service web no longer receives requests for web.test/, because the previous spec lacks "
+        "that host name or port"
     ]
 
 

@@ -48,7 +48,7 @@ async def test_an_image_s_volumes_are_recorded_with_it(api: Api) -> None:
 async def test_a_service_needs_an_image_that_exists_and_gets_its_platform(api: Api) -> None:
     assert "is not in the cluster" in (await api("POST", "/services/create", body(SHOP)))[1]["message"]
     assert (
-        "needs its digest"
+        "must include a digest"
         in (await api("POST", "/services/create", body(SHOP.partition("@")[0])))[1]["message"]
     )
     await api.ok("POST", "/shoal/images/publish", publication("shop"))

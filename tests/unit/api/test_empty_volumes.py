@@ -41,11 +41,11 @@ async def update(api: Api, spec: Json, query: str = "", **headers: str) -> tuple
     ("old", "new", "words"),
     [
         (db(LOCAL), db(mount("s_old")), "`shoal volume convert s_old`"),
-        (db(REPLICATED), db(mount("s_copied", "")), "a replicated volume on host2"),
+        (db(REPLICATED), db(mount("s_copied", "")), "is replicated. The data is on host2"),
         (db(LOCAL), db(mount("s_new", "")), "its data is in volume s_old on host1"),
         (db(REPLICATED), db(mount("s_new", target="/d/")), "its data is in volume s_copied on host2"),
         (db(mount("s_slot-{{.Task.Slot}}", "")), db(mount("s_slot-{{.Task.Slot}}")), "convert s_slot-1"),
-        (db(LOCAL), db(LOCAL, constraint="node.hostname==host2"), "that is on host1"),
+        (db(LOCAL), db(LOCAL, constraint="node.hostname==host2"), "the volume is on host1"),
         (
             db(mount("s_converted", ""), Mode={"Replicated": {"Replicas": 0}}),
             db(mount("s_converted", "")),
@@ -222,7 +222,11 @@ async def test_a_plan_names_data_that_gives_way_to_another_mount(
         ((5, 9), "", ""),
         ((9, 0), "", "host1, host2 each have a volume s_old, and it is not known which was used last"),
         ((0, 0), "node.hostname==host2", ""),
-        ((9, 5), "node.hostname==host2", "on older data in volume s_old: it was last used on host1"),
+        (
+            (9, 5),
+            "node.hostname==host2",
+            "on older data in volume s_old: the most recently used copy is on host1",
+        ),
     ],
 )
 async def test_a_plan_tells_if_a_task_may_not_get_the_volume_that_was_used_last(
@@ -269,5 +273,5 @@ async def test_an_update_that_leaves_the_node_with_the_data_is_told(api: Api) ->
     task = replace(old.spec.task_template, force_update=1)
     new = replace(old, spec=replace(old.spec, task_template=task))
     (told,) = left_behind(view, old, new, {"n2"})
-    assert "local volume s_old: that is on host1" in told
+    assert "local volume s_old: the volume is on host1" in told
     assert left_behind(view, old, new, {"n1"}) == left_behind(view, old, old, {"n2"}) == []

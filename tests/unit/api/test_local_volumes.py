@@ -134,7 +134,7 @@ def test_an_older_or_silent_node_is_named() -> None:
         ("aa", ""),
         ("bb", "it does not answer"),
     ]
-    assert "host1 has an older release" in listed.warnings[0]
+    assert "host1 runs an older version of Shoal" in listed.warnings[0]
     assert "host2: it does not answer" in listed.warnings[1]
 
 
@@ -196,7 +196,7 @@ def test_the_service_starts_where_its_volume_is_imported(old: list[Node]) -> Non
     view = world(*old, node(2), service(), claim("n1"))
     change = LocalChange(name=NAME, node_id="n2")
     if old and old[0].status.state is NodeState.DOWN:
-        with pytest.raises(Conflict, match="host1 may only be cut off"):
+        with pytest.raises(Conflict, match="host1 is unreachable, but may still be running"):
             permit(view, change, 0)
         change = replace(change, force=True)
     allowed = permit(view, change, 7)

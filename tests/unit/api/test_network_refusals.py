@@ -35,8 +35,8 @@ async def test_an_encrypted_network_that_no_node_can_have_is_refused_with_each_n
     assert status == 400
     said, reasons = problem["message"].split(" (", 1)
     assert (
-        said
-        == f"{REFUSED}no node of this cluster can encrypt networks, and they are never left plain instead"
+        said == f"{REFUSED}no node of this cluster can encrypt networks, and Shoal does not fall back to "
+        f"an unencrypted network"
     )
     assert f"bare: {NO_WIREGUARD}; " in reasons
     assert "old: an older version" in reasons

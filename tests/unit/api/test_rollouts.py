@@ -158,7 +158,7 @@ async def test_scaling_to_one_says_that_the_trial_goes_on(api: Api) -> None:
         found = await api.ok("GET", "/services/a_web")
         path = f"/services/a_web/update?version={found['Version']['Index']}"
         said = str(await api.ok("POST", path, found["Spec"] | change))
-        assert "0 of 1 get the new one" in said
+        assert "0 of 1 tasks run the new revision" in said
         assert "covers every replica" not in said
 
 

@@ -56,7 +56,10 @@ def test_the_table_explains_what_a_recovery_left(engine: FakeEngine, run: Run) -
     having(engine, used, msgspec.structs.replace(local("data", 3), status=Standing.GIVEN_UP))
     done = run("volume", "ls")
     assert "db.1, my.tool" in done.out
-    assert done.err == "given up: its service went on with another copy, or without it\n"
+    assert (
+        done.err
+        == "given up: this copy was abandoned. Its service continued with another copy, or without the data\n"
+    )
     assert "db.1.x, my.tool" in run("volume", "ls", "-a", "--format", "{{.Writers}}").out
 
 
@@ -80,7 +83,7 @@ def test_force_alone_reaches_no_other_node(engine: FakeEngine, run: Run) -> None
     having(engine, local("cache"))
     done = run("volume", "rm", "--force", "cache")
     assert (done.status, deleted(engine)) == (0, [("/volumes/cache", "")])
-    assert "the local volume cache of host2 stays" in done.err
+    assert "the local volume cache on host2 was not removed" in done.err
     assert run(*done.err.split("`")[1].split()[1:]).status == 0
     assert deleted(engine)[-1] == (f"{PATH}/cache", "host2")
 
@@ -91,7 +94,7 @@ def test_an_older_manager_gets_no_node_that_it_would_pass_over(
 ) -> None:
     (file := tmp_path / "data.tar").write_bytes(b"tar")
     done = run("volume", command, "data", str(file), "--node", "host2")
-    assert "this manager is an older Shoal" in done.err
+    assert "this manager runs an older version of Shoal" in done.err
     assert (done.status, [call.path for call in engine.calls]) == (1, [PATH])
 
 

@@ -76,7 +76,7 @@ def test_an_older_manager_is_named(engine: FakeEngine, run: Run) -> None:
     assert done.status == 1
     assert "an older Shoal" in done.err
     assert run("volume", "inspect", "db").err.startswith("shoal: replicated volume db not found, and this")
-    assert "no volume can have the name" in run("volume", "export", "a/b.tar").err
+    assert "invalid volume name" in run("volume", "export", "a/b.tar").err
 
 
 def test_export(engine: FakeEngine, run: Run, tmp_path: Path) -> None:

@@ -27,8 +27,8 @@ def where(decision: Decision) -> list[str]:
         (("multi", "none"), [], False, 1, "in use by another task"),
         (("single", "all"), [], False, 3, ""),
         (("multi", "all"), [], False, 3, ""),
-        (("multi", "onewriter"), [], False, 1, "has a task that writes already"),
-        (("multi", "onewriter"), ["reader"], False, 1, "has a task that writes already"),
+        (("multi", "onewriter"), [], False, 1, "another task already writes to it"),
+        (("multi", "onewriter"), ["reader"], False, 1, "another task already writes to it"),
         (("multi", "onewriter"), ["writer"], True, 3, ""),
         (("multi", "readonly"), [], False, 0, "can only be mounted read-only"),
         (("multi", "readonly"), [], True, 3, ""),
@@ -75,8 +75,12 @@ def test_two_mounts_of_a_group_are_two_volumes() -> None:
     [
         ([], "v", "there is no volume v in the cluster"),
         ([], "group:x", "there is no volume in group x"),
-        ([volume("v", made=False)], "v", "volume v is not made yet"),
-        ([replace(volume("v", made=False), error="disk full")], "v", "volume v is not made yet: disk full"),
+        ([volume("v", made=False)], "v", "volume v has not been created yet"),
+        (
+            [replace(volume("v", made=False), error="disk full")],
+            "v",
+            "volume v has not been created yet: disk full",
+        ),
         ([volume("v", availability="pause")], "v", "volume v has the availability pause"),
         ([volume("v", places=({"rack": "3"},))], "v", "volume v can't be reached from the node"),
         ([replace(volume("v"), pending_delete=True)], "v", "volume v is being removed"),
@@ -104,7 +108,10 @@ def test_a_node_with_a_controller_alone_gets_no_tasks() -> None:
 def test_a_driver_has_only_so_many_volumes_on_a_node() -> None:
     volumes = [volume("v1"), volume("v2")]
     table = NodeTable([node("a", most=1)], [task("t1", "v1", node_id="a", held="v1")], (), volumes)
-    assert "would be more than the 1 that disk can have" in decide(table, [task("t2", "v2")], 0).explanation
+    assert (
+        "would exceed the limit of 1 volumes that driver disk allows"
+        in decide(table, [task("t2", "v2")], 0).explanation
+    )
     table.drop_task("t1")
     assert where(decide(table, [task("t2", "v2")], 0)) == ["a"]
 

@@ -36,7 +36,7 @@ async def test_data_that_tasks_tie_together_has_one_target_or_one_reason() -> No
         assert "scheduling constraints are not satisfied on 2 nodes" in said.pop("shop_e")
         assert said == {
             "shop_a+shop_b+shop_c": "host3",
-            "/srv/db+shop_d": "/srv/db is a bound folder, and only volumes move",
+            "/srv/db+shop_d": "/srv/db is a bind-mounted folder, and Shoal moves only volumes",
         }
 
 

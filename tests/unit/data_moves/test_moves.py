@@ -143,7 +143,7 @@ async def test_without_its_target_the_task_runs_where_its_data_is_until_another_
         assert where(live, "db") == ["host1"]
         assert claimed(live) == {"host1"}
         (problem,) = move_problems(live.view, live.view, live.clock.now(), restricted=False)
-        assert "no other node fits" in problem.text
+        assert "no other node is suitable" in problem.text
         assert not problem.expected
         live.move = finish
         await make(live, "host3", Availability.ACTIVE)
@@ -171,7 +171,7 @@ async def test_no_task_stops_for_a_target_that_lacks_its_image() -> None:
         await drain(live)
         await live.run(15)
         (problem,) = move_problems(live.view, live.view, live.clock.now(), restricted=False)
-        assert "can't get the image of service shop_db" in str(problem)
+        assert "can't pull the image of service shop_db" in str(problem)
         assert not problem.expected
         assert live.starts["db", "v1"] == 1
         assert where(live, "db") == ["host1"]
@@ -252,8 +252,9 @@ async def test_a_task_whose_data_cannot_move_stops_and_waits(labels: dict[str, s
     async with on_host1(stateful("db", "/srv/db", labels=labels)) as live:
         await drain(live)
         assert not running(live, "db")
-        assert "is on node host1, which is drained, and can't move: /srv/db is a bound folder" in waiting(
-            live
+        assert (
+            "is on node host1, which is drained. The data can't move: /srv/db is a bind-mounted folder"
+            in waiting(live)
         )
         await make(live, "host1", Availability.ACTIVE)
         await live.run(3)

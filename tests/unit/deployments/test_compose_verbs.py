@@ -219,7 +219,7 @@ async def test_a_deployment_starts_what_is_stopped_unless_it_fails(shoal: Shell,
 async def test_an_update_starts_a_stopped_service_and_says_so(shoal: Shell, live: Live) -> None:
     await ok(shoal, UP)
     await ok(shoal, "compose stop agent")
-    assert "was stopped, and this starts it" in (await shoal("service update --force shop_agent")).err
+    assert "was stopped, and this command starts it" in (await shoal("service update --force shop_agent")).err
     assert running(live) == ALL
 
 

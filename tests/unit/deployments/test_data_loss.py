@@ -72,22 +72,23 @@ async def assert_refused(live: Live, wanted: Json, text: str) -> None:
 NFS = {"DriverConfig": {"Name": "local", "Options": {"type": "nfs", "device": ":/x", "o": "addr=192.0.2.1"}}}
 CHANGES = [
     ([volume()], [volume("shop_new")], "on an empty volume shop_new at /d"),
-    ([volume()], [volume(target="/e")], "would have it at /e"),
-    ([volume()], [volume(Subpath="a")], "would have it at /d (subpath a)"),
-    ([volume()], [volume(), tmpfs("/d/in")], "the new mount at /d/in hides"),
-    ([volume()], [tmpfs("/d")], "the new mount at /d does not have it"),
-    ([volume()], [volume("shop_new", "/d/in")], "the new mount at /d/in does not have it"),
-    ([volume()], [bind()], "which it would no longer mount"),
-    ([volume()], [], "which it would no longer mount"),
+    ([volume()], [volume(target="/e")], "would mount it at /e"),
+    ([volume()], [volume(Subpath="a")], "would mount it at /d (subpath a)"),
+    ([volume()], [volume(), tmpfs("/d/in")], "the new mount at /d/in would hide"),
+    ([volume()], [tmpfs("/d")], "the new mount at /d does not contain it"),
+    ([volume()], [volume("shop_new", "/d/in")], "the new mount at /d/in does not contain it"),
+    ([volume()], [bind()], "which the service would no longer mount"),
+    ([volume()], [], "which the service would no longer mount"),
     ([bind()], [bind("/srv/new")], "folder /srv/db on host1"),
     ([bind()], [volume()], "its data is in folder /srv/db on host1"),
-    ([bind()], [bind(target="/e")], "would have it at /e"),
-    ([bind()], [bind(), volume(target="/d/in")], "whatever the folder /srv/db has there"),
+    ([bind()], [bind(target="/e")], "would mount it at /e"),
+    ([bind()], [bind(), volume(target="/d/in")], "that the folder /srv/db has at this path"),
 ]
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "text"), [*CHANGES, ([volume()], [volume("shop_share", **NFS)], "is not known to have it")]
+    ("old", "new", "text"),
+    [*CHANGES, ([volume()], [volume("shop_share", **NFS)], "cannot confirm that shop_share has a copy")],
 )
 async def test_a_change_of_the_data_at_a_path_is_refused(
     live: Live, old: list[Json], new: list[Json], text: str
@@ -167,7 +168,7 @@ async def test_another_volume_with_older_data_is_refused(live: Live) -> None:
 async def test_a_folder_holds_its_service_against_a_constraint(live: Live) -> None:
     await live.deploy(db(bind()), Defaults="plain")
     elsewhere = {"Placement": {"Constraints": ["node.hostname==host2"]}}
-    await assert_refused(live, db(bind(), Template=elsewhere), "but a bound folder does not move")
+    await assert_refused(live, db(bind(), Template=elsewhere), "does not move bind-mounted folders")
 
 
 async def test_a_folder_that_was_given_up_holds_it_no_more(live: Live) -> None:
@@ -191,8 +192,8 @@ async def test_a_rollback_is_judged_unless_it_is_automatic(live: Live) -> None:
     ("new", "text"),
     [
         (db(volume(target="/pg")), "its data is in volume shop_db.pg.1"),
-        (db(tmpfs("/pg/wal")), "the new mount at /pg/wal hides"),
-        (db(labels=OFF), f"only {GUARD.label} gives its tasks that volume"),
+        (db(tmpfs("/pg/wal")), "the new mount at /pg/wal would hide"),
+        (db(labels=OFF), f"mounted only because of the label {GUARD.label}"),
     ],
 )
 async def test_a_volume_that_the_node_has_named_is_data(live: Live, new: Json, text: str) -> None:
@@ -219,7 +220,7 @@ async def test_anonymous_volumes_keep_a_running_service_from_opting_in(live: Liv
         "POST", f"{PATH}?dry-run=true&simulate=true", {"Services": [db(image="v2", labels={})]}
     )
     assert [each["Name"] for each in preview["Outcome"]["UnreachedVolumes"]] == ["shop_db"]
-    await assert_refused(live, db(), "would lose what its tasks have in /pg")
+    await assert_refused(live, db(), "would lose the data in /pg")
 
 
 @pytest.mark.parametrize("prune", [False, True])
@@ -259,7 +260,7 @@ async def test_an_image_s_volume_inside_a_mount_is_not_made(
     inner = volume(f"shop_db.d.data.{OWN}", "/d/data", Labels={MARK: "true"})
     release = await live.deploy(db(bind(), inner, labels={}), Defaults=defaults)
     assert len(live.service("db").spec.task_template.mounts) == 1 + kept
-    assert ("so /srv/db at /d does not get that data" in str(release["Warnings"])) == bool(kept)
+    assert ("so /srv/db at /d does not contain that data" in str(release["Warnings"])) == bool(kept)
 
 
 async def test_an_anonymous_one_is_a_problem(live: Live) -> None:

@@ -186,5 +186,5 @@ def test_what_holds_at_once_gets_a_warning() -> None:
     )
     trial = replace(trial, networks=[NetworkAttachmentConfig(target="n", aliases=["db"])])
     at_once, tls = trial_warnings(old, on_trial(trial))
-    assert "hold back shoal.allow, shoal.priority, alias db:" in at_once
+    assert "shoal.allow, shoal.priority, alias db is not limited to the canary:" in at_once
     assert "http.tls" in tls

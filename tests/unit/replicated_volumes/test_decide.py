@@ -66,7 +66,7 @@ def test_a_task_never_takes_a_copy_by_itself_and_says_for_whom_it_waits(world: W
     volume = replace(on("a", **copies), task_id="old")
     after, answer = decide.take(world.view, volume, task("t", "b"), 0)
     assert after == volume
-    assert answer.wait.startswith("the content of volume data is on a, which is away")
+    assert answer.wait.startswith("the data of volume data is on a, which is unavailable")
 
 
 def test_a_copy_of_an_earlier_generation_does_not_count() -> None:
@@ -153,7 +153,7 @@ def test_users_are_told_where_the_content_is(world: World) -> None:
         "content": "on a",
         "used by": "db.1.t",
         "copy on b": "1m0s old",
-        "copy on c": "not whole yet",
+        "copy on c": "incomplete",
     }
     assert options({"copies": "2"}).copies == 2
 
@@ -164,7 +164,9 @@ def test_a_new_volume_does_not_hide_a_local_one_with_data_unless_the_user_said_s
     assert not decide.hides_data(world.view, "data", asking)
     old = node("a")
     world.put(replace(old, description=replace(old.description, local_volumes={"data": 1})))
-    assert "on a has data: `shoal volume convert data`" in decide.hides_data(world.view, "data", asking)
+    assert "on a has data. To replicate that data, run `shoal volume convert data`" in decide.hides_data(
+        world.view, "data", asking
+    )
     world.put(replace(made, allows_empty_volumes=True))
     assert not decide.hides_data(world.view, "data", asking)
 

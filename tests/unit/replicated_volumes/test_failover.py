@@ -27,7 +27,7 @@ async def test_a_copy_takes_over_after_five_minutes_and_the_loss_is_recorded():
     await leader.release()
     await leader.after(5 * MINUTE - 1)
     assert leader.volume.node_id == "a"
-    assert "the copy on b takes over once it has been down for 5m0s" in leader.why()
+    assert "The copy on b takes over once the volume's node has been down for 5m0s" in leader.why()
     await leader.after(1)
     assert (leader.volume.node_id, leader.volume.overtaken) == ("b", ("a",))
     (event,) = leader.volume.failovers
@@ -83,8 +83,8 @@ async def test_with_never_only_a_user_who_insists_fails_over():
     leader = await Leader().begin({LABEL: "never"}, leased=NEVER)
     await leader.set("a", NodeState.DOWN)
     await leader.after(9000 * MINUTE)
-    assert "no copy takes over unasked" in leader.why()
-    with pytest.raises(FailedPrecondition, match="may only be cut off"):
+    assert "automatic failover is off" in leader.why()
+    with pytest.raises(FailedPrecondition, match="may still be running"):
         by_hand(leader.store.view(), leader.volume, "", "ann", 9, force=False)
     after = by_hand(leader.store.view(), leader.volume, "", "ann", 9, force=True)
     assert (after.node_id, after.failovers[0].by) == ("b", "ann")
@@ -96,7 +96,7 @@ async def test_an_old_copy_is_taken_only_by_hand():
     await leader.set("a", NodeState.DOWN)
     await leader.release()
     await leader.after(60 * MINUTE)
-    assert "the copy on b was 16m0s old by then" in leader.why()
+    assert "The copy on b was 16m0s old when the outage began" in leader.why()
     assert by_hand(leader.store.view(), leader.volume, "", "ann", 9, force=False).node_id == "b"
 
 
@@ -136,7 +136,7 @@ async def test_data_is_not_replaced_under_a_task_nor_beside_an_owner_that_may_st
     with pytest.raises(Conflict, match="docker service scale db=0"):
         operations.replaced(leader.store.view(), leader.volume, asked, "c", 9)
     await leader.set("a", NodeState.DOWN)
-    with pytest.raises(Conflict, match="may only be cut off"):
+    with pytest.raises(Conflict, match="may still be running"):
         operations.replaced(leader.store.view(), leader.volume, asked, "c", 9)
     after, _ = operations.replaced(leader.store.view(), leader.volume, replace(asked, force=True), "c", 9)
     assert (after.node_id, after.copies, after.overtaken) == ("c", (), ("a", "b"))

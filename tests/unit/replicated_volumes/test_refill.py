@@ -46,7 +46,7 @@ def test_no_task_gets_the_volume_until_it_is_filled():
         (replace(COPIED, overtaken=("b",)), TO_SYNC, Conflict, "b may have writes"),
         (replace(COPIED, node_id="b"), TO_SYNC, Conflict, "is on b"),
         (MIRRORED, TO_SYNC, Conflict, "has replication=sync already"),
-        (MIRRORED, replace(TO_ASYNC, options={}), InvalidArgument, "say how to convert"),
+        (MIRRORED, replace(TO_ASYNC, options={}), InvalidArgument, "specify how to convert"),
         (replace(MIRRORED, unfinished="y"), replace(TO_SYNC, step="end"), Conflict, "another command"),
     ],
 )
@@ -71,7 +71,7 @@ def test_nodes_delete_only_the_files_of_the_mirror_that_a_conversion_ended():
 
 @pytest.mark.parametrize("asked", [Locate("data", "export"), Locate("data", "discard", "x")])
 def test_half_a_volume_is_not_exported_and_its_source_not_deleted(asked):
-    with pytest.raises(Conflict, match="is being filled"):
+    with pytest.raises(Conflict, match="already loading data"):
         operations.located(view_of(*PAIR, replace(MIRRORED, unfinished="x")), asked)
 
 

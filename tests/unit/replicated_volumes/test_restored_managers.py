@@ -214,7 +214,7 @@ async def test_set_aside_data_tells_when_it_was_last_written(tmp_path: Path) -> 
 async def test_a_refusal_to_remove_names_all_data_that_is_nowhere_else() -> None:
     view, volume = await unused_volume()
     volume = by_hand(view, volume, "b", "ann", 9, force=True)
-    with pytest.raises(Conflict, match="has the writes that a failover left out"):
+    with pytest.raises(Conflict, match="has writes that were lost in a failover"):
         operations.removed(view, volume, "b", force=False)
     volume = replace(volume, ahead={"c": 99}, set_aside=(SetAside(id="x", node_id="a"),))
     with pytest.raises(Conflict, match="has newer data; it has data that was set aside"):
@@ -268,7 +268,7 @@ async def test_a_failover_from_an_unknown_node_does_not_let_a_removal_take_its_d
     late = Folder("data", True, owned=volume.generation + 1)
     volume = decide.disowned(volume, "a", Disown("data", volume.generation, copy_at=5), 9)
     volume = by_hand(view, volume, "a", "ann", 1000 * SECOND, force=True)
-    with pytest.raises(Conflict, match="a node that has not joined may have the writes"):
+    with pytest.raises(Conflict, match="a node that has not joined may have writes"):
         operations.removed(view, volume, "a", force=False)
     gone = operations.removed(view, volume, "a", force=True)
     assert operations.reported(view, gone, late, "b").node_id == "b"

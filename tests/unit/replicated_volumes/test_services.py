@@ -20,7 +20,10 @@ from tests.unit.replicated_volumes.volumes import node, service, task
     ("spec", "why"),
     [
         (service(""), "needs a name"),
-        (service(replicas=2), "belongs to one task, and the service may have 2: name one for each"),
+        (
+            service(replicas=2),
+            "belongs to one task, but the service may have 2 tasks. Give each task its own",
+        ),
         (service("{{.Node.Hostname}}"), "the same name on every node"),
         (service("{{.Task.ID}}"), "the same name on every node"),
         (service(copies="many"), "option copies: write a number from 0 to 10"),
@@ -103,4 +106,4 @@ def test_a_task_goes_where_its_content_is_then_where_a_copy_is() -> None:
     lost = node("c", NodeState.DOWN)
     for copies in (volume.copies, ()):  # only a failover makes a copy the data
         why = placed(NodeTable([*nodes[:2], lost], replicated=[replace(volume, copies=copies)]), waiting)
-        assert why.startswith("no suitable node (the content of volume data is on c, which is away")
+        assert why.startswith("no suitable node (the data of volume data is on c, which is unavailable")

@@ -62,9 +62,9 @@ def test_a_size_waits_until_the_upgrade_is_finalized():
 def test_an_older_node_gets_neither_the_task_nor_a_copy_nor_the_data():
     view = view_of(knowing("a"), knowing("b"), knowing("c", Deployment.kind), SIZED)
     assert receivers(view, SIZED) == ("c",)
-    assert "upgrade Shoal" in decide.take(view, SIZED, task("t", "b"), 0)[1].wait
+    assert "Upgrade Shoal" in decide.take(view, SIZED, task("t", "b"), 0)[1].wait
     assert not decide.take(view, SIZED, task("t", "c"), 0)[1].wait
-    assert "upgrade Shoal" in operations.mounted(view, SIZED, "a").refusal
+    assert "Upgrade Shoal" in operations.mounted(view, SIZED, "a").refusal
     sized = replace(task("t", ""), spec=service(size="2g").task_template)
     assert Deployment.kind in Requirements.of(sized, {}).features.values()
 

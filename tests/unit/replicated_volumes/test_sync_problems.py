@@ -42,7 +42,7 @@ def state(down: str = "", used: int = GIB, errors: dict[str, str] | None = None,
         ({"down": "a", "formatted": False, "in_sync": False}, "unavailable", "was being created on a"),
         ({"unusable": ("a",)}, "unavailable", "whose copy has failed"),
         ({"unheard": ("b",)}, "unavailable", "b has not reported"),
-        ({"down": "ab"}, "unavailable", "bring one of them back"),
+        ({"down": "ab"}, "unavailable", "Recover one of the two nodes"),
         ({"down": "a", "in_sync": False, "outdated_at": 1}, "unavailable", "volume failover --force db"),
         ({"down": "a", "in_sync": False, "outdated_at": 1}, "unavailable", "the copy on b is outdated"),
         ({"down": "a", "in_sync": False}, "unavailable", "restore a backup"),
@@ -51,7 +51,7 @@ def state(down: str = "", used: int = GIB, errors: dict[str, str] | None = None,
         ({"verification": Verification(asked_at=1, ended_at=2, different=4096)}, "verification", "4KiB"),
         ({"verification": Verification(asked_at=1, error="link lost")}, "verification", "link lost"),
         ({"used": 7 * GIB // 2}, "nearly-full", "`shoal volume resize db SIZE`"),
-        ({"used": GIB, "grown": GIB}, "nearly-full", "It grows to 4GiB"),
+        ({"used": GIB, "grown": GIB}, "nearly-full", "will grow to 4GiB"),
     ],
 )
 def test_each_fault_is_one_problem_with_a_cure(changes: dict[str, Any], kind: str, words: str) -> None:
@@ -68,7 +68,7 @@ def test_each_fault_is_one_problem_with_a_cure(changes: dict[str, Any], kind: st
 def test_only_the_primary_s_set_aside_data_is_offered_for_a_restore(node_id: str, command: str) -> None:
     view, data = state(), SetAside(id="x", node_id=node_id, reason="repair")
     (problem,) = volume_problems(view, [replace(view.get(ReplicatedVolume, "db"), set_aside=(data,))], NOW)
-    assert f"`shoal {command}` makes it the present data" in problem.advice
+    assert f"`shoal {command}` makes it the volume's current data" in problem.advice
 
 
 def test_a_volume_in_sync_has_no_problem() -> None:

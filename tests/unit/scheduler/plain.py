@@ -43,21 +43,21 @@ def decide(table: NodeTable, group: Sequence[Task], failures: Counter[str]) -> D
         failed = failures[info.node.id]
         faulty += failed >= FAULTY
         tree.add(values, _Candidate(info, needs, failed if failed >= FAULTY else 0))
-    fitted = f"{len(table) - refusals.total()} of {len(table)} nodes fitted"
+    fitted = f"{len(table) - refusals.total()} of {len(table)} nodes were suitable"
     if faulty:
-        fitted += f", those where the service's tasks keep failing ({faulty}) come last"
+        fitted += f", and nodes where the service's tasks keep failing ({faulty}) were ranked last"
     placements: list[Placement] = []
     for task in group:
         candidate = tree.take(refusals)
         if candidate is None:
             unplaced = tuple(group[len(placements) :])
             return Decision(tuple(placements), unplaced, filters.explain(refusals, troubles), refusals)
-        order = "where fewest tasks of the service run comes first"
+        order = "the node with the fewest tasks of the service is preferred"
         if keys:
             node = candidate.info.node
             has = ", ".join(f"{key}={expression.attribute(node, key) or '(not set)'}" for key in keys)
-            order = f"spread over {', '.join(keys)}, then {order}; this one has {has}"
-        reason = f"{fitted}; {order}; {candidate.service_tasks - 1} ran here already"
+            order = f"spread over {', '.join(keys)}, then {order}; this node has {has}"
+        reason = f"{fitted}; {order}; this node already ran {candidate.service_tasks - 1}"
         placements.append(Placement(task, candidate.info.node.id, candidate.claim(), reason))
     return Decision(tuple(placements))
 

@@ -339,14 +339,15 @@ def test_why_a_node_was_taken_is_told() -> None:
     wanted = task("t", cpus=1, spread=("node.labels.zone",))
     (placement,) = decide(table, [wanted], 0).placements
     assert placement.reason == (
-        "2 of 3 nodes fitted; spread over node.labels.zone, then where fewest tasks of the service run comes "
-        "first; this one has node.labels.zone=x; 0 ran here already"
+        "2 of 3 nodes were suitable; spread over node.labels.zone, then the node with the fewest "
+        "tasks of the service is "
+        "preferred; this node has node.labels.zone=x; this node already ran 0"
     )
     for _ in range(5):
         table.task_failed(replace(wanted, node_id="a"), 0)
     (placement,) = decide(table, [task("u", cpus=1)], 0).placements
     assert placement.node_id == "b"
     assert placement.reason == (
-        "2 of 3 nodes fitted, those where the service's tasks keep failing (1) come last; "
-        "where fewest tasks of the service run comes first; 0 ran here already"
+        "2 of 3 nodes were suitable, and nodes where the service's tasks keep failing (1) were ranked last; "
+        "the node with the fewest tasks of the service is preferred; this node already ran 0"
     )

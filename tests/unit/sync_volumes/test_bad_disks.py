@@ -106,7 +106,7 @@ async def test_a_task_on_a_node_without_room_does_not_take_the_secondarys_place(
 
 async def test_a_volume_is_not_begun_on_a_node_without_room():
     m = await Managers().begin(used=False)
-    assert "512MiB to spare" in (await m.use("t", spare=GIB // 2)).wait
+    assert "only 512MiB available" in (await m.use("t", spare=GIB // 2)).wait
     assert m.volume is None
 
 

@@ -139,7 +139,7 @@ def test_restored_managers_fail_over_to_a_rebooted_copy_only_if_it_is_whole(run,
         await world.restore(backup)
         b.start()
         await asyncio.sleep(10)
-        with nullcontext() if whole else pytest.raises(FailedPrecondition, match="no whole copy"):
+        with nullcontext() if whole else pytest.raises(FailedPrecondition, match="no complete copy"):
             assert by_hand(world.view(), world.volume, "", "user", 1, force=True)[0].node_id == "b"
 
     run(scenario)
@@ -359,7 +359,7 @@ def test_a_left_behind_copy_that_has_rebooted_is_looked_at_before_it_is_offered(
         await asyncio.sleep(20)
         assert device(b) is None
         assert NAME in b.kernel.files
-        with nullcontext() if whole else pytest.raises(FailedPrecondition, match="no whole copy"):
+        with nullcontext() if whole else pytest.raises(FailedPrecondition, match="no complete copy"):
             assert by_hand(world.view(), world.volume, "", "user", 1, force=True)[0].node_id == "b"
 
     run(scenario)

@@ -177,7 +177,7 @@ async def test_an_outdated_copy_takes_over_only_by_force_and_the_newer_data_is_s
 async def test_half_a_copy_does_not_take_over_even_by_force(m):
     await m.report("b", disk="inconsistent")
     await m.set("a")
-    with pytest.raises(FailedPrecondition, match="no whole copy"):
+    with pytest.raises(FailedPrecondition, match="no complete copy"):
         await by_hand(m, force=True)
 
 

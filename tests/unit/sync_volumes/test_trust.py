@@ -73,7 +73,7 @@ async def test_a_removed_volume_that_a_node_brings_back_can_be_taken_or_removed(
     for _ in range(2):
         assert (await m.report("c", **said)).epoch == 0
     assert records.minors(m.store.view()) == {said["minor"]}
-    assert "c has brought a copy" in blocked(m.store.view().by_id(Node), m.volume)
+    assert "c joined with a copy" in blocked(m.store.view().by_id(Node), m.volume)
     await (force(m) if wanted else m.put(decide.removed(m.volume)))
     order = await m.report("c", **said)
     assert order.role == ("primary" if wanted else "none")
@@ -107,8 +107,8 @@ async def test_a_claim_is_heard_again_once_a_node_has_left_the_recorded_pair(m):
 async def test_a_user_may_name_a_claimant_if_the_recorded_pair_is_lost(m):
     await m.restore()
     await m.report("c", **CLAIM)
-    assert "A later copy is reported by c" in blocked(m.store.view().by_id(Node), m.volume)
-    with pytest.raises(FailedPrecondition, match="no whole copy"):
+    assert "A newer copy is reported by c" in blocked(m.store.view().by_id(Node), m.volume)
+    with pytest.raises(FailedPrecondition, match="no complete copy"):
         await force(m)
     await force(m, "c")
     assert (m.volume.node_id, m.volume.overtaken) == ("c", ("a", "b"))
@@ -177,7 +177,7 @@ async def test_a_left_behind_copy_is_offered_only_after_a_report_from_outside_of
     await m.use("u")
     await m.set("a")
     assert (await m.report("b", epoch=epoch, twin="a", **GOOD)).check
-    with pytest.raises(FailedPrecondition, match="no whole copy"):
+    with pytest.raises(FailedPrecondition, match="no complete copy"):
         await force(m)
     assert not (await m.report("b", disk="outdated")).check
     await force(m)

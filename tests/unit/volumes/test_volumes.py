@@ -393,7 +393,7 @@ def test_a_volume_follows_a_marked_mount_and_the_way_back(tmp_path: Path) -> Non
     volumes, mark = store(tmp_path), {AS_MOUNTED: "true"}
     _mounted(volumes, "one", ":/old")
     assert _mounted(volumes, "two", ":/new")["device"] == ":/old"
-    with pytest.raises(Conflict, match="is not this stack's"):
+    with pytest.raises(Conflict, match="does not belong to this stack"):
         _mounted(volumes, "other", ":/new", **mark, **{STACK: "blog"})
     assert _mounted(volumes, "three", ":/new", a="b", **mark)["device"] == ":/new"
     assert store(tmp_path).get("data").labels["a"] == "b"
@@ -404,7 +404,7 @@ def test_no_device_hides_a_volumes_folder(tmp_path: Path) -> None:
     _mounted(store(tmp_path), "one", "")
     volumes, mark = store(tmp_path), {AS_MOUNTED: "true"}
     (file := volumes.get("data").path / "file").write_text("kept")
-    with pytest.raises(Conflict, match="is a folder of this node"):
+    with pytest.raises(Conflict, match="is a folder on this node"):
         _mounted(volumes, "two", ":/new", **mark)
     assert (volumes.get("data").options, file.read_text()) == ({}, "kept")
     file.unlink()
