@@ -71,7 +71,7 @@ def test_nodes_delete_only_the_files_of_the_mirror_that_a_conversion_ended():
 
 @pytest.mark.parametrize("asked", [Locate("data", "export"), Locate("data", "discard", "x")])
 def test_half_a_volume_is_not_exported_and_its_source_not_deleted(asked):
-    with pytest.raises(Conflict, match="already loading data"):
+    with pytest.raises(Conflict, match="data is being loaded"):
         operations.located(view_of(*PAIR, replace(MIRRORED, unfinished="x")), asked)
 
 
