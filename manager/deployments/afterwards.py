@@ -57,7 +57,7 @@ def watch(view: View, release: Deployment, now: int, *, may_resume: bool = True)
             status, text = DeploymentStatus.FAILED, survey.standings[failed[0].id].text
             if release.rolls_back and (step := _aborted(view, release, failed)):
                 status = DeploymentStatus.ROLLING_BACK
-                text = text if step.changed else f"the update of service {step.name} was given up"
+                text = text if step.changed else f"the update of service {step.name} was aborted"
             plan.do(SetStatus(release, status, text, now))
         elif len(survey.having(Progress.DONE, Progress.SKIPPED)) == len(survey.steps):
             # Its routes were not watched while two versions answered, so the deployment resumes for that.

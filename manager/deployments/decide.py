@@ -78,8 +78,9 @@ def abandon(context: Context) -> Plan:
     """End a deployment from before the cluster's recovery: it may have gone further than the state shows."""
     plan = Plan()
     text = (
-        "it was under way in the state from which the cluster was recovered, and is neither continued nor "
-        "rolled back, as it may have gone further since. Check its jobs' work, then deploy again or roll back"
+        "this deployment was in progress when the state used to recover the cluster was saved. It may have "
+        "continued after that, so it is neither resumed nor rolled back. Check what its jobs did, then "
+        "deploy again or roll back"
     )
     plan.do(SetStatus(context.deployment, DeploymentStatus.FAILED, text, context.now))
     return plan
@@ -98,7 +99,10 @@ class _Decision:
         begun_in_this_term = self._deployment.created_version > self._term.version
         if begun_in_this_term and self._deadlines.has_time("storing", STORING_TIMEOUT):
             return None
-        return Ending(DeploymentStatus.FAILED, "it was not stored whole, and has changed nothing")
+        return Ending(
+            DeploymentStatus.FAILED,
+            "the managers could not store the complete deployment. Nothing was changed: deploy again",
+        )
 
     def cancel(self) -> Ending | None:
         deployment = self._deployment
@@ -109,7 +113,9 @@ class _Decision:
                 text = f"service {step.name} was still unavailable when the deployment was cancelled"
                 self.plan.do(Fail(step, Standing(Progress.FAILED, text)))
         status = DeploymentStatus.ROLLING_BACK if deployment.rolls_back else DeploymentStatus.CANCELLED
-        return None if self.plan.steps else Ending(status, f"{deployment.cancelled_by} has cancelled it")
+        return (
+            None if self.plan.steps else Ending(status, f"{deployment.cancelled_by} cancelled the deployment")
+        )
 
     def roll_out(self) -> Ending | None:
         view, deployment = self._view, self._deployment

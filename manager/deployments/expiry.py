@@ -28,8 +28,8 @@ def check(view: View, stack: str, wanted: WantedExpiry | None) -> None:
     else:
         return
     raise Conflict(
-        f"{state}, and this deployment would have it {_outcome(wanted)}. Check the environment, or leave out "
-        "--expires and the files' `expires`"
+        f"{state}, but this deployment would schedule the stack to be {_outcome(wanted)}. Check that you "
+        "chose the right environment, or remove --expires and any `expires` in the Compose files"
     ).unless("--allow-expiry")
 
 
@@ -46,8 +46,8 @@ def _has_volumes(view: View, stack: str) -> bool:
 
 
 def _outcome(wanted: WantedExpiry) -> str:
-    lost = " and its kept variables" if wanted.variables else ""
-    data = f"WITH ITS VOLUMES AND THEIR DATA{lost}" if wanted.volumes else "but for its volumes"
+    lost = " and its stored variables" if wanted.variables else ""
+    data = f"WITH ITS VOLUMES AND THEIR DATA{lost}" if wanted.volumes else "except for its volumes"
     return f"removed {lifetime_text(int(wanted.after * SECOND))} after its last deployment, {data}"
 
 

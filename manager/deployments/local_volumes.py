@@ -52,16 +52,15 @@ def _marked(view: View, spec: ServiceSpec, mount: Mount, old: Mount | None) -> M
         knows = Deployment.kind in node.description.engine.knows or node.status.state is NodeState.UNKNOWN
         if had is not None and not knows:
             raise FailedPrecondition(
-                f"volume {mount.source} has other settings, but {node.display_name} has an earlier release, "
-                "and would keep the old ones: upgrade it first, or give the volume another name in the file "
-                f"and deploy with {FLAG}"
+                f"the settings of volume {mount.source} have changed, but node {node.display_name} runs an "
+                "older version of Shoal and would keep the old settings. Upgrade the node first, or give "
+                f"the volume another name in the file and deploy with {FLAG}"
             )
     return with_mark(mount, marked=True)
 
 
 def _hidden(name: str, where: str) -> str:
     return (
-        f"volume {name} would no longer show the data that it has {where}, as its driver_opts are others. "
-        "Give the volume another name in the file, copy the data if the service needs it, and deploy with "
-        f"{FLAG}"
+        f"the driver_opts of volume {name} have changed, which would hide its existing data {where}. Give "
+        f"the volume another name in the file, copy the data if the service needs it, and deploy with {FLAG}"
     )

@@ -57,7 +57,7 @@ def members(services: Sequence[WantedService]) -> list[Member]:
     by_name: dict[str, WantedService] = {}
     for each in services:
         if by_name.setdefault(each.spec.name, each) is not each:
-            raise InvalidArgument(f"service {each.spec.name} is wanted twice")
+            raise InvalidArgument(f"service {each.spec.name} is listed twice")
     own: dict[str, dict[str, Dependency]] = {}
     dependents: dict[str, list[Dependency]] = {name: [] for name in by_name}
     for name, each in by_name.items():

@@ -55,7 +55,10 @@ def plan_lines(steps: Sequence[DeploymentStep]) -> list[str]:
 def by_hand_warning(step: DeploymentStep) -> list[str]:
     """Return a warning if a step undoes what somebody has changed by hand."""
     undone = [f"{each.field} {each.key}".strip() for each in step.changes if each.by_hand]
-    text = f"{step.object_kind} {step.name} was changed by hand, and this undoes it: {listed(undone)}"
+    text = (
+        f"{step.object_kind} {step.name} was changed manually, and this deployment reverts the changes to: "
+        f"{listed(undone)}"
+    )
     return [printable(text)] if undone else []
 
 
@@ -74,8 +77,8 @@ def restart_warning(step: DeploymentStep) -> list[str]:
     ):
         return []
     return [
-        f"service {step.name} is restarted when it crashes, and this turns that off: write "
-        "`restart: unless-stopped` to keep it"
+        f"service {step.name} will no longer be restarted when it crashes. To keep automatic restarts, set "
+        "`restart: unless-stopped`"
     ]
 
 
@@ -86,8 +89,8 @@ def cron_warning(step: DeploymentStep, written: ServiceSpec | None) -> list[str]
     endless = retries_for_ever(step.service)
     how = "until it succeeds" if endless else f"{CRON_RETRIES} times"
     text = (
-        f"service {step.name} is a cron job, so its restart policy repeats a failed run {how}. "
-        'To choose yourself, write `restart: "no"` or `restart: on-failure:5`'
+        f"service {step.name} is a cron job, so its restart policy repeats a failed run {how}. To change "
+        'this, set `restart: "no"` or `restart: on-failure:5`'
     )
     return [text] if endless or step.changed else []
 
@@ -117,7 +120,7 @@ def _takes_away(step: DeploymentStep) -> bool:
 def _defaults(steps: Iterable[DeploymentStep]) -> Iterable[str]:
     hows = {each.how for step in steps for each in step.changes if each.field == DEFAULTS_KEY}
     if hows:
-        yield f"The stack {'gives up' if 'removed' in hows else 'gets'} the safe defaults."
+        yield f"The stack {'stops' if 'removed' in hows else 'starts'} using the safe defaults."
 
 
 def _heading(step: DeploymentStep, remade: set[str]) -> str:
@@ -127,34 +130,34 @@ def _heading(step: DeploymentStep, remade: set[str]) -> str:
 
 
 def _way(step: DeploymentStep, remade: set[str]) -> str:
-    """Return how a step goes about its change. The networks of the ids `remade` are made anew."""
+    """Describe how a step applies its change. `remade` has the ids of the networks that are recreated."""
     if step.action is StepAction.REMOVE:
         return "is removed"
     if step.action is StepAction.REPLACE:
-        return "is made anew: its services stop together, a short outage"
+        return "is recreated: its services stop together, causing a short outage"
     if step.service is None:
         payload = step.object_kind in (StepKind.SECRET, StepKind.CONFIG)
-        return "gets its earlier content" if payload and step.old_id and not step.changes else ""
+        return "reverts to its earlier content" if payload and step.old_id and not step.changes else ""
     spec, before = step.service, step.before
     if before is not None and before.stopped:
-        return "stays stopped" if step.follows else "is stopped, and starts"
+        return "stays stopped" if step.follows else "is stopped, and will be started"
     runs = before is not None and not step.had_ended and not mode_word(spec).endswith("job")
     if runs and any(each.target in remade for each in spec.task_template.networks or ()):
-        return "stops with its network: an outage"
+        return "unavailable while its network is recreated"
     if before is not None and same_version(before.spec, spec):
-        return "its tasks stay" if step.changes else "only Shoal's own labels; its tasks stay"
+        return "no restart" if step.changes else "only Shoal's own labels change; no restart"
     if step.migration:
         return "runs before the services are updated"
     if before is None:
         return ""
     if mode_word(spec).endswith("job") and not runs_once(spec):
         forced = any(each.field == RESTARTS for each in step.changes)
-        return "runs now" if forced else "from its next run on"
+        return "runs now" if forced else "applies from its next run"
     if not runs:
         return "has ended, and runs again" if step.had_ended else "runs again"
     first = update_config(spec.update_config).order == "start-first"
     restarted = "is restarted; " if any(each.field == RESTARTS for each in step.changes) else ""
-    return restarted + ("new task first" if first else _stopping(step))
+    return restarted + ("starts the new task first" if first else _stopping(step))
 
 
 def _handover(step: DeploymentStep) -> str:
@@ -163,7 +166,11 @@ def _handover(step: DeploymentStep) -> str:
         moving = set(step.moving)
     else:
         moving = set(step.moving) - claims(step.service) if step.service and step.partners else set()
-    return f"an outage of {listed(sorted(moving))} until the service that gets it is ready" if moving else ""
+    return (
+        f"{listed(sorted(moving))} will be unavailable until the service taking over is ready"
+        if moving
+        else ""
+    )
 
 
 def _stopping(step: DeploymentStep) -> str:
@@ -173,16 +180,16 @@ def _stopping(step: DeploymentStep) -> str:
         return "the new task starts while the old one finishes"
     replicated, at_once = step.service.mode.replicated, update_config(step.service.update_config).parallelism
     if at_once and (replicated is None or at_once < (replicated.replicas or 0)):
-        return f"stops first, {_counted(at_once, 'task')} at a time"
+        return f"stops old tasks first, {_counted(at_once, 'task')} at a time"
     held = f"new connections wait up to {GAP_HELD_FOR // SECOND} s" if _holds_clients(step.service) else ""
     if takes_traffic(step.service) and any(
         each.type != "tmpfs" and not each.read_only for each in step.service.task_template.mounts
     ):
-        outage = "an outage until the new task is ready, or the old one is back"
-        return f"has a volume, and stops first: {held or outage}"
+        outage = "an outage until the new task is ready or the update is rolled back"
+        return f"has a volume, so the old task stops first: {held or outage}"
     if slow_to_stop:
-        return "stops first: an outage while the old task finishes, up to its stop_grace_period"
-    return f"stops first: {held or 'a short outage'}"
+        return "the old task stops first: an outage while it finishes, up to its stop_grace_period"
+    return f"the old task stops first: {held or 'a short outage'}"
 
 
 def _holds_clients(spec: ServiceSpec) -> bool:
@@ -199,13 +206,13 @@ def _told(changes: Sequence[FieldChange]) -> str:
     if not changes[0].key and len(changes) == 1:
         change = changes[0]
         text = _values(change) if change.new else f"{change.how} (was {change.old})"
-        return text.removesuffix(" (was )") + " (undoes a change by hand)" * change.by_hand
+        return text.removesuffix(" (was )") + " (reverts a manual change)" * change.by_hand
     groups = {how: [_named(each) for each in changes if each.how == how] for how in _HOWS}
     return "; ".join(f"{how} {listed(names)}" for how, names in groups.items() if names)
 
 
 def _named(change: FieldChange) -> str:
-    notes = ", ".join(filter(None, (_values(change), "undoes a change by hand" * change.by_hand)))
+    notes = ", ".join(filter(None, (_values(change), "reverts a manual change" * change.by_hand)))
     return f"{change.key} ({notes})" if notes else change.key
 
 

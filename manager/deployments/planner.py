@@ -156,7 +156,8 @@ class Planner:
         labels = spec.labels or {}
         if not spec.name or labels.get(STACK, self._stack) != self._stack:
             raise InvalidArgument(
-                f"{spec.name or 'an object without a name'} can't be of stack {self._stack}"
+                f"{spec.name or 'an object without a name'} cannot be part of stack {self._stack}: it needs "
+                "a name, and must not have another stack's label"
             )
         return spec if STACK in labels else replace(spec, labels={**labels, STACK: self._stack})
 
@@ -331,7 +332,7 @@ class Planner:
         return {"moving": tuple(sorted(taken | given)), "partners": tuple(sorted(partners))}
 
     def _check_writers(self) -> None:
-        """Refuse a new service that would write a volume beside one that the files have lost, or warn."""
+        """Refuse or warn if a new service would write to a volume of a service that is not in the files."""
         wanted = self._wanted
         in_files = {*wanted.spare, *(each.name for each in self._members)}
         lost = [old for name in self._present.keys() - in_files if (old := self._stored(name))]

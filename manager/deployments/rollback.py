@@ -42,7 +42,9 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
     release = _chosen(releases, stack, asked.release)
     steps = view.steps_of(release.id)
     if not steps:
-        raise FailedPrecondition(f"release {release.number} is too old to go back to: deploy its files again")
+        raise FailedPrecondition(
+            f"release {release.number} is too old to roll back to. Deploy its files again instead"
+        )
     later = [
         (each, step) for each in releases if each.number > release.number for step in view.steps_of(each.id)
     ]
@@ -68,7 +70,7 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
         if step.one_way and step.service and step.since and step.changed
     }
     irreversible = [
-        f"job {name} has run in release {number}: what it did to the data stays, and it does not run again"
+        f"job {name} ran in release {number}. Its changes to the data remain, and it is not run again"
         for name, number in sorted(ran.items())
     ]
     for network in wanted.networks:
@@ -80,7 +82,10 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
             and not is_remade(present, network)
         ):
             subnets = ", ".join(_subnets(present.spec))
-            irreversible.append(f"network {network.name} keeps subnet {subnets}, as that release names none")
+            irreversible.append(
+                f"network {network.name} keeps subnet {subnets}, because the target release specifies no "
+                "subnet"
+            )
     mounts = (mount for each in wanted.services for mount in each.spec.task_template.mounts)
     if any(mount.type != "tmpfs" and not mount.read_only for mount in mounts):
         irreversible.append("the data in volumes stays as it is now")
@@ -105,9 +110,9 @@ def _outside_warnings(
         return []
     last = later[0][0]
     text = (
-        f"this also undoes changes that were made outside releases, as by docker: {listed(undone)}. "
-        f"To return to the state just before release {last.number} instead, run "
-        f"`shoal rollback --stack {last.stack} --to {last.created_version - 1}`"
+        "this rollback also undoes changes made outside of releases, for example with docker: "
+        f"{listed(undone)}. To return to the state just before release {last.number} instead, run `shoal "
+        f"rollback --stack {last.stack} --to {last.created_version - 1}`"
     )
     return [printable(text)]
 
@@ -137,8 +142,8 @@ def _chosen(releases: Sequence[Deployment], stack: str, number: int) -> Deployme
     if not number:
         if (good := last_good(releases)) is None:
             raise FailedPrecondition(
-                f"stack {stack} has no earlier good release. `shoal history --stack {stack}` lists "
-                "the versions of its services"
+                f"stack {stack} has no earlier good release. `shoal history --stack {stack}` lists the "
+                "revisions of its services"
             )
         return good
     release = next((each for each in releases if each.number == number), None)
@@ -152,7 +157,8 @@ def _chosen(releases: Sequence[Deployment], stack: str, number: int) -> Deployme
     if release is None:
         raise NotFound(f"stack {stack} has no release {number}. {advice}")
     raise FailedPrecondition(
-        f"release {number} never ran as a whole: its status is {release.status}. {advice}"
+        f"cannot roll back to release {number}, which was never fully deployed: its status is "
+        f"{release.status}. {advice}"
     )
 
 

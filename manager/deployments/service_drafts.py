@@ -185,7 +185,8 @@ def _stored(tx: Transaction, old: Service | None, spec: ServiceSpec) -> ServiceS
         raise NotImplementedHere(
             f"service mode change is not allowed: {spec.name} is {mode_word(old.spec)}, and would be "
             f"{mode_word(spec)}. Remove it first with `shoal service rm {spec.name}`, or give it another "
-            "name. It is down from its removal on, so correct whatever else is refused before that"
+            "name. The service is down from its removal until the next deployment, so fix any other errors "
+            "before you remove it"
         )
     return checked_and_mutated(with_references(tx, old), old, spec)
 
@@ -257,7 +258,7 @@ def _check_lost_run(view: View, old: Service) -> None:
     if is_job(old) and (hosts := silent_hosts(view, old)):
         name = old.spec.name
         raise Conflict(
-            f"step {name} lost its node {', '.join(hosts)}, but may still run there, and the deployment "
-            "would start another run. When you are sure that it has stopped, remove the step with "
-            f"`shoal service rm {name}`, and then repeat this command"
+            f"migration {name} may still be running on node {', '.join(hosts)}, which is not responding, "
+            "and the deployment would start another run. When you are sure that the migration has stopped, "
+            f"remove it with `shoal service rm {name}`, and then repeat this command"
         )

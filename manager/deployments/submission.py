@@ -216,14 +216,17 @@ def _with_first_versions(
 def _left_on_trial(
     present: Sequence[Service], steps: Sequence[DeploymentStep], last: Deployment
 ) -> list[Refusal]:
-    """Refuse to take an unfinished release's place without its canaries: nothing would judge them."""
+    """Refuse to supersede an unfinished release while omitting its canaries, which nothing would watch."""
     covered = {step.object_id for step in steps if not step.recorded}
     return [
         Refusal(
             kind="service",
             name=name,
-            message=f"its canary of release {last.number} is on trial, and this deployment leaves it out. "
-            f"Deploy it too, or first run `shoal release promote {name}` or `shoal release abort {name}`",
+            message=(
+                f"its canary from release {last.number} is still being evaluated, and this deployment does "
+                f"not include the service. Deploy it too, or first run `shoal canary promote {name}` or "
+                f"`shoal canary abort {name}`"
+            ),
         )
         for name in sorted(each.spec.name for each in present if each.last_good and each.id not in covered)
     ]
@@ -290,13 +293,13 @@ def check_free(view: View, stack: str, wanted: WantedStack) -> None:
     if last is not None and not goes_first and is_in_the_way(last, supersede=wanted.supersede):
         by = f" by {last.user}" if last.user else ""
         raise Conflict(
-            f"stack {stack} is being deployed{by}, as release {last.number}. Wait for that, or end it with "
-            f"`shoal cancel --stack {stack}`"
+            f"stack {stack} is being deployed{by}, as release {last.number}. Wait for the deployment to "
+            f"finish, or cancel it with `shoal cancel --stack {stack}`"
         ).coded(ErrorCode.DEPLOYMENT_RUNNING)
     if last is not None and not wanted.backup and (busy := steps_setting_up(view, last)):
         raise Conflict(
-            f"service {busy[0].name} may be setting up or upgrading its data, in release {last.number}. Wait "
-            f"for that, or end the release with `shoal cancel --stack {stack}`"
+            f"service {busy[0].name} may be setting up or upgrading its data, in release {last.number}. "
+            f"Wait for it to finish, or cancel the deployment with `shoal cancel --stack {stack}`"
         ).coded(ErrorCode.DEPLOYMENT_RUNNING)
     if wanted.revision not in ("", revision(view, stack)):
         raise Conflict(
@@ -364,12 +367,12 @@ def _secret_marks(planned: Planned) -> list[Callable[[Transaction], None]]:
 
 def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transaction) -> None:
     if known(tx, deployment.stack, wanted) is not None:
-        raise Conflict("the same request has started this deployment meanwhile")
+        raise Conflict("an identical request has already started this deployment")
     check_free(tx, deployment.stack, wanted)
     last = newest(tx, deployment.stack)
     if last is not None and not wanted.backup and corrects_checks(tx, last, wanted):
         # A superseded release would go back with its successor, to the old image.
-        message = f"its checks did not pass, and release {last.number + 1} corrects them"
+        message = f"its health or readiness checks did not pass, and release {last.number + 1} corrects them"
         tx.update(replace(last, status=DeploymentStatus.FAILED, message=message, ended_at=now, digest=""))
     begin_defaults(tx, deployment)
     restore_remembered(tx, deployment.stack, wanted)
@@ -416,7 +419,7 @@ def record_reversion(tx: Transaction, id: str, stack: str, version: int, user: s
         id=id,
         stack=stack,
         status=DeploymentStatus.REVERTED,
-        message=f"`shoal rollback --to {version}` has set its services back, without a check that they run",
+        message=f"`shoal rollback --to {version}` reverted the stack's services without checking that they run",
         ended_at=now,
         user=user,
         subject=f"Back to version {version}",
@@ -429,7 +432,7 @@ def _append(tx: Transaction, deployment: Deployment, now: int) -> None:
     last = newest(tx, deployment.stack)
     number = last.number + 1 if last else 1
     if last is not None and (last.status.active or is_unfinished(last)):
-        message = f"release {number} has taken its place"
+        message = f"superseded by release {number}"
         tx.update(replace(last, status=DeploymentStatus.SUPERSEDED, message=message, ended_at=now, digest=""))
     tx.create(replace(deployment, number=number))
 
@@ -437,7 +440,9 @@ def _append(tx: Transaction, deployment: Deployment, now: int) -> None:
 def _start(deployment: Deployment, tx: Transaction) -> None:
     stored = tx.get(Deployment, deployment.id)
     if stored is None or stored.status is not DeploymentStatus.STORING:
-        raise Unavailable("the deployment was not stored whole, and has changed nothing: try again")
+        raise Unavailable(
+            "the managers could not store the complete deployment. Nothing was changed: try again"
+        )
     tx.update(replace(stored, status=DeploymentStatus.RUNNING))
 
 
@@ -447,7 +452,9 @@ def cancel(tx: Transaction, stack: str, number: int, by: str) -> Deployment:
     if deployment is None:
         raise NotFound(f"stack {stack} has no release {number}")
     if not deployment.status.active:
-        raise Conflict(f"release {number} of stack {stack} has ended already: it is {deployment.status}")
+        raise Conflict(
+            f"release {number} of stack {stack} has already ended: its status is {deployment.status}"
+        )
     awaits_upgrade = any(upgrading_task(tx, step) for step in tx.steps_of(deployment.id))
     has_effect = deployment.status is not DeploymentStatus.ROLLING_BACK or awaits_upgrade or deployment.fault
     if has_effect and not deployment.cancelled_by:

@@ -69,8 +69,9 @@ def second_writers(
             source = min(shared)
             old, kind = running[source], "folder" if source.startswith("/") else "volume"
             text = (
-                f"it would write {kind} {source} beside {old.spec.name}, which is not in the files. "
-                "Deploy the whole stack with --prune, which stops that first, or keep both in the files"
+                f"it would write to {kind} {source} at the same time as service {old.spec.name}, which is "
+                f"not in the Compose files. Deploy the whole stack with --prune to remove {old.spec.name} "
+                "first, or keep both services in the files"
             )
             yield new.spec.name, text, is_guarded(new.spec.labels) or is_guarded(old.spec.labels)
 

@@ -21,7 +21,7 @@ from manager.store import Transaction
 from manager.store.entry import MAX_BYTES
 
 _MAX_TEXT = 2000
-_TAKEN = "something that it needs is gone, or was taken meanwhile"
+_TAKEN = "a resource that it needs was removed, or is now in use elsewhere"
 
 
 def _is_stale(tx: Transaction, *objects: StoreObject) -> bool:
@@ -58,7 +58,7 @@ class Write(Change):
             record_changes(tx, caller, context.rng, begin)
             tx.update(replace(without_content(step), state=state, since=context.now, since_version=tx.index))
             if tx.size - size > MAX_BYTES:
-                raise InvalidArgument("its specification is too large for one write")
+                raise InvalidArgument("its specification is too large to store")
         except ShoalError as error:
             tx.undo()
             hidden = self.back and caller.stacks  # an undo sees all stacks, and a team must not

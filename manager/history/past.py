@@ -110,9 +110,9 @@ def _beginning(view: View) -> str:
     first = first_version(view)
     later = next((each for each in view.all(AuditRecord) if each.created_version > first), None)
     if later is None:
-        return "nothing is known of earlier moments: the history begins with the next change"
+        return "the history is empty: it begins with the next change"
     return (
-        f"the history does not reach back so far: it begins with the change at {rfc3339(later.created_at)}. "
+        f"the history does not go back that far: it begins with the change at {rfc3339(later.created_at)}. "
         f"The state before that is version {first}"
     )
 

@@ -114,7 +114,7 @@ def rollback_plan(
             try:
                 spec = None if was is None else needs.met(was.spec, present)
             except Gone as gone:
-                needs.lost.append(f"Service {was.spec.name if was else name} can't go back: {gone}.")
+                needs.lost.append(f"Service {was.spec.name if was else name} cannot be rolled back: {gone}.")
                 continue
             if spec is not None:
                 _check_images(now, spec, present)
@@ -132,19 +132,19 @@ def rollback_plan(
 
 
 def _check_images(now: View, spec: ServiceSpec, present: Service | None) -> None:
-    """Raise FailedPrecondition for a deleted image: without one service a stack would be of two versions."""
+    """Raise FailedPrecondition for a deleted image: skipping its service would leave mixed versions."""
     had = images_of(present.spec.task_template) if present else set()
     for reference in sorted(images_of(spec.task_template) - had):
         if now.get(ClusterImage, reference) is None:
             raise FailedPrecondition(
-                f"service {spec.name} can't go back: its image {short(reference)} was deleted, as only a "
-                f"service's latest builds are kept ({KEEP_IMAGES} says how many). Choose a later version, "
-                "or build that one again with `shoal deploy`"
+                f"service {spec.name} cannot be rolled back: its image {short(reference)} was deleted, "
+                f"because only a service's latest builds are kept ({KEEP_IMAGES} sets how many). Choose a "
+                "later version, or rebuild the image with `shoal deploy`"
             )
         if reason := why_lost(now, reference):
             raise FailedPrecondition(
-                f"service {spec.name} can't go back: {reason}. Choose a later version, or build that one "
-                "again with `shoal deploy`"
+                f"service {spec.name} cannot be rolled back: {reason}. Choose a later version, or rebuild "
+                "the image with `shoal deploy`"
             )
 
 
@@ -232,14 +232,14 @@ class _Needs:
             self.lost.append(message)
 
     def _keeps(self, present: Secret | Config, why: str) -> None:
-        self._tell(f"Services get the present content of {present.kind} {present.spec.name}: {why}.")
+        self._tell(f"Services will use the current content of {present.kind} {present.spec.name}: {why}.")
 
     def _outdated(self, kind: str, spec: SecretSpec | ConfigSpec) -> None:
         """Tell the user if services return to an older version, since the name stays with the newest."""
         if name := (spec.labels or {}).get(OF):
             self._tell(
-                f"Services get {kind} {spec.name}, but the name {name} keeps its newest content, which new "
-                "services get."
+                f"Rolled-back services will use {kind} {spec.name}. The name {name} still refers to the "
+                "newest content, which new services will use."
             )
 
     def _secret(self, reference: SecretReference, stack: str) -> SecretReference:
@@ -252,7 +252,7 @@ class _Needs:
         if present is None:
             raise _removed(name)
         self._check_owner(stack, then, present)
-        self._keeps(present, "what was in it then is not kept")
+        self._keeps(present, "its earlier content is no longer stored")
         return replace(reference, secret_id=present.id, secret_name=present.spec.name)
 
     def _config(self, reference: ConfigReference, stack: str) -> ConfigReference:
@@ -266,12 +266,12 @@ class _Needs:
             self._check_owner(stack, then, self._now.by_name(Config, then.spec.name))
         if self._stacks and then is not None and stack_of(then) not in self._stacks:
             if (present := self._now.by_name(Config, then.spec.name)) is None:
-                raise Gone(f"config {then.spec.name} was removed, and is not its stack's")
-            self._keeps(present, "only a deployer of all stacks brings back a shared one")
+                raise Gone(f"config {then.spec.name} was removed, and does not belong to the service's stack")
+            self._keeps(present, "restoring a shared config requires the deployer role for all stacks")
             return replace(reference, config_id=present.id, config_name=present.spec.name)
         name = self.config(then)
         if not name:
-            raise Gone(f"what was in config {reference.config_name} is not kept")
+            raise Gone(f"the content of config {reference.config_name} is no longer stored")
         if name in self.configs:
             self._outdated(Config.kind, self.configs[name])
         return replace(reference, config_id="", config_name=name)
@@ -296,7 +296,7 @@ class _Needs:
 
 
 def _removed(secret: str) -> Gone:
-    return Gone(f"secret {secret} was removed, and what was in it with it. Create it again")
+    return Gone(f"secret {secret} was removed, and its content is no longer stored. Create it again")
 
 
 def _key(obj: StoreObject) -> str:

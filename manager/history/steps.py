@@ -24,21 +24,22 @@ def _awaited(view: View) -> set[str]:
 
 
 def check_lost_runs(now: View, after: View) -> None:
-    """Raise Conflict if a rollback starts a step whose last run may be alive on a node that is down."""
+    """Raise Conflict if a rollback starts a migration that may still be running on a node that is down."""
     for name in sorted(_awaited(now) | _awaited(after)):
         old, new = now.by_name(Service, name), after.by_name(Service, name)
         if old is None or new is None or not is_job(old):
             continue
         if (old.id, iteration(old)) != (new.id, iteration(new)) and (hosts := silent_hosts(now, old)):
             raise Conflict(
-                f"step {name} lost its node {', '.join(hosts)}, but may still run there, and the rollback "
-                "would start another run. When you are sure that it has stopped, remove the step with "
-                f"`shoal service rm {name}`, and then repeat this command"
+                f"migration {name} may still be running on node {', '.join(hosts)}, which is not "
+                "responding, and the rollback would start another run. When you are sure that the "
+                f"migration has stopped, remove it with `shoal service rm {name}`, and then repeat this "
+                "command"
             )
 
 
 def step_notes(now: View, after: View, covers: Callable[[Service], bool]) -> tuple[list[str], list[str]]:
-    """Return sentences about the steps that a rollback runs, and about the failed ones that it leaves."""
+    """Describe the migrations that a rollback runs, and the failed migrations that it does not run."""
     running, failed = [], []
     for name in sorted(_awaited(after)):
         step = after.by_name(Service, name)
@@ -47,8 +48,8 @@ def step_notes(now: View, after: View, covers: Callable[[Service], bool]) -> tup
         present = now.get(Service, step.id)
         if present is None or iteration(present) != iteration(step):
             running.append(
-                f"{name} is a step: unlike in a deployment, running services are updated without waiting "
-                "for it, and also if it fails."
+                f"{name} is a migration. Unlike a deployment, this rollback updates running services "
+                "without waiting for the migration, even if it fails."
             )
         elif (run := present_run(now, present)).active is None and open_failure(present, run):
             hosts = ", ".join(silent_hosts(now, present))
@@ -56,7 +57,7 @@ def step_notes(now: View, after: View, covers: Callable[[Service], bool]) -> tup
                 f" First make sure that it has stopped on {hosts}: it may still run there." if hosts else ""
             )
             failed.append(
-                f"{name} is a step that has failed, and this rollback does not run it again: "
-                f"`shoal service update --force {name}` does.{caution}"
+                f"Migration {name} has failed, and this rollback does not run it again. To run it, use "
+                f"`shoal service update --force {name}`.{caution}"
             )
     return running, failed

@@ -32,7 +32,7 @@ def changes_between(old: Listing, new: Listing) -> Iterator[FieldChange]:
     for key in new | old:
         had, has = old.get(key, {}), new.get(key, {})
         if had == has and list(had) != list(has):
-            yield FieldChange(field=key, new="another order")
+            yield FieldChange(field=key, new="order changed")
         for name in has | had:
             before, after = had.get(name), has.get(name)
             if before != after:

@@ -33,7 +33,7 @@ def existing_data(before: View, after: View, ids: Collection[str]) -> Iterator[s
         if copies:
             named = ", ".join(sorted(copies)[:_MAX_TOLD])
             more = f" and {len(copies) - _MAX_TOLD} more" if len(copies) > _MAX_TOLD else ""
-            yield f"stack {stack} is new, but {service.spec.name} goes on with existing data: {named}{more}"
+            yield f"stack {stack} is new, but {service.spec.name} will use existing data: {named}{more}"
 
 
 def _volumes(view: View, task: Task) -> list[tuple[str, Node]]:
@@ -58,4 +58,4 @@ def _is_used_device(name: str, node: Node) -> bool:
 def _described(name: str, node: Node) -> str:
     mark = mark_on(node, name)
     used_at = datetime.fromtimestamp(max(last_use(node, [name]), mark.used_at if mark else 0) // SECOND, UTC)
-    return f"volume {name} on {node.display_name} (last taken into use {used_at:%Y-%m-%d %H:%M} UTC)"
+    return f"volume {name} on {node.display_name} (last mounted {used_at:%Y-%m-%d %H:%M} UTC)"

@@ -159,8 +159,8 @@ def _network(tx: Transaction, spec: NetworkSpec, applied: Applied, now: int, rng
         )
         if paths := ", ".join(each.path for each in differences(present, wanted)):
             applied.warnings.append(
-                f"network {spec.name} exists with other settings ({paths}), and keeps them: only a "
-                "deployment that the managers carry out changes a network"
+                f"network {spec.name} already exists with different settings ({paths}), and is left "
+                "unchanged. Only a deployment that creates a release can change a network"
             )
         return
     if warning := add_network(tx, spec, new_id(rng), now):

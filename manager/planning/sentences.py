@@ -28,7 +28,9 @@ def plan_lines(outcome: Outcome) -> list[Line]:
     if outcome.preempted:
         rest.append(f"{_tasks(outcome.preempted)} of a lower priority would be stopped to make room.")
     if not outcome.complete:
-        rest.append("It would not come to an end within what was looked ahead: the above is the way so far.")
+        rest.append(
+            "The simulation reached its limit before the change was complete, so this plan is partial."
+        )
     rest += map(_quota, outcome.quotas)
     empty = (each.message for each in (*outcome.empty_volumes, *outcome.unreached_volumes))
     return lines + [Line(text=text) for text in rest + warning_sentences([*empty, *outcome.warnings])]
@@ -50,7 +52,7 @@ def _quota(quota: QuotaOutcome) -> str:
     ]
     if not over:
         rest = (f"{each.noun} {each.text(left)} of {each.text(bound)}" for each, left, bound in amounts)
-        return f"Stack {quota.stack} would have left of its quota: {', '.join(rest)}."
+        return f"Remaining quota of stack {quota.stack} after this change: {', '.join(rest)}."
     verdict = "exceed its quota, so this would be refused" if quota.refused else "stay over its quota"
     return f"Stack {quota.stack} would {verdict}: {', '.join(over)}."
 
@@ -81,13 +83,13 @@ def _service(service: ServiceOutcome) -> list[str]:
         if service.changes:
             lines.append(f"{name} would be updated: {_changes(service)} would change.")
         else:
-            lines.append(f"{name} would keep its specification, and its stopped update would go on.")
+            lines.append(f"{name} would keep its specification, and its paused update would resume.")
         if service.replaced or service.moves:
             lines.append(f"{name}: {_way(service)}")
     elif not service.finishing:
-        lines.append(f"{name} waits for nodes and would get them.")
+        lines.append(f"{name} has pending tasks, which would be assigned to nodes.")
     if service.finishing:
-        lines.append(f"{name} is still running, and would run to its end: {_places(service.finishing)}.")
+        lines.append(f"{name} is still running, and would run to completion: {_places(service.finishing)}.")
     if service.runs:
         lines.append(f"{name} is a job, and would run {'once' if service.action == 'create' else 'again'}.")
     if service.hosts:
@@ -104,14 +106,16 @@ def _service(service: ServiceOutcome) -> list[str]:
         lines.append(f"{name}: {len(service.moves) - _SHOWN} more slots would move.")
     lines += _misfits(name, service.unplaced)
     if service.kept:
-        lines.append(f"{name}: {_tasks(service.kept)} would go on untouched.")
+        lines.append(f"{name}: {_tasks(service.kept)} would keep running unchanged.")
     if service.outdated:
         old = "that task" if service.kept == 1 else f"{service.outdated} of them"
-        lines.append(f"{name}: the update would wait there, and {old} would keep the old specification.")
+        lines.append(
+            f"{name}: the update would wait at that point, and {old} would keep the old specification."
+        )
     if service.canary:
         lines.append(
-            f"{name}: the new version's share would be {service.canary}; "
-            "the other tasks would have the last good one."
+            f"{name}: the canary's share would be {service.canary}; the other tasks would run the last good "
+            "version."
         )
     return lines
 
@@ -146,8 +150,8 @@ def _misfits(name: str, misfits: Sequence[Misfit]) -> list[str]:
             if slots
             else ""
         )
-        meanwhile = "; the old task would go on" if instead else ""
-        what = "would not start yet" if waits else "would fit nowhere"
+        meanwhile = "; the old task would keep running" if instead else ""
+        what = "would not start yet" if waits else "would not fit on any node"
         lines.append(f"{name}: {_tasks(len(group))} {what}{where}: {reason}{meanwhile}.")
     return lines
 

@@ -76,8 +76,8 @@ def unmounted(after: View, left_out: Collection[Service]) -> Iterator[str]:
         for mount in old.spec.task_template.mounts:
             if mount in unused:
                 yield (
-                    f"{old.spec.name} has the {shown(mount)} at {mount.target}, but no service in the files "
-                    "does: its data is kept, and is not copied to any other mount"
+                    f"{old.spec.name} mounts the {shown(mount)} at {mount.target}, but no service in the "
+                    "Compose files does. Its data is kept, and is not copied to any other mount"
                 )
 
 
@@ -178,8 +178,8 @@ def doubtful_binds(before: View, after: View, ids: Collection[str]) -> Iterator[
                 yield f"{start}, which was missing on {missing} when a task last tried: create it there first"
             if unknown := _names(after, [node for node in nodes if exists[node] is None]):
                 yield (
-                    f"{start}, and the managers can't see whether that exists on {unknown}: where it is "
-                    "missing, tasks are rejected"
+                    f"{start}, but the managers cannot check whether that path exists on {unknown}. Tasks "
+                    "are rejected on nodes where it is missing"
                 )
 
 

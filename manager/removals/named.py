@@ -14,7 +14,7 @@ from cluster.volumes.local_data import creation_time, moved_from
 from manager.deployments.own_volumes import known_on
 from manager.store import View
 
-NOT_NAMED = "it was not among the volumes that the removal named"
+NOT_NAMED = "it was not listed for deletion when the stack was removed"
 MAX_REMNANTS, MAX_TEXT = 500, 300
 """A removal deals with so many volumes of a node, and stores so many characters of a name or an error."""
 

@@ -65,8 +65,8 @@ def dropped_deletions(view: View, node: Node) -> str:
     if not names:
         return ""
     return (
-        f"Node {node.display_name} has not deleted its volumes of removed stacks, and no longer will. If the "
-        "machine joins again, a new stack of the same name goes on with their data. To delete them, run "
+        f"Node {node.display_name} still has volumes of removed stacks, and will no longer delete them. If "
+        "the machine joins again, a new stack with the same name will use their data. To delete them, run "
         f"`docker volume rm {' '.join(sorted(names))}` on that machine."
     )
 
@@ -91,7 +91,7 @@ def hindrance(view: View, removal: StackRemoval, node_id: str) -> str:
     if node is None or node.status.state is NodeState.DOWN:
         return "it is down"
     if not _takes_orders(node):
-        return "it has an older release: upgrade it"
+        return "it runs an older version of Shoal and must be upgraded"
     errors = (each.why for each in removal.remnants if each.node_id == node_id and each.fate is Fate.DOOMED)
     return next(filter(None, errors), "")
 

@@ -52,9 +52,10 @@ def opt_out_warnings(view: View, deployment: Deployment) -> list[str]:
     if deployment.safe or not is_safe(view, deployment.stack):
         return []
     return [
-        f"stack {deployment.stack} loses the safe defaults. Without the data guard, a drain or a lost node "
-        "starts a service on empty volumes. Old tasks stop before new ones are ready, and a failed release "
-        "is not rolled back, not even this one. To keep them, remove `defaults: plain` from `x-shoal`"
+        f"stack {deployment.stack} loses the safe defaults. If a node is drained or fails, its services "
+        "start on other nodes with empty volumes. Old tasks stop before new ones are ready, and a failed "
+        "release is not rolled back, including this one. To keep the safe defaults, remove `defaults: "
+        "plain` from `x-shoal`"
     ]
 
 

@@ -38,7 +38,7 @@ def _check(view: View, name: str, message: str) -> None:
     if len(message) > MAX_MESSAGE:
         raise InvalidArgument(f"the message has {len(message)} characters; the limit is {MAX_MESSAGE}")
     if control := _CONTROL.search(message):
-        raise InvalidArgument(f"the message has the control character {control[0]!r}: leave it out")
+        raise InvalidArgument(f"the message contains the control character {control[0]!r}: remove it")
     check_proxies_know(view, MAINTENANCE)
     if not any(http_routes(each.spec) for each in view.of_stack(Service, name)):
         raise FailedPrecondition(
@@ -63,7 +63,9 @@ def bypass_warnings(view: View, old: Service | None, new: Service) -> list[str]:
     opens = any(each.published_port not in published for each in new.spec.ports)
     if not opens or (stack := view.get(Stack, stack_of(new))) is None or stack.maintenance is None:
         return []
-    return [f"service {new.spec.name} publishes a new port, where visitors bypass the stack's maintenance"]
+    return [
+        f"service {new.spec.name} publishes a new port, where visitors bypass the stack's maintenance page"
+    ]
 
 
 def _uncovered(view: View, name: str) -> Iterator[str]:
@@ -73,4 +75,4 @@ def _uncovered(view: View, name: str) -> Iterator[str]:
             more = ", …" if len(ports) > _SHOWN_PORTS else ""
             yield f"maintenance does not cover the published ports of {service.spec.name}: {numbers}{more}"
     if older := older_proxies(view, MAINTENANCE):
-        yield f"maintenance does not cover requests to nodes of earlier versions: upgrade {older}"
+        yield f"nodes with an older version of Shoal do not show the maintenance page: upgrade {older}"

@@ -23,4 +23,6 @@ def check_proxies_know(view: View, feature: str) -> None:
     """Raise FailedPrecondition if a manager or an ingress node could ignore a feature of `FEATURES`."""
     check_allows(view, feature)
     if older := older_proxies(view, feature):
-        raise FailedPrecondition(f"ingress nodes of earlier versions would ignore {feature}: upgrade {older}")
+        raise FailedPrecondition(
+            f"ingress nodes with an older version of Shoal would ignore {feature}: upgrade {older}"
+        )

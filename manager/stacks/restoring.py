@@ -24,11 +24,15 @@ def restore_remembered(tx: Transaction, name: str, wanted: WantedStack) -> None:
     if not wanted.remembered:
         return
     if not wanted.backup:
-        raise InvalidArgument("Remembered is only for a restore: name the Backup, or leave it out")
+        raise InvalidArgument(
+            "the field Remembered is only for a restore: set Backup too, or omit Remembered"
+        )
     try:
         saved = msgspec.msgpack.decode(base64.b64decode(wanted.remembered), type=Stack)
     except (ValueError, msgspec.DecodeError) as error:
-        raise InvalidArgument(f"Remembered is no stack of a backup: {error}") from error
+        raise InvalidArgument(
+            f"the field Remembered is not a valid stack record from a backup: {error}"
+        ) from error
     write_stack(tx, _restored(read_stack(tx, name), saved))
 
 

@@ -35,8 +35,8 @@ def left_volumes(stack: Stack, deployed: Sequence[ServiceJson], spared: Collecti
             if mount.source not in told:
                 told.add(mount.source)
                 yield (
-                    f"{spec.name} has the volume {_shown(mount)} at {mount.target}, but no "
-                    "service in the files does: its data is kept, and is not copied to any other mount"
+                    f"{spec.name} mounts the volume {_shown(mount)} at {mount.target}, but no service in "
+                    "the Compose files does. Its data is kept, and is not copied to any other mount"
                 )
 
 
@@ -54,8 +54,9 @@ def moved_volumes(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[str
             places = [_place(each) for each in _volumes(new) if each.source == mount.source]
             if places and _place(mount) not in places:
                 yield (
-                    f"service {new.name} has the volume {_shown(mount)} at {_place(mount)}, and would have "
-                    f"it at {', '.join(places)}: its data is kept, but is no longer at the same paths"
+                    f"service {new.name} mounts the volume {_shown(mount)} at {_place(mount)}, and would "
+                    f"mount it at {', '.join(places)} instead. Its data is kept, but is no longer at the "
+                    "same paths"
                 )
 
 
@@ -76,15 +77,15 @@ def hidden_data(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[tuple
             had = mounted.get(target)
             if had and had.type == "bind" and not had.read_only and mount.source.startswith(of_project):
                 warning = (
-                    f"service {new.name} has its node's folder {had.source} at {target}, and would get the "
-                    f"volume {_shown(mount)}: the data stays on the node, and is not copied"
+                    f"service {new.name} mounts the host folder {had.source} at {target}, and would mount "
+                    f"the volume {_shown(mount)} instead. The data stays on the node, and is not copied"
                 )
                 yield new.name, warning
             outer = next((mounted[each] for each in target.parents if each in mounted), None)
             if target not in mounted and outer and outer in _volumes(old) and outer.source != mount.source:
                 warning = (
-                    f"the new mount at {target} hides from service {new.name} whatever the volume "
-                    f"{_shown(outer)} has there: that data is kept, and is not copied"
+                    f"the new mount at {target} in service {new.name} hides any files that the volume "
+                    f"{_shown(outer)} has at that path. That data is kept, and is not copied"
                 )
                 yield new.name, warning
 
@@ -97,10 +98,10 @@ def hidden_files(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[Hidd
             had = _files_in(old, mount.target)
             if gained := sorted(map(str, _files_in(new, mount.target) - had)):
                 more = f" and {len(gained) - _NAMED} more" if len(gained) > _NAMED else ""
-                effect = "files displace for" if SEED.get(new.labels) else "read-only files hide from"
+                effect = "files take the place of" if SEED.get(new.labels) else "read-only files hide"
                 warning = (
-                    f"new {effect} service {new.name} whatever its tasks have written to "
-                    f"{', '.join(gained[:_NAMED])}{more}: that data is kept in the volume {_shown(mount)}"
+                    f"in service {new.name}, new {effect} anything that its tasks have written to "
+                    f"{', '.join(gained[:_NAMED])}{more}. That data is kept in the volume {_shown(mount)}"
                 )
                 yield HiddenFiles(new.name, warning, not had)
 
@@ -112,8 +113,10 @@ def anonymous_losses(
     replaced = [each["Name"] for each in planned if each["Replaced"] or each["Moves"]]
     seen = paths() if replaced else {}
     return [
-        f"service {name} would lose what its tasks have in {', '.join(sorted(seen[name]))}, as no new "
-        "task gets their anonymous volumes: save it first, with `shoal cp`"
+        (
+            f"service {name} would lose the data in {', '.join(sorted(seen[name]))}, because new tasks do not "
+            "inherit anonymous volumes. Save the data first with `shoal cp`"
+        )
         for name in replaced
         if seen.get(name)
     ]
@@ -123,7 +126,7 @@ def check_hidden(services: Sequence[str], *, allowed: bool) -> None:
     """Raise Conflict for services that keep a volume, but get new mounts or files over its data."""
     if services and not allowed:
         names = ", ".join(dict.fromkeys(services))
-        raise Conflict(f"{names} would get mounts or files over kept data").unless(FLAG)
+        raise Conflict(f"new mounts or files would hide existing data of {names}").unless(FLAG)
 
 
 def check_losses(losses: Sequence[str], *, allowed: bool) -> None:

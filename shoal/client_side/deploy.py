@@ -404,7 +404,7 @@ class Deployment:
         for each in left_out:
             if there.pop(name_of(each), None) is not None:
                 self.engine.delete(f"/services/{each['ID']}")
-                self._tell(f"service {name_of(each)}: removed, the file no longer has it")
+                self._tell(f"service {name_of(each)}: removed, no longer in the Compose file")
 
     # --- order --------------------------------------------------------------------------------------------
 
@@ -450,16 +450,19 @@ class Deployment:
         if dependency.required:
             self._raise_if_hopeless(name, dependency, now)
         elif not now.met and (name, other) not in self._skipped:
-            self._tell(f"service {name}: goes on without {other}: {now.text}")
+            self._tell(f"service {name}: continuing without {other}: {now.text}")
             self._skipped.add((name, other))
 
     def _raise_if_hopeless(self, name: str, dependency: Dependency, now: Progress) -> None:
         if now.hopeless:
-            message = f"service {name} depends on {dependency.name}, which will not get there: {now.text}"
+            message = (
+                f"service {name} depends on {dependency.name}, which cannot meet the depends_on condition: "
+                f"{now.text}"
+            )
             if may_still_run(now.failed):
                 raise Hopeless(message)
             if dependency.condition == COMPLETED:
-                message += ". The deployment stops here; the same command tries it again"
+                message += ". The deployment stops here. Run the same command to try again"
             raise Hopeless(message, dependency.name, self._waiter.last_lines(now.failed))
 
     @property

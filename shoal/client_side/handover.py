@@ -45,7 +45,7 @@ class Handover:
                 spec = without_claims(spec_of(stored), moving)
                 update_service(self._engine, stored, spec_json(spec))
                 self._waiter.tell(
-                    f"service {spec.name}: gives {', '.join(sorted(moving))} to {service.spec.name}"
+                    f"service {spec.name}: hands over {', '.join(sorted(moving))} to {service.spec.name}"
                 )
             look = partial(self._freed, deployed.get(name, id), moving)
             self._waiter.until(f"service {service.name}", f"ports of {name}", look)

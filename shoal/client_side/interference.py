@@ -22,7 +22,11 @@ def check_untouched(engine: Engine, namespace: Namespace, written: Mapping[str, 
         with suppress(NotFound):
             now[id] = get_service(engine, id)["Spec"]
     if lines := list(interference(written, now)):
-        raise Conflict("\n".join([*lines, "That stays so; the same command deploys the files again"]))
+        raise Conflict(
+            "\n".join(
+                [*lines, "These changes were left in place. Run the same command to deploy the files again"]
+            )
+        )
 
 
 def interference(written: Mapping[str, SpecJson], now: Mapping[str, SpecJson]) -> Iterator[str]:

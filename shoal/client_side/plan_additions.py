@@ -28,7 +28,10 @@ def with_paused_kept(plan: PlanJson, paused: Collection[str]) -> PlanJson:
     if not kept:
         return plan
     lines = [line for line in plan_lines(plan) if line["Service"] not in kept]
-    lines += [line_of(f"Service {name} has a paused update, and stays so until it changes.") for name in kept]
+    lines += [
+        line_of(f"Service {name} has a paused update, which stays paused until the service changes.")
+        for name in kept
+    ]
     services = [each | _KEPT if each["Name"] in kept else each for each in plan["Services"]]
     return with_lines(plan | {"Services": services}, lines)
 
@@ -51,4 +54,7 @@ def task_sentences(
             )
         if name in own and lacks_tasks(engine, own[name], present[name]):
             others = "; that replaces its running tasks, too" if stops else ""
-            yield f"Service {name}: its tasks that have ended for good would start again{others}."
+            yield (
+                f"Service {name}: its tasks that have exited and are no longer restarted would start "
+                f"again{others}."
+            )

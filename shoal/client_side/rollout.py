@@ -159,7 +159,7 @@ def verdict(states: Mapping[str, Standing]) -> tuple[Status, str]:
         if each.update == "rollback_completed":
             statuses.add(Status.ROLLED_BACK)
             cause = f": {each.cause}" if each.cause else ""
-            lines.append(f"service {name} is back at its previous version{cause}")
+            lines.append(f"service {name} was rolled back to its previous version{cause}")
         elif each.ended:
             statuses.add(Status.CANARY if each.waits else Status.FAILED)
             lines.append(f"service {name}: {each.convergence.stopped or each.convergence.stuck}")
@@ -208,7 +208,7 @@ class Rollout:
             written = self._deployment.written
             reconnecting(lambda: check_untouched(self._engine, self._stack.namespace, written), self._tell)
         waiting = [name for name, each in states.items() if each.waits]
-        result.next = [f"shoal release {verb} {name}" for name in waiting for verb in ("promote", "abort")]
+        result.next = [f"shoal canary {verb} {name}" for name in waiting for verb in ("promote", "abort")]
         if broken is not None:
             self._add(broken, states, result)
         if result.status in (Status.FAILED, Status.ROLLED_BACK):
@@ -217,11 +217,11 @@ class Rollout:
                 result.failures = self._failures.latest(well)
             changed = {each.name for each in result.services if each.action in ("create", "update")}
             if ahead := ", ".join(name for name in well if name in changed):
-                result.error += f"\nThese have the new version: {ahead}"
+                result.error += f"\nServices on the new version: {ahead}"
             for name in self._options.paused:
                 result.error += (
-                    f"\nThe last update of {name} has failed, and this deployment does not change it: "
-                    f"correct it, or try again with `shoal service update --force {name}`"
+                    f"\nThe last update of {name} failed, and this deployment does not change the service. "
+                    f"Correct the service, or retry the update with `shoal service update --force {name}`"
                 )
 
     def _add(self, error: ShoalError, states: Mapping[str, Standing], result: Result) -> None:
@@ -230,7 +230,10 @@ class Rollout:
         awaited = error.service if isinstance(error, Hopeless) else ""
         dependency = states.get(self._stack.namespace.scope(awaited))
         if dependency is not None and dependency.waits:
-            result.error += "\nAfter the promotion, the same command deploys what depends on it"
+            result.error += (
+                "\nAfter you promote the canary, run the same command again to deploy the services that "
+                "depend on it"
+            )
         elif dependency is not None and dependency.update == "rollback_completed":
             result.error += "\nServices that depend on it are left as they were"
         else:

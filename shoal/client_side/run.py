@@ -29,7 +29,7 @@ from shoal.deploy.result import Planned, Result, Status
 from shoal.earlier.older_managers import check_groups, warn_of_ignored_options
 from shoal.stack.planning import plan_lines, plan_of
 
-_ONLY_TASKS = "The files change nothing. The cluster is still at work on what is deployed:"
+_ONLY_TASKS = "The files change nothing. The cluster is still applying earlier changes:"
 
 
 class Run(Preparation):

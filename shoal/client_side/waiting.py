@@ -56,8 +56,8 @@ class Waiter:
                 told = True
             if self.clock() > deadline:
                 raise ShoalError(
-                    f"{who} waited {self.timeout:.0f} s for {what}: {now.text}. "
-                    "What is deployed stays; the same command goes on from here"
+                    f"{who} waited {self.timeout:.0f} s for {what}: {now.text}. Changes made so far are "
+                    "kept. Run the same command to resume"
                 )
             self.sleep(self.interval)
 
@@ -90,4 +90,4 @@ class Waiter:
             lines = log_tail(self.engine, task)
         except ShoalError as error:
             return f"\nIts log can't be read: {error}"
-        return "\n  ".join(["\nIts last lines:", *lines]) if lines else "\nIts log is empty."
+        return "\n  ".join(["\nIts last log lines:", *lines]) if lines else "\nIts log is empty."

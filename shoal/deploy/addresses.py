@@ -31,7 +31,9 @@ def maintenance_text(stack: str, state: MaintenanceJson, environment: str) -> st
     """Say that a stack is in maintenance, and how to end that."""
     message = f" with {state['Message']!r}" if state["Message"] else ""
     off = shoal_line("maintenance", "off", *(("-e", environment) if environment else ("-p", stack)))
-    return f"Stack {stack} is in maintenance: its routes answer 503{message}. `{off}` ends that."
+    return (
+        f"Stack {stack} is in maintenance: its routes answer 503{message}. To end maintenance, run `{off}`."
+    )
 
 
 def dns_warnings(addresses: Sequence[AddressJson], domain: str) -> Iterator[str]:
@@ -42,7 +44,10 @@ def dns_warnings(addresses: Sequence[AddressJson], domain: str) -> Iterator[str]
         try:
             socket.getaddrinfo(host, None)
         except OSError:
-            yield f"{host} is not in the DNS yet, as seen from here: point *.{domain} at the cluster's nodes"
+            yield (
+                f"{host} does not resolve from this machine yet. Add a DNS record that points *.{domain} at "
+                "the cluster's nodes"
+            )
 
 
 def _ranges(ports: list[int]) -> Iterator[str]:

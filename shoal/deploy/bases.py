@@ -18,7 +18,7 @@ def base_changes(
     for service, (before, after) in changed.items():
         for name, new in bases.get(after, {}).items():
             if (was := bases.get(before, {}).get(name, new)) != new:
-                yield f"service {service} gets another base {name}: {_short(was)} becomes {_short(new)}"
+                yield f"service {service}: base image {name} changes from {_short(was)} to {_short(new)}"
 
 
 def _short(image_id: str) -> str:

@@ -181,7 +181,9 @@ class _Exchange:
                     response.read()
                     self._progress.show({})
                     return line
-        raise Unavailable(f"{self._engine.host} broke off the build: run the command again")
+        raise Unavailable(
+            f"{self._engine.host} closed the connection during the build: run the command again"
+        )
 
     def _list(self, name: str, paths: Sequence[str]) -> Listing:
         build = self._build
@@ -213,13 +215,13 @@ def taken_secrets(services: str, listing: Listing, private: Collection[Path]) ->
         path = os.path.normpath(os.path.join(folder, entry.path))
         if entry.kind == "file" and (path in known or os.path.basename(path) == ".env"):
             yield (
-                f"the build of {services} takes {entry.path}, an env file or a secret's source, so whoever "
-                f"gets the image may read it: add it to {IGNORE} in {listing.folder}"
+                f"the build of {services} includes {entry.path}, which is an env file or a secret's source. "
+                f"Anyone with the image may be able to read it: add it to {IGNORE} in {listing.folder}"
             )
         elif entry.kind == "file" and _GIT_CONFIG.search(entry.path) and _has_git_login(Path(path)):
             yield (
-                f"the build of {services} takes {entry.path}, which holds a login to a repository, so "
-                f"whoever gets the image may use it: add the line `{entry.path}` to {IGNORE} in "
+                f"the build of {services} includes {entry.path}, which contains Git credentials. Anyone "
+                f"with the image may be able to use them: add the line `{entry.path}` to {IGNORE} in "
                 f"{listing.folder}"
             )
 

@@ -24,7 +24,7 @@ _UPGRADE_SECONDS = 60.0
 """A start that takes longer than this is more than slow: it may be an upgrade of data."""
 _MAX_WAITS = 10
 _MAX_FAILURES = 3
-_WRITTEN = {"create": "created", "update": "updated", "replace": "made anew", "remove": "removed"}
+_WRITTEN = {"create": "created", "update": "updated", "replace": "recreated", "remove": "removed"}
 _STATUSES = {"deployed": Status.DEPLOYED, "canary": Status.CANARY, "rolled-back": Status.ROLLED_BACK}
 
 
@@ -49,7 +49,7 @@ class News:
 
     def wait_line(self, step: StepReport, seconds: float) -> str:
         """Return the line of a step that has had its message for so long, or ""."""
-        back = "going back: " if step.progress is Progress.UNDOING else ""
+        back = "rolling back: " if step.progress is Progress.UNDOING else ""
         return f"{step.kind} {step.name}: {back}{step.message}" if seconds >= _WAIT_SECONDS else ""
 
     def _lines(self, release: Release, now: float) -> Iterator[tuple[int, str]]:
@@ -61,11 +61,11 @@ class News:
                 self._written.add(position)
                 yield position, self._line_of(step)
             if step.progress is Progress.SKIPPED:
-                yield position, f"{step.message}; the deployment goes on without it"
+                yield position, f"{step.message}; the deployment continues without it"
             elif step.kind == "backup" and step.written and step.message:
                 yield position, f"warning: backup {step.name}: {step.message}"
             elif step.progress is Progress.UNDONE:
-                yield position, f"{step.kind} {step.name}: undone"
+                yield position, f"{step.kind} {step.name}: rolled back"
             elif release.active and step.message and step.progress is not Progress.DONE:
                 if self._waits.get(position, ("", 0))[0] != step.message:
                     self._waits[position] = step.message, now
@@ -102,11 +102,11 @@ class BriefNews(News):
 
 def _upgrade_line(release: Release, step: StepReport) -> str:
     return (
-        f"service {step.name} may be upgrading its data, so only --timeout would stop it. "
-        f"`shoal service logs {step.name}` shows what it does. "
-        "If only its health or readiness check is wrong, press Ctrl-C, correct the check and deploy again: "
-        f"that keeps the new image. `shoal cancel --stack {release.stack}` goes back, even in the middle of "
-        "an upgrade, and the old image may refuse or damage the data"
+        f"service {step.name} may be upgrading its data, so the deployment keeps waiting unless --timeout "
+        f"was given. Check its progress with `shoal service logs {step.name}`. If only its health or "
+        "readiness check is wrong, press Ctrl-C, correct the check and deploy again: that keeps the new "
+        f"image. `shoal cancel --stack {release.stack}` rolls back even in the middle of an upgrade, and "
+        "the old image may then reject or damage the data"
     )
 
 
@@ -148,7 +148,7 @@ def follow(
         ]
     result.kept = now.kept
     canaries = [step.name for step in now.steps if step.progress is Progress.CANARY]
-    result.next = [f"shoal release {verb} {name}" for name in canaries for verb in ("promote", "abort")]
+    result.next = [f"shoal canary {verb} {name}" for name in canaries for verb in ("promote", "abort")]
     return now
 
 
@@ -165,7 +165,7 @@ def failure_text(failure: Failure) -> str:
     where = f" on {failure.node}" if failure.node else ""
     outcome = f"failed{where}: {failure.error}" if failure.error else f"is not ready{where}"
     line = f"A task of {failure.service} {outcome}"
-    return "\n".join([f"{line}. Its last lines:", *failure.log]) if failure.log else line
+    return "\n".join([f"{line}. Its last log lines:", *failure.log]) if failure.log else line
 
 
 def stack_lines(
@@ -176,7 +176,7 @@ def stack_lines(
 
     def line_of(step: StepReport) -> str:
         if step.kind == "service" and step.action == "remove":
-            why = "to be created in another mode" if step.name in own else "the file no longer has it"
+            why = "to be created in another mode" if step.name in own else "no longer in the Compose file"
             return f"{written_line(step)}, {why}"
         if step.kind in ("secret", "config") and step.action == "update":
             with suppress(ShoalError):
@@ -249,11 +249,14 @@ def _state_of_site(release: Release) -> Iterator[str]:
     elif release.failing:
         yield f"Not working: {', '.join(release.failing[:_MAX_WAITS])}. The site may be DOWN."
     elif without_task:
-        yield f"A drain is moving {', '.join(without_task)} to another node. New connections wait for that."
+        yield (
+            f"A node drain is moving {', '.join(without_task)} to another node. New connections wait until "
+            "the move is complete."
+        )
     elif serving := [each for each in release.serving if each.wanted][:_MAX_WAITS]:
         if answering := [each for each in serving if each.answered]:
             yield f"The site is up: {_task_counts(answering)}."
         if unchecked := [each for each in serving if not each.answered]:
-            yield f"Running (answers not checked): {_task_counts(unchecked)}."
+            yield f"Running (responses not checked): {_task_counts(unchecked)}."
     if release.stopped:
         yield f"Stopped: {', '.join(release.stopped)}. `shoal compose start` starts the stopped services."

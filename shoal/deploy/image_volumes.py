@@ -57,14 +57,18 @@ class ImageVolumes:
             by_node = gets_guard(spec.get("Labels"), safe=safe)  # that names the image's volumes
             declared = paths(() if by_node else known or ()) | in_tasks
             warnings += [
-                f"service {spec['Name']} loses what its tasks have in {path} now, as that gets a named "
-                "volume only with this deployment: save it first, with `shoal cp`"
+                (
+                    f"service {spec['Name']} will lose the data that is now in {path}, because this deployment "
+                    "mounts a new named volume there. Save the data first with `shoal cp`"
+                )
                 for path in sorted(in_tasks & marked(mounts))
             ]
             warnings += [
-                f"service {spec['Name']} loses the data in {path} whenever a task is replaced, as only its "
-                "image declares that volume: list the path under `volumes`, or under `tmpfs` if it may go. "
-                "Save what a running task has there first, with `shoal cp`"
+                (
+                    f"service {spec['Name']} loses the data in {path} whenever a task is replaced, because only "
+                    "its image declares that volume. List the path under `volumes` to keep the data, or under "
+                    "`tmpfs` if it is temporary. First save the current data with `shoal cp`"
+                )
                 for path in sorted(declared - paths(each["Target"] for each in mounts))
             ]
         return warnings

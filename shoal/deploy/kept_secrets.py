@@ -27,7 +27,10 @@ def with_kept_secrets(stack: Stack, existing: Collection[str]) -> Stack:
     if not kept:
         return stack
     notes = [
-        f"{reference.file.name} in {each.name} stays a secret, as in an earlier deployment, and is no config"
+        (
+            f"{reference.file.name} in {each.name} is stored as a secret rather than a config, because it was a "
+            "secret in an earlier deployment"
+        )
         for each in stack.services
         if (container := each.spec.task_template.container_spec)
         for reference in container.configs or ()
@@ -50,8 +53,9 @@ def exposed_secrets(stack: Stack, configs: Collection[str]) -> Iterator[str]:
     secrets = {each.name for each in stack.secrets} - {each.name for each in stack.configs}
     for name in sorted(filter(_BOUND.fullmatch, secrets.intersection(configs))):
         yield (
-            f"the file of the secret {name} was a config before, which stays readable: after the "
-            f"deployment, remove it with `shoal config rm {name}`, and change the credentials in it"
+            f"the file of the secret {name} was previously stored as a config, which is still readable. "
+            f"After the deployment, remove the config with `shoal config rm {name}`, and change the "
+            "credentials in the file"
         )
 
 
@@ -67,8 +71,8 @@ def left_configs(stack: Stack, deployed: Sequence[ServiceJson], kept: Collection
     left = used.difference(kept) - {each.name for each in (*stack.configs, *stack.secrets)}
     if names := " ".join(sorted(filter(_BOUND.fullmatch, left))):
         yield (
-            f"files that are no longer bound stay readable as configs until `shoal config rm {names}`, "
-            "after which you can't roll back to a release that had them"
+            "files that are no longer mounted are still readable as configs. To delete them, run `shoal "
+            f"config rm {names}`. After that, you cannot roll back to a release that used them"
         )
 
 

@@ -52,7 +52,10 @@ def with_image_volumes(
             for path in sorted(wanted - own)
         ]
         notes += [
-            f"{each.target}, a volume of the image of {service.name}, becomes a named volume for each replica"
+            (
+                f"the image of {service.name} declares a volume at {each.target}, which becomes a named volume "
+                "for each replica"
+            )
             for each in added
             if not (
                 guarded
@@ -65,8 +68,9 @@ def with_image_volumes(
     if unknown:
         notes.append(
             Reminder(
-                f"the images of {', '.join(unknown)} can't be inspected now: a volume that only they declare "
-                "starts empty in each task, unless it has a name already or you list its path under `volumes`"
+                f"the images of {', '.join(unknown)} can't be inspected now. A volume that is declared only "
+                "in one of these images starts empty in each new task, unless it already has a name or you "
+                "list its path under `volumes`"
             )
         )
     return replace(stack, services=tuple(services), warnings=(*stack.warnings, *notes))

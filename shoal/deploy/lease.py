@@ -54,7 +54,7 @@ class Lease:
         self._lost_to = ""
 
     def take(self) -> None:
-        """Take the lease; wait for its end if its holder is silent. Raises Conflict if that is at work."""
+        """Take the lease, or wait for an unresponsive holder's to expire. Raises Conflict if it is in use."""
         deadline, first, told = self._clock() + _TIMEOUT_SECONDS, None, False
         while not (state := self._ask(renewal=False))["Granted"]:
             if state["Held"]:
@@ -63,13 +63,20 @@ class Lease:
                 if abs(renewed - first) > 0.01:
                     raise Conflict(
                         f"stack {self._stack} is being deployed by {_holder(state)}, who began "
-                        f"{state['Age']:.0f} s ago. Nothing was changed: try again when that has ended"
+                        f"{state['Age']:.0f} s ago. Nothing was changed: try again when that deployment has "
+                        "finished"
                     )
                 if state["Idle"] > 2 * RENEW_SECONDS and not told:
-                    self._tell(f"the deployment by {_holder(state)} is silent: waiting for its lease to end")
+                    self._tell(
+                        f"the deployment by {_holder(state)} is not responding: waiting for its lock on the "
+                        "stack to expire"
+                    )
                     told = True
             if self._clock() > deadline:
-                raise Unavailable(f"the managers grant no lease for stack {self._stack} at present")
+                raise Unavailable(
+                    f"timed out waiting for the managers to lock stack {self._stack} for this deployment. "
+                    "Try again"
+                )
             self._sleep(_POLL_SECONDS)
 
     @contextmanager
@@ -119,8 +126,8 @@ class Lease:
             self._wrote = False
         if self._lost_to:
             raise Conflict(
-                f"while this command was cut off, {self._lost_to} deployed or changed stack {self._stack}. "
-                "This deployment stops here, so as not to overwrite that"
+                f"while this command was disconnected, {self._lost_to} deployed or changed stack "
+                f"{self._stack}. This deployment stops here to avoid overwriting those changes"
             )
 
     def _renew(self) -> None:

@@ -251,7 +251,10 @@ class Preparation:
         yield from map(Reminder, changes)
         unpulled = [key for key, build in self._project.builds.items() if not build.pull]
         if unpulled and self._choices.resolve == ALWAYS:
-            yield f"--resolve-image keeps the base images of {', '.join(unpulled)}: `pull: true` renews them"
+            yield (
+                f"--resolve-image does not update the base images of {', '.join(unpulled)}. To update them, "
+                "set `pull: true` under `build`"
+            )
 
     def _others(self, stack: Stack) -> list[str]:
         """Return the services outside the stack that the plan updates, as they share a secret or config."""
@@ -275,7 +278,8 @@ class Preparation:
         others = self._others(stack)
         for name in others:
             yield Reminder(
-                f"service {name} is not deployed now, but gets the secrets and configs that change"
+                f"service {name} is not part of this deployment, but will receive the changed secrets and "
+                "configs"
             )
         kept = {*spared, *others, *(each.spec.name for each in stack.services)}
         for name in () if self._prunes else sorted(map(name_of, deployed)):

@@ -39,4 +39,4 @@ def reconnecting(
             tell(f"{failure}; trying again")
             told = True
         sleep(_PAUSE_SECONDS)
-    raise Disconnected(f"{failure}. What is deployed stays; the same command goes on from here")
+    raise Disconnected(f"{failure}. Changes made so far are kept. Run the same command to resume")

@@ -21,8 +21,8 @@ def check_plan(engine: Engine, plan: PlanJson, external: Mapping[str, Node], *, 
             if name in external and not _manager_has(engine, name):
                 text = (
                     f"volume {name!r} is declared as external, but could not be found. Correct the name, or "
-                    f"create it with `{shoal_line('volume', 'create', name)}`. The managers don't see a "
-                    "volume on another node that is empty or a file server's"
+                    f"create it with `{shoal_line('volume', 'create', name)}`. The managers cannot detect a "
+                    "volume on another node if it is empty or is mounted from a file server"
                 )
                 obstacles.add(ComposeError(external[name], text).unless(FLAG))
         for loss in (*plan.get("EmptyVolumes", ()), *plan.get("UnreachedVolumes", ())):
@@ -30,7 +30,9 @@ def check_plan(engine: Engine, plan: PlanJson, external: Mapping[str, Node], *, 
     for service in plan["Services"] if plan["Complete"] else ():
         if reason := _stopped(service):
             removal = shoal_line("service", "rm", service["Name"])
-            advice = f"Make room or change the placement, or first remove the service with `{removal}`"
+            advice = (
+                f"Free up resources or change the placement, or first remove the service with `{removal}`"
+            )
             obstacles.add(Conflict(f"{reason}. {advice}"))
     obstacles.check()
 
@@ -56,5 +58,8 @@ def _stopped(service: PlannedJson) -> str:
     slots = {each["Slot"] for each in service["Stops"]}
     for each in service["Unplaced"]:
         if each["Slot"] in slots and not each["Waits"] and not each["Instead"]:
-            return f"service {service['Name']} would stop a task for one that fits nowhere: {each['Reason']}"
+            return (
+                f"service {service['Name']} would stop a running task, but its replacement would not fit on "
+                f"any node: {each['Reason']}"
+            )
     return ""

@@ -88,8 +88,8 @@ class Registries:
         missing = isinstance(answer, EngineError) and answer.error_code == ErrorCode.MANIFEST_UNKNOWN
         if missing and not kept and not self._is_on_a_node(image):
             raise NotFound(
-                f"image {image} does not exist, says its registry ({answer}). Nothing was changed: correct "
-                "the name, or push the image. If it was loaded on the nodes, write `pull_policy: never`"
+                f"image {image} does not exist in its registry ({answer}). Nothing was changed: correct the "
+                "name, or push the image. If it was loaded on the nodes, write `pull_policy: never`"
             )
         if "@" in image:
             return True

@@ -43,8 +43,9 @@ from shoal.stack.live_runs import is_in_progress, live_tasks
 STALL_TIMEOUT_SECONDS = 30.0
 """A release without progress for so long may be cancelled for files that correct it."""
 _OPT_IN = (
-    "this stack keeps its earlier defaults: for the data guard, updates without an outage and a rollback of "
-    "the whole stack, write `x-shoal: {defaults: safe}` at the top of the file"
+    "this stack does not use the safe defaults, which protect volume data, update without an outage and "
+    "roll back the whole stack after a failure. To enable them, write `x-shoal: {defaults: safe}` at the "
+    "top of the file"
 )
 _MAX_UNPLACED = 10
 
@@ -87,12 +88,15 @@ class Releasing(Preparation):
             stack, wanted, preview = self._preview(built)
             may_act = not (choices.dry_run or self._obstacles)
             if may_act and preview.running:
-                eprint(f"release {preview.running} deploys the same, and is under way: following it")
+                eprint(f"release {preview.running} is already deploying the same changes: following it")
                 self._note_services(preview)
                 self._follow(stack, self._inspect(preview.running), changes=True)
                 return
             if preview.corrects:
-                eprint("these files correct the checks for which a release waits, and take its place")
+                eprint(
+                    "these files correct the health or readiness checks that a running deployment is "
+                    "waiting for, so this deployment replaces it"
+                )
             elif may_act and self._make_way(preview):
                 stack, wanted, preview = self._preview(built)
             changes = self._plan(stack, wanted, preview)
@@ -265,7 +269,10 @@ class Releasing(Preparation):
         if running.status == "running" and not running.rolls_back:
             return self._await_setup(running)
         name = f"release {running.number}" + (f" by {running.user}" if running.user else "")
-        eprint(f"waiting for {name} to end. `shoal cancel --stack {running.stack}` takes it back")
+        eprint(
+            f"waiting for {name} to end. To cancel it and roll it back, run `shoal cancel --stack "
+            f"{running.stack}`"
+        )
         running = follow(
             self._engine, running, Result(), until=_stuck_test(running, preview), news=News(no_line)
         )
@@ -362,7 +369,7 @@ def _migrates(release: Release) -> bool:
 def _obstacles(outcome: PlanJson) -> list[str]:
     """Return what the simulation adds to a plan: tasks that fit nowhere, quotas and warnings."""
     unplaced = dict.fromkeys(
-        f"Warning: a task of {service['Name']} would find no node: {each['Reason']}."
+        f"Warning: a task of {service['Name']} would not fit on any node: {each['Reason']}."
         for service in outcome["Services"]
         if service["Action"] != "keep"
         for each in service["Unplaced"]

@@ -53,8 +53,8 @@ def _check_alone(stack: Stack, chosen: Collection[str], present: Collection[str]
         for name, dependency in service.depends_on.items() if service.name in chosen else ():
             if dependency.required and name not in chosen and stack.namespace.scope(name) not in present:
                 raise InvalidArgument(
-                    f"service {service.name} waits for {name}, which is stopped or not deployed: name it, "
-                    "too, or leave out --no-deps"
+                    f"service {service.name} depends on {name}, which is stopped or not deployed. Add "
+                    f"{name} to the command, or omit --no-deps"
                 ).unless(name)
 
 
@@ -94,7 +94,9 @@ def with_counts(stack: Stack, counts: Mapping[str, int], *, safe: bool = False) 
     services = {each.name: each for each in stack.services}
     for name, count in counts.items():
         if name not in services:
-            raise InvalidArgument(f"--scale: service {name!r} is none of {', '.join(sorted(services))}")
+            raise InvalidArgument(
+                f"--scale: there is no service {name!r}. The services are {', '.join(sorted(services))}"
+            )
         spec = services[name].spec
         if mode_word(spec) != "replicated":
             raise InvalidArgument(f"--scale: service {name} is global or a job, and has no replicas to set")

@@ -96,7 +96,9 @@ def check_plain(error: TooLarge, *, safe: bool) -> None:
             f"{error}. Nothing was changed: make its largest secrets and configs external, or deploy it "
             "without releases by `shoal deploy` with `x-shoal: {defaults: plain}` at the top of the file"
         )
-    print_warnings(f"{error}: it is deployed from here, without a release and without the safe defaults")
+    print_warnings(
+        f"{error}. This client deploys it directly, without a release and without the safe defaults"
+    )
 
 
 def timeout_of(seconds: float | None) -> float:
@@ -118,7 +120,9 @@ def check_preview(
             if each.spec is None and find(engine, kind, each.name) is None:
                 text = f"{kind} {each.name!r} is declared as external, but could not be found"
                 creation = shoal_line(kind, "create", each.name, "-")
-                obstacles.add(ComposeError(each.node, f"{text}: `{creation}` makes it of its standard input"))
+                obstacles.add(
+                    ComposeError(each.node, f"{text}. To create it from standard input, run `{creation}`")
+                )
     obstacles.check()  # the managers' refusals would only repeat these
     holders = {claim: name_of(each) for each in left_out for claim in claims(spec_of(each))}
     wanted = {each.spec.name: claims(each.spec) for each in stack.services}

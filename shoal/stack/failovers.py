@@ -26,12 +26,13 @@ def failover_warnings(engine: Engine, stack: Stack) -> list[str]:
         volumes: list[_Volume] = engine.get("/shoal/volumes") if names else []
     except ShoalError as error:
         older = error.status == NotFound.status  # an older manager keeps no failovers
-        return [] if older else [f"whether the stack's volumes have failed over is not known: {error}"]
+        return [] if older else [f"could not check whether the stack's volumes have failed over: {error}"]
     ours = (volume for volume in volumes if names.intersection(volume["Services"]))
     failovers = (each for volume in ours for each in volume["Problems"] if each["Kind"] == "failover")
     warnings = [". ".join(filter(None, (each["Message"], each["Advice"]))) for each in failovers]
     if warnings:
         warnings.append(
-            "jobs that completed in that span, such as migrations, do not run again by themselves"
+            "jobs that completed in the period whose writes may be lost, such as migrations, are not run "
+            "again automatically"
         )
     return warnings

@@ -32,9 +32,9 @@ def is_in_progress(tasks: list[TaskJson]) -> bool:
 
 
 def second_run(name: str, hosts: str) -> Conflict:
-    """Return the refusal to change a step that may still run on these hosts."""
+    """Return the refusal to change a migration that may still be running on these hosts."""
     return Conflict(
-        f"step {name} lost its node {hosts}, but may still run there, and the deployment would start another "
-        f"run. When you are sure that it has stopped, remove the step with `shoal service rm {name}`, and "
-        "then repeat this command"
+        f"migration {name} may still be running on node {hosts}, which is not responding, and the "
+        "deployment would start another run. When you are sure that the migration has stopped, remove it "
+        f"with `shoal service rm {name}`, and then repeat this command"
     )

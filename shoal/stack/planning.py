@@ -38,7 +38,7 @@ def with_reruns(plan: PlanJson, jobs: Iterable[str]) -> PlanJson:
     """Return the plan with a line for each of these wanted jobs whose service it removes first."""
     removed = {each["Name"] for each in plan.get("Services", ()) if each["Action"] == "remove"}
     for name in filter(removed.__contains__, jobs) if removed else ():
-        again = f"{name} is created anew as a job, so it runs again even if it has completed."
+        again = f"{name} is recreated as a job, so it runs again even if it has completed."
         plan = with_lines(plan, [*plan_lines(plan), line_of(again)])
     return plan
 
@@ -70,7 +70,7 @@ def show(session: Session, proposal: ProposalJson, form: str = "table", asked: S
 def show_plan(session: Session, answer: PlanJson, form: str, asked: Sequence[str]) -> None:
     """Print a plan as `show` does."""
     if asked:
-        last = f"The deployment asks first, or needs {NEW_READING}: {CAUSE}."
+        last = f"The deployment requires confirmation or {NEW_READING}: {CAUSE}."
         answer = with_lines(answer, [*plan_lines(answer), *map(line_of, (*asked, last))])
         answer["NewReading"] = list(asked)
     if form == "json":

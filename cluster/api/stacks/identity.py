@@ -62,14 +62,17 @@ def judge(checkout: Checkout, purpose: Purpose, stack: Holding, others: Holdings
     if purpose is Purpose.DEPLOY:
         return _judge_deployment(checkout, stack, others)
     name = stack.name
-    naming = f"If you mean that stack, name it: `shoal compose -p {name} …`, or `--project-name {name}`"
+    naming = (
+        f"To act on that stack anyway, name it explicitly: `shoal compose -p {name} …`, or `--project-name "
+        f"{name}`"
+    )
     if foreign := _foreign(checkout, stack, others):
         options = f"{_environment_option(checkout)} {TAKE_OVER}"
         moved = f"If this project has moved or was renamed, run `shoal deploy{options}` once"
         return Verdict(objections=[f"{foreign}. Nothing was done. {naming}. {moved}"])
     if purpose is not Purpose.READ_VALUES and stack.services:
         if stack.environment and not checkout.environment:
-            objection = f"stack {name} is environment {stack.environment}: add -e {stack.environment}"
+            objection = f"stack {name} belongs to environment {stack.environment}: add -e {stack.environment}"
             return Verdict(objections=[objection], needs_environment=True)
         if conflict := environment_conflict(checkout.project, checkout.environment, name, stack.environment):
             return Verdict(objections=[conflict])
@@ -94,14 +97,14 @@ def _judge_deployment(checkout: Checkout, stack: Holding, others: Holdings) -> V
     if checkout.take_over:
         taken = [stack.name] if _is_foreign(checkout, stack) else []
         taken += sorted(relatives(checkout, stack, others))
-        note = f"{TAKE_OVER} gives this project these stacks, with their values and volumes: "
+        note = f"{TAKE_OVER} transfers these stacks to this project, with their variables and volumes: "
         return Verdict(notes=[note + ", ".join(taken)] if taken else [], warnings=warnings)
     objections = list(_misplaced_values(checkout, stack, others))
     if foreign := _foreign(checkout, stack, others):
         objections.append(
-            f"{foreign}. If this checkout is behind, pull first. If this project has moved or was renamed, "
-            f"{TAKE_OVER} goes on with its values and volumes. If it is a different project, "
-            "give it another `name` in its file"
+            f"{foreign}. If this checkout is out of date, pull first. If this project has moved or was "
+            f"renamed, use {TAKE_OVER} to keep the stack's variables and volumes. If it is a different "
+            "project, set a different `name` in its Compose file"
         )
     settled = not objections and _is_proven(checkout, stack)
     return Verdict(objections=objections, flag=TAKE_OVER, settled=settled, warnings=warnings)
@@ -109,7 +112,7 @@ def _judge_deployment(checkout: Checkout, stack: Holding, others: Holdings) -> V
 
 def _judge_renamed(stack: Holding, twins: list[Holding]) -> Verdict:
     """Refuse the name of a renamed folder. Among several former names, only the user can choose."""
-    advice = f"{_twin_advice(stack, twins)}. For a second, empty stack, write a new name there"
+    advice = f"{_twin_advice(stack, twins)}. To create a second, empty stack, write a new name there"
     former_name, flag = "", ""
     if len(twins) == 1:
         former_name, flag = _project_name(twins[0]), TAKE_OVER
@@ -120,12 +123,15 @@ def _judge_renamed(stack: Holding, twins: list[Holding]) -> Verdict:
 def _twin_advice(stack: Holding, twins: list[Holding]) -> str:
     named = twins[:_MAX_NAMED]
     ways = (
-        f"To go on with {each.name}, write `name: {_project_name(each)}` at the top of the file"
+        (
+            f"To keep using stack {each.name}, write `name: {_project_name(each)}` at the top of the Compose "
+            "file"
+        )
         for each in named
     )
     return (
-        f"this project is deployed as stack {' and '.join(each.name for each in named)}, and stack "
-        f"{stack.name} would start without its data and values. {'. '.join(ways)}"
+        f"this project is deployed as stack {' and '.join((each.name for each in named))}, and stack "
+        f"{stack.name} would start without its data and variables. {'. '.join(ways)}"
     )
 
 
@@ -162,25 +168,31 @@ def _foreign(checkout: Checkout, stack: Holding, others: Holdings) -> str:
 
 
 def _described(stack: Holding) -> str:
-    start = f"stack {stack.name} seems to be another project"
+    start = f"stack {stack.name} seems to belong to another project"
     if not stack.services and stack.origin:
-        return f"{start}: what is left of it was deployed from {stack.origin}"
+        return f"{start}: it has no services now, but was deployed from {stack.origin}"
     if not stack.services:
-        return f"{start}: its values were set from another repository, or another folder of this one"
+        return (
+            f"{start}: its variables were set from another repository, or from another folder of this "
+            "repository"
+        )
     source = f", deployed from {stack.origin}" if stack.origin else ""
-    holds = "the services" if stack.running else "what is left of the services"
+    holds = "the services" if stack.running else "leftovers of the removed services"
     return f"{start}{source}, with {holds} {', '.join(sorted(stack.services)[:_MAX_NAMED])}"
 
 
 def environment_conflict(project: str, ours: str, stack: str, stored: str) -> str:
     """Return why a stack that runs as the environment `stored` must not get the values of `ours`; or ""."""
     if stored and stored != ours:
-        values = f"those of {ours}" if ours else "other values"
-        return f"stack {stack} is environment {stored}, and would get {values}: deploy it with -e {stored}"
+        values = f"the variables of environment {ours}" if ours else "different variables"
+        return (
+            f"stack {stack} belongs to environment {stored}, but would be deployed with {values}. Deploy it "
+            f"with -e {stored}"
+        )
     if not stored and stack == project and ours not in _PRODUCTION:
         return (
-            f"stack {stack} is the project's own, and would get the values of {ours}: give that a stack of "
-            "its own"
+            f"stack {stack} is the project's main stack, but would be deployed with the variables of "
+            f"environment {ours}. Use a separate stack for that environment"
         )
     return ""
 
@@ -195,13 +207,13 @@ def _misplaced_values(checkout: Checkout, stack: Holding, others: Holdings) -> I
         other = others.get(f"{stack.name}-{environment}")
         if environment != file and other is not None and other.environment == environment:
             yield (
-                f"{file} has the values of environment {environment}, and stack {stack.name} would get them: "
-                f"deploy them with -e {environment} in place of --env-file"
+                f"{file} contains the variables of environment {environment}, which would be applied to "
+                f"stack {stack.name}. Deploy with -e {environment} instead of --env-file"
             )
 
 
 def _deletion_doubts(checkout: Checkout, stack: Holding) -> list[str]:
-    """A likeness is enough to deploy a stack, as that can be rolled back, but not to delete its data."""
+    """Return objections to deleting data. This requires proof of ownership, because it cannot be undone."""
     if stack.origin:
         doubt = f"stack {stack.name} was deployed from {stack.origin}"
     elif checkout.undeclared_volumes:
@@ -212,7 +224,9 @@ def _deletion_doubts(checkout: Checkout, stack: Holding) -> list[str]:
     else:
         return []
     command = f"shoal compose{_environment_option(checkout)} -p {stack.name} down --volumes"
-    return [f"{doubt}, so nothing was deleted. If you mean its data, name it: `{command}`"]
+    return [
+        f"{doubt}, so nothing was deleted. To delete its data anyway, name the stack explicitly: `{command}`"
+    ]
 
 
 def _twins(checkout: Checkout, stack: Holding, others: Holdings) -> list[Holding]:

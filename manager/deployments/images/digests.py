@@ -161,6 +161,7 @@ def split_warning(view: View, image: NamedImage, after: Mapping[str, ServiceSpec
     if len(digests) < 2:
         return []
     return [
-        f"{image.name} stands for {len(digests)} different images in {listed(names)}. To give all of them "
-        "the newest one, deploy them together: `shoal deploy --resolve-image always`"
+        f"the tag {image.name} refers to {len(digests)} different images in services {listed(names)}. To "
+        "update all of them to the newest image, deploy them together: `shoal deploy --resolve-image "
+        "always`"
     ]

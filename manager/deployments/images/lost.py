@@ -13,7 +13,7 @@ def lost_images(view: View, deployment: Deployment, steps: Sequence[DeploymentSt
     """Refuse each service that would get such an image. A restore brings its images along."""
     if deployment.backup:
         return
-    files = "its files"
+    files = "the project's files"
     if deployment.restores:
         files = f"the files of release {deployment.restores}"
         files += f" (commit {deployment.commit})" if deployment.commit else ""

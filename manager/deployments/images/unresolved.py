@@ -36,9 +36,9 @@ def with_kept_digest(view: View, spec: ServiceSpec, old: Service | None) -> tupl
             template, placement=replace(template.placement or Placement(), platforms=platforms)
         )
     warning = (
-        f"service {spec.name} keeps the digest {digest[:19]} of {name}, as its stack is safe and docker has "
-        "sent none. To take the registry's newest image, log in and deploy with `--with-registry-auth "
-        "--resolve-image always`. To take a loaded image, run "
-        f"`docker service update --no-resolve-image --image {name} {spec.name}`"
+        f"service {spec.name} keeps the digest {digest[:19]} of {name}, because docker sent no digest and "
+        "the stack uses the safe defaults. To use the registry's newest image, log in and deploy with "
+        "`--with-registry-auth --resolve-image always`. To use an image loaded on the nodes, run `docker "
+        f"service update --no-resolve-image --image {name} {spec.name}`"
     )
     return replace(spec, task_template=template), [warning]

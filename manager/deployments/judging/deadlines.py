@@ -113,7 +113,7 @@ class Deadlines:
             limit, elapsed = START_TIMEOUT, self._stopwatch.elapsed(task.id, (task.status.state,))
         if self._wake_after(limit - elapsed):
             return ""
-        origin = "--timeout" if self._deployment.timeout else "the default limit; --timeout sets another"
+        origin = "--timeout" if self._deployment.timeout else "the default limit; change it with --timeout"
         return f"is not ready after {limit / SECOND:.0f} s ({origin}): {standing.text}"
 
     def _has_start_timeout(self, step: DeploymentStep, task: Task) -> bool:

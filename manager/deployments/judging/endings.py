@@ -54,7 +54,11 @@ def after_last_step(view: View, deployment: Deployment, survey: Survey, verdict:
     failing = _names(route.step for route in routes)
     if canaries and not failed:
         texts = [f"service {step.name}: {survey.standings[step.id].text}" for step in canaries]
-        after = ["After the promotion, the same command deploys the rest"] if blocked else []
+        after = (
+            ["After you promote the canary, run the same command again to deploy the remaining services"]
+            if blocked
+            else []
+        )
         return Ending(DeploymentStatus.CANARY, _listed([*texts, *after]))
     if not failed and not blocked:
         # These routes did not work before either. That is no fault of a release, but a rollback was in vain.
@@ -62,7 +66,10 @@ def after_last_step(view: View, deployment: Deployment, survey: Survey, verdict:
         return Ending(
             status, _listed([*(route.text for route in routes), *verdict.warnings]), failing=failing
         )
-    in_vain = (f"service {step.name} {survey.standings[step.id].text} in vain" for step in blocked[:1])
+    in_vain = (
+        f"service {step.name} cannot be deployed: it {survey.standings[step.id].text}, which will not happen"
+        for step in blocked[:1]
+    )
     reasons = _listed([step.error for step in failed] or in_vain)
     half_done = any(step.stage < Stage.CLEAN_UP for step in blocked)
     if deployment.rolls_back and half_done and not any(map(_file_forbids_rollback, failed)):
@@ -81,12 +88,12 @@ def during_upgrade(survey: Survey, upgrading: Sequence[DeploymentStep]) -> Endin
 def after_rollback(
     view: View, deployment: Deployment, survey: Survey, routes: Sequence[RouteFailure], now: int
 ) -> Ending:
-    """Return the end of a deployment that has been taken back as far as it can be."""
+    """Return the final status of a deployment that has been rolled back as far as possible."""
     stuck = [step for step in survey.steps if step.state is StepState.STUCK]
     kept = [step for step in survey.steps if step.successor or (step.id in survey.kept and step.service)]
     broken = [each for each in routes if has_to_work(view, deployment, each.step)]
     errors = [*(step.error for step in stuck), *(route.text for route in broken)]
-    faults = [f"The way back has failed, too: {error}" for error in errors]
+    faults = [f"The rollback also failed: {error}" for error in errors]
     faults += map(_left_running, survey.upgrading)
     left_broken = [
         step
@@ -94,16 +101,22 @@ def after_rollback(
         if step.state is StepState.FAILED or update_state(view, step) is UpdateState.PAUSED
     ]
     faults += [
-        f"Not taken back: service {step.name} has failed, but a kept service may have upgraded its data"
+        (
+            f"Not rolled back: service {step.name} has failed, but a service that stays on the new version may "
+            "have upgraded its data"
+        )
         for step in left_broken
     ]
     faults += [
-        f"Not taken back: service {step.name} stays on the new version, with what somebody else has changed"
+        (
+            f"Not rolled back: service {step.name} stays on the new version, because somebody else has changed "
+            "it"
+        )
         for step in survey.steps
         if step.id not in survey.kept and keeps_change(view, step)
     ]
     also = [
-        f"Release {each.number} was still on trial, and is taken back with it"
+        f"Release {each.number} was still unfinished, so it is rolled back too"
         for each in inherited(history(view, deployment.stack), deployment)
     ]
     lines = [deployment.message, *also[:_MAX_LISTED], *faults[:_MAX_LISTED]]
@@ -135,7 +148,10 @@ def with_running_migrations(view: View, deployment: Deployment, ending: Ending) 
         for step in (view.steps_of(deployment.id) if ending.status in _GIVEN_UP else ())
         if step.migration and not all(map(_is_over, view.tasks_of_service(step.object_id)))
     ]
-    note = f"\nStill running at its end: {_listed(running, ', ')}. A migration is left to finish"
+    note = (
+        f"\nStill running when the deployment ended: {_listed(running, ', ')}. Migrations are allowed to "
+        "finish"
+    )
     return ending._replace(message=ending.message + note) if running else ending
 
 
@@ -174,26 +190,42 @@ def _not_undone(
     returned = [s for s in survey.steps if s.state is StepState.UNDONE and s.before and has_new_image(s)]
     if names := _names(step for step in (*stuck, *returned) if has_data(view, step)):
         yield (
-            f"Release {deployment.number} may have changed the data of {_listed(names, ', ')}. Going back "
-            "does not undo that: if the failed version upgrades its files, check them, or restore a backup"
+            f"Release {deployment.number} may have changed the data of {_listed(names, ', ')}. A rollback "
+            "does not undo changes to data. If the failed version upgrades its data files, check them or "
+            "restore a backup"
         )
     for step in survey.steps:
         volumes = _listed(replaced_volumes(view, step), ", ")
         if volumes and step.id in survey.kept:
-            yield f"Service {step.name} stays on {volumes}, as its earlier data lacks its latest writes"
+            yield (
+                f"Service {step.name} keeps using {volumes}, because its previous data does not include its "
+                "latest writes"
+            )
         elif volumes and step.state is StepState.UNDONE:
-            yield f"Service {step.name} is back on its earlier data. Its writes since are kept in {volumes}"
+            yield (
+                f"Service {step.name} uses its previous data again. What it wrote during this release is "
+                f"kept in {volumes}"
+            )
     if kept and deployment.restores:
-        yield f"Gone back to release {deployment.restores}, and left there: {_listed(_names(kept), ', ')}"
+        yield (
+            f"These services were rolled back to release {deployment.restores} and stay on it: "
+            f"{_listed(_names(kept), ', ')}"
+        )
     elif kept:
         yield (
             f"Kept on the new version: {_listed(_names(kept), ', ')}. "
             "The old version may not be able to read the data that the new one has written"
         )
     if names := _names(s for s in survey.steps if s.id in survey.kept and s.action is StepAction.REMOVE):
-        yield f"Not brought back, as a kept service has its data: {_listed(names, ', ')}"
+        yield (
+            "Not recreated, because a service that stays on the new version uses the same data: "
+            f"{_listed(names, ', ')}"
+        )
     if jobs := _names(s for s in survey.steps if s.one_way and s.service and s.since and s.changed):
-        yield f"Not undone: the work of {_listed(jobs, ', ')}, as no job is run backwards"
+        yield (
+            f"Not undone: the changes made by {_listed(jobs, ', ')}, because jobs and migrations cannot be "
+            "rolled back"
+        )
 
 
 def _is_down(view: View, step: DeploymentStep, now: int) -> bool:
@@ -205,17 +237,17 @@ def _is_down(view: View, step: DeploymentStep, now: int) -> bool:
 
 def _left_running(step: DeploymentStep) -> str:
     return (
-        f"service {step.name} is not ready after {TIMEOUT // SECOND} s, and is left running, as it may be "
-        "upgrading its data. Once it is ready, `shoal deploy` completes the release"
+        f"service {step.name} is not ready after {TIMEOUT // SECOND} s. It is left running because it may "
+        "be upgrading its data. Once it is ready, run `shoal deploy` to complete the release"
     )
 
 
 def _versions_left(survey: Survey) -> list[str]:
-    """Say what a failure leaves on which version, if nothing is taken back."""
+    """List the updated and the not yet updated services after a failure without a rollback."""
     ahead = [step.name for step in survey.having(Progress.DONE) if step.changed and step.service]
     unwritten = survey.having(Progress.PENDING)
     behind = [step.name for step in unwritten if step.changed and step.object_kind is StepKind.SERVICE]
-    lists = {"These have the new version": ahead, "These are left as they were": behind}
+    lists = {"Services on the new version": ahead, "Services not updated": behind}
     return [f"{text}: {_listed(names, ', ')}" for text, names in lists.items() if names]
 
 

@@ -289,7 +289,11 @@ def _await_reports(step: DeploymentStep, waited: int) -> Verdict:
     """A node that reports late is no fault of the release."""
     if waited < REPORT_TIMEOUT:
         return Verdict(pending=True)
-    return Verdict(warnings=[f"the route of service {step.name} is unchecked, as a node reports too slowly"])
+    return Verdict(
+        warnings=[
+            f"the route of service {step.name} could not be checked, because a node did not report in time"
+        ]
+    )
 
 
 def _rejections(step: DeploymentStep, before: int, statuses: Sequence[int]) -> list[str]:
@@ -299,8 +303,8 @@ def _rejections(step: DeploymentStep, before: int, statuses: Sequence[int]) -> l
     is_news = 200 <= before < 400 or (status == 400 and 400 < before < 500)
     if not (400 <= status < 500 and is_news):
         return []
-    change = f"now answers Shoal's own GET requests with status {status}, and before with {before}"
-    advice = f"If that is not on purpose, see `shoal service logs {step.name}`"
+    change = f"now answers Shoal's own GET requests with status {status} (previously {before})"
+    advice = f"If this is unexpected, see `shoal service logs {step.name}`"
     return [f"the route of service {step.name} {change}. {advice}"]
 
 

@@ -114,7 +114,7 @@ def _open_stage(survey: Survey) -> tuple[Stage, list[DeploymentStep]]:
 def _awaited(
     view: View, survey: Survey, step: DeploymentStep, latest: dict[str, DeploymentStep]
 ) -> tuple[str, bool]:
-    """Return what a step of an open stage waits for, and whether it does so in vain."""
+    """Return what a step of an open stage waits for, and whether that can no longer happen."""
     removal = latest.get(step.name) if step.object_kind is StepKind.SERVICE else None
     if removal is not None and (progress := survey.standings[removal.id].progress) is not Progress.DONE:
         return "waits for its old tasks to stop", progress in _HALTED or removal.id in survey.blocked

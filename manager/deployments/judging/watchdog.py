@@ -88,16 +88,19 @@ def _is_overdue(deployment: Deployment, failure: Failure, stopwatch: Stopwatch) 
 
 
 def _give_up(view: View, deployment: Deployment, fault: str, now: int) -> SetStatus:
-    """Try the way back, which may not have the bug. Otherwise end the deployment where it is."""
+    """Start a rollback, which may not hit the same bug. If there is none to start, end the deployment."""
     steps = (*view.steps_of(deployment.id), *inherited_steps(view, deployment))
     has_written = any(step.since and step.object_kind is not StepKind.IMAGE for step in steps)
     must_undo = deployment.rolls_back and has_written
     if deployment.status is DeploymentStatus.ROLLING_BACK:
-        text = f"{deployment.message}\nThe way back has failed, too: {fault}"
+        text = f"{deployment.message}\nThe rollback also failed: {fault}"
         return SetStatus(deployment, DeploymentStatus.FAILED, text, now)
     if deployment.cancelled_by:
-        status, text = DeploymentStatus.CANCELLED, f"{deployment.cancelled_by} has cancelled it"
+        status, text = DeploymentStatus.CANCELLED, f"{deployment.cancelled_by} cancelled the deployment"
     else:
         seconds = (deployment.timeout or TIMEOUT) / SECOND
-        status, text = DeploymentStatus.FAILED, f"it has made no progress for {seconds:.0f} s, as {fault}"
+        status, text = (
+            DeploymentStatus.FAILED,
+            f"the deployment has made no progress for {seconds:.0f} s, because {fault}",
+        )
     return SetStatus(deployment, DeploymentStatus.ROLLING_BACK if must_undo else status, text, now)

@@ -19,7 +19,7 @@ _GONE_WRONG = (
     DeploymentStatus.CANCELLED,
     DeploymentStatus.CRASHING,
 )
-_GO_FORWARD = "Run `shoal deploy` with a corrected version that can read the present data."
+_GO_FORWARD = "Run `shoal deploy` with a corrected version that can read the current data."
 
 
 def way_out(view: View, release: Deployment) -> list[str]:
@@ -33,11 +33,11 @@ def way_out(view: View, release: Deployment) -> list[str]:
 
 
 def _repairs(view: View, release: Deployment, releases: Sequence[Deployment]) -> list[str]:
-    """Return the ways out of a stack's newest release."""
+    """Return advice on how to recover from a stack's newest release."""
     good = last_good(releases)
     if good is None:
         since = " since the stack was last removed" if _was_removed(releases) else ""
-        advice = [f"There is no earlier good release{since}: deploy a corrected one."]
+        advice = [f"There is no earlier good release{since}. Fix the problem and deploy again."]
         return (advice if _has_left_changes(view, release) else []) + _first_restore_point(view, [release])
 
     oldest_first = releases[::-1]
@@ -46,7 +46,8 @@ def _repairs(view: View, release: Deployment, releases: Sequence[Deployment]) ->
         # A later restore point has the data that the good version has refused.
         stuck = [each for each in failures if set(names) & set(each.failing)]
         why = (
-            f"A rollback would not help: {listed(names)} failed on the version of release {good.number}, too."
+            f"A rollback would not help: {listed(names)} also failed with the version from release "
+            f"{good.number}."
         )
         return [
             why,
@@ -57,13 +58,14 @@ def _repairs(view: View, release: Deployment, releases: Sequence[Deployment]) ->
     if tried := next(filter(_is_failed_rollback, attempts), None):
         command = f"shoal rollback --stack {release.stack} --release {tried.restores}"
         if any(step.object_kind is StepKind.IMAGE and step.error for step in view.steps_of(tried.id)):
-            return [f"When the nodes can get the images of release {tried.restores}, run `{command}` again."]
+            return [f"When the nodes can pull the images of release {tried.restores}, run `{command}` again."]
         later = [release, *(each for each in oldest_first if each.number > tried.restores)]
-        why = f"The rollback to release {tried.restores} has not worked."
+        why = f"The rollback to release {tried.restores} failed."
         repair = _GO_FORWARD
         if tried is release and password_causes(view, release):
             repair = (
-                f"Once the password is set, run `{command}` again. If it was set, deploy a corrected version."
+                f"Once the password is set, run `{command}` again. If it was already set, deploy a "
+                "corrected version."
             )
         return [why, repair, *(_first_restore_point(view, later) or _other_backups(view, release))]
 
@@ -86,7 +88,14 @@ def rollback_risk(view: View, good: Deployment) -> str:
         is_in_force = service is not None and image_id(service.spec.task_template.image) == new_image(step)
         if is_in_force and has_new_image(step) and has_data(view, step):
             names.add(step.name)
-    return f", but puts the old version on the data of {listed(sorted(names))}" if names else ""
+    return (
+        (
+            f", but runs the old version of {listed(sorted(names))} on data that the new version may have "
+            "changed"
+        )
+        if names
+        else ""
+    )
 
 
 def _was_removed(releases: Sequence[Deployment]) -> bool:
@@ -133,5 +142,5 @@ def _other_backups(view: View, release: Deployment) -> list[str]:
         return []
     command = f"shoal restore stack {release.stack} --backup ID"
     return [
-        f"To return to earlier data, an admin picks a backup from `shoal backup ls`, and runs `{command}`."
+        f"To restore earlier data, choose a backup from `shoal backup ls` and run `{command}` as an admin."
     ]

@@ -32,7 +32,9 @@ from manager.store.tables import stack_of
 
 MAX_SERVICES = 60
 """So many services, with their audit records, fit into one write."""
-_RENAME = "give the network another name in the file, and its services move there by their own updates"
+_RENAME = (
+    "rename the network in the Compose file, so that each service moves to the new network when it is updated"
+)
 
 
 def draft(tx: Transaction, context: Context, spec: NetworkSpec) -> DeploymentStep:
@@ -55,9 +57,9 @@ def draft(tx: Transaction, context: Context, spec: NetworkSpec) -> DeploymentSte
         return step
     if stack_of(old) != context.deployment.stack or old.spec.ingress or spec.ingress:
         raise Conflict(
-            f"network {spec.name} differs from the file ({keys_of(changes)}), and is not this stack's to "
-            f"change: write `{{external: true, name: {spec.name}}}` in place of its settings under "
-            "`networks` to use it as it is, or give the network another name"
+            f"network {spec.name} differs from the Compose file ({keys_of(changes)}), and this stack is not "
+            "allowed to change it. To use it unchanged, replace its settings under `networks` with "
+            f"`{{external: true, name: {spec.name}}}`. Otherwise, give the network another name"
         )
     step = replace(step, changes=changes, old_id=old.id, old_network=old.spec)
     if not is_remade(old, spec):
@@ -90,10 +92,11 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
         return []
     if obstacle := next(_obstacles(unscoped(tx), old), ""):
         raise FailedPrecondition(
-            f"network {step.name} must be made anew ({keys_of(step.changes)}), but {obstacle}"
+            f"network {step.name} must be recreated to change its settings ({keys_of(step.changes)}), but "
+            f"{obstacle}"
         )
     names = ", ".join(sorted(each.spec.name for each in _users(tx, old) if not is_job(each)))
-    outage = names and f"it is made anew, so these services stop together and start again: {names}"
+    outage = names and f"it will be recreated, so these services stop together and start again: {names}"
     return _told(step, _remake(tx, old, step.network, step.object_id, context.now), outage)
 
 
@@ -108,8 +111,9 @@ def move_warnings(view: View, steps: Sequence[DeploymentStep]) -> Iterator[str]:
     for id, names in moving.items():
         if len(names) > 1 and (network := view.get(Network, id)) is not None:
             yield (
-                f"network {network.spec.name}: {listed(sorted(names))} leave it one by one. Those that have "
-                "moved and those that have not can't reach each other over it, also while a migration runs"
+                f"network {network.spec.name}: services {listed(sorted(names))} leave this network one at a "
+                "time. Until all have moved, the moved services cannot reach the others over it. This "
+                "includes the time while a migration runs"
             )
 
 
@@ -127,24 +131,24 @@ def _users(view: View, network: Network) -> list[Service]:
 
 
 def _obstacles(view: View, network: Network) -> Iterator[str]:
-    """Yield why a network can't be made anew now, and what to do."""
+    """Yield why a network cannot be recreated now, and what to do."""
     users = _users(view, network)
     if any(stack_of(each) != stack_of(network) for each in users):
-        yield f"services outside this stack use it: take them off it first, or {_RENAME}"
+        yield f"services outside this stack use it. Disconnect them first, or {_RENAME}"
     if len(users) > MAX_SERVICES:
         yield f"more than {MAX_SERVICES} services use it: {_RENAME}"
     for node in view.all(Node):
         if any(each.network_id == network.id for each in node.containers):
-            yield f"a container on {node.display_name} uses it: disconnect that first, or {_RENAME}"
+            yield f"a container on {node.display_name} uses it. Disconnect the container first, or {_RENAME}"
     for each in users:
         if each.last_good or update_paused(each) or (each.updating and not each.updates_at_once):
             yield (
-                f"the last update of service {each.spec.name} is not complete: end that first, for example "
-                "by a deployment without this change"
+                f"the last update of service {each.spec.name} is not complete. Finish that update first, "
+                "for example by deploying without the network change"
             )
     for task in _started(view, network.id):
         if task.one_off is not None or task.job_iteration is not None:
-            yield f"task {task.name} has work to finish on it: repeat this when it has ended"
+            yield f"task {task.name} is still using it. Try again when the task has finished"
 
 
 def _started(view: View, network_id: str) -> list[Task]:
@@ -165,7 +169,7 @@ def _remake(tx: Transaction, old: Network, spec: NetworkSpec, id: str, now: int)
         state=UpdateState.UPDATING,
         started_version=tx.index,
         started_at=now,
-        message=f"network {spec.name} was made anew",
+        message=f"network {spec.name} was recreated",
         at_once=True,
     )
     for service in users:

@@ -59,8 +59,8 @@ def draft_earlier(tx: Transaction, context: Context, earlier: DeploymentStep, st
         wanted = old
     if wanted is None:
         raise NotFound(
-            f"{cls.kind} {earlier.name} has had other content since, or was removed, and that release's is "
-            "gone: deploy its files again"
+            f"{cls.kind} {earlier.name} was changed or removed after that release, and its old content is "
+            "no longer stored. Deploy that release's files again"
         )
     return _with_hash(_step(context, earlier.object_kind, earlier.name, old, wanted.id, stage), wanted.spec)
 

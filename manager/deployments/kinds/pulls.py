@@ -157,7 +157,7 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
         if refused is not None:
             node = view.get(Node, refused.node_id)
             where = node.display_name if node else refused.node_id
-            text = f"{where} can't get the image of service {user.name}: {refused.status.error}"
+            text = f"node {where} cannot pull the image of service {user.name}: {refused.status.error}"
             return Standing(Progress.FAILED, text)
         busy.update(node.display_name for node in nodes if node.id not in have)
     if not busy:

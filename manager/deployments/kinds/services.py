@@ -170,7 +170,7 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
         return _stopped(view, step) if step.gate else DONE
     status = service.update_status
     if step.action is StepAction.UPDATE and status is not None and is_back(service):
-        text = f"the update of service {step.name} was given up: {status.cause or status.message}"
+        text = f"the update of service {step.name} was aborted: {status.cause or status.message}"
         return Standing(Progress.FAILED, text, _last_failure(view, step))
     state = readiness(view, service, COMPLETED if step.migration else READY, now)
     if state.failed:
@@ -181,7 +181,10 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
     if is_held and (refusal := second_server(view, service.id, service.spec)):
         return Standing(Progress.FAILED, refusal)
     if step.action is StepAction.CREATE and step.was_ready and state.crashes:
-        text = f"service {step.name} has crashed, and its host names and ports worked before"
+        text = (
+            f"service {step.name} crashed after taking over host names or ports that worked before this "
+            "release"
+        )
         return Standing(Progress.FAILED, text, _last_failure(view, step))
     progress = Progress.DONE if state.met else Progress.CANARY if state.canary else Progress.RUNNING
     return Standing(
@@ -201,8 +204,8 @@ def _failure(view: View, step: DeploymentStep, service: Service, state: Readines
     if step.since:
         return state.failed
     return (
-        "its last update has failed, and this deployment does not change it. Correct it, or try "
-        f"`shoal service update --force {step.name}`"
+        "its last update failed, and this deployment does not change the service. Correct the service, or "
+        f"retry the update with `shoal service update --force {step.name}`"
     )
 
 

@@ -37,10 +37,14 @@ def draft(tx: Transaction, context: Context, spec: VolumeSpec) -> DeploymentStep
     if not (changes := compared(old.spec, wanted, own=own)):
         return step
     if fixed := compared(_in_place(old.spec, wanted), wanted) if own else changes:
-        why = "its driver has made it so, and it may have data" if own else "it is not this stack's to change"
+        why = (
+            "these settings cannot change after creation, and the volume may contain data"
+            if own
+            else "it does not belong to this stack"
+        )
         raise Conflict(
-            f"volume {spec.name} differs from the file ({keys_of(fixed)}), but {why}: write it as it is, or "
-            "give the volume another name in the file and copy the data"
+            f"volume {spec.name} differs from the Compose file ({keys_of(fixed)}), but {why}. Change the "
+            "file to match the volume, or give the volume another name in the file and copy the data"
         )
     released = released_steps(tx, stack).get((StepKind.VOLUME, spec.name))
     was = checked(released.volume).cluster.availability if released and released.volume else "active"

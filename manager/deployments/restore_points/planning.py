@@ -43,7 +43,7 @@ def plan_restore_point(
     services = [s.before or Service(id=s.object_id, spec=s.service) for s in changing if s.service]
     names = listed([step.name for step in changing])
     if reason := _why_none(deployment, backups_of(view), declined=declined):
-        line = f"There is no restore point for the data of {names}, whose image changes: {reason}."
+        line = f"No backup is taken of the data of {names} before its image changes: {reason}."
         return PlannedPoint(None, [line, *_earlier_point(view, deployment)])
 
     volumes = _written_volumes(view, services)
@@ -55,12 +55,10 @@ def plan_restore_point(
     )
     lines = []
     if uncovered:
-        lines.append(
-            f"There is no restore point for {listed(uncovered)}, which the stack's backups leave out."
-        )
+        lines.append(f"No backup is taken of {listed(uncovered)}, which the stack's backups exclude.")
     running = (step.before for step in changing if step.before and not step.before.stopped)
     if not covered and not any(DUMP.get(each.spec.labels) for each in running):
-        return PlannedPoint(None, lines or [f"There is no restore point for {names}: no volume is in use."])
+        return PlannedPoint(None, lines or [f"No backup is taken of {names}: no volume is in use."])
     needed = sorted({each.name for each in covered if each.expected or not each.services})
     first = f"A backup of the stack is taken first, as the image of {names} changes (--no-backup skips it)."
     created = tuple(step.name for step in changing if step.before is None)
@@ -70,11 +68,11 @@ def plan_restore_point(
 
 def _why_none(deployment: Deployment, backups: Backups | None, *, declined: bool) -> str:
     if deployment.restores:  # the site may be down, and a database that does not run gives no dump
-        return "a rollback waits for no backup"
+        return "rollbacks do not wait for a backup"
     if backups is None:
         return "backups are not set up"
     if backups.paused:
-        return "backups are paused until `shoal backup setup`"
+        return "backups are paused until you run `shoal backup setup`"
     if not deployment.safe:
         return "only a stack with the safe defaults is backed up first"
     return "--no-backup is given" if declined else ""

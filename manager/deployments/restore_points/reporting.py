@@ -24,19 +24,19 @@ def restore_advice(view: View, deployment: Deployment) -> str:
             for name in point.volumes
             for copy in _copies(view, name)
         )
-        how = f"runs {restores}"
+        how = f"run {restores}"
     else:
-        how = f"runs `shoal restore stack {deployment.stack} --backup {point.backup}`"
+        how = f"run `shoal restore stack {deployment.stack} --backup {point.backup}`"
     # A restore would leave these services running, on the restored data.
     if names := " ".join(name for name in point.created if view.by_name(Service, name)):
-        how = f"runs `shoal service rm {names}`, then {how}"
+        how = f"run `shoal service rm {names}`, then {how}"
     if point.created:
-        how += ", and deploys the earlier files"
+        how += ", and deploy the earlier files"
     missing = [*point.uncovered, *point.unsaved]
-    lacks = f" It does not bring back {listed(missing)}." if missing else ""
+    lacks = f" The backup does not include {listed(missing)}." if missing else ""
     return (
-        f"To return to the images and the data from before release {deployment.number}, an admin {how}. "
-        f"That sets aside what was written since.{lacks}"
+        f"To restore the images and the data from before release {deployment.number}, an admin can {how}. "
+        f"Data written since the backup is set aside, not deleted.{lacks}"
     )
 
 
@@ -55,10 +55,12 @@ def message_of(deployment: Deployment, *, for_team: bool = False) -> str:
     """
     lines, point = [deployment.message], deployment.restore_point
     if point is not None and point.error:
-        lines.append("`shoal backup status` tells an operator why" if for_team else f"Cause: {point.error}")
         lines.append(
-            "Remove the cause and deploy again, or add --no-backup to deploy without a restore point"
+            "An operator can see the cause with `shoal backup status`"
+            if for_team
+            else f"Cause: {point.error}"
         )
+        lines.append("Fix the cause and deploy again, or add --no-backup to deploy without a backup")
     return "\n".join(filter(None, lines))
 
 
@@ -72,7 +74,7 @@ def with_backup_step(
         kind=BACKUP, name=point.backup or deployment.stack, action=StepAction.CREATE, id=point.backup
     )
     if point.stored:
-        lacks = f"it lacks {listed(list(point.unsaved))}" if point.unsaved else ""
+        lacks = f"it does not include {listed(list(point.unsaved))}" if point.unsaved else ""
         backup = replace(backup, progress=Progress.DONE, written=True, message=lacks)
     elif point.error:
         backup = replace(backup, progress=Progress.FAILED)
@@ -86,11 +88,11 @@ def with_backup_step(
 def _wait(view: View, point: RestorePoint) -> str:
     backups, cluster = backups_of(view), view.cluster()
     if cluster is not None and cluster.restore is not None:
-        return "waits for the end of a restore, which `shoal restore status` shows"
+        return "waits for a restore to finish (see `shoal restore status`)"
     if backups is None or (running := backups.running) is None:
         return "is about to begin; nothing changes until it is stored"
     if running.id != point.backup:
-        return f"waits for the {running.kind} that runs, which `shoal backup status` shows"
+        return f"waits for the running {running.kind} to finish (see `shoal backup status`)"
     if (progress := running.progress) is None or not progress.total:
         return "is being taken; nothing changes until it is stored"
     return f"is being taken: part {progress.number} of {progress.total}"

@@ -80,7 +80,7 @@ def _obstacle(view: View, backups: Backups | None) -> str:
     if backups is None or backups.paused:
         return NOT_SET_UP
     if (pinned := backups.settings.node_id) and not can_run(view, pinned):
-        return f"the backups' folder is on {host(view, pinned)}, which is down or no manager"
+        return f"the backup folder is on node {host(view, pinned)}, which is down or is not a manager"
     return ""
 
 

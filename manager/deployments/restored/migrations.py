@@ -111,7 +111,7 @@ def why_left(view: View, job: Service) -> str:
         if is_switched_off(needed):
             return f"{subject} is stopped"
         if runs_once(needed.spec) and _is_taken_back(view, needed):
-            return f"{subject} is of a release that has failed or was taken back"
+            return f"{subject} belongs to a release that failed or was rolled back"
     return ""
 
 

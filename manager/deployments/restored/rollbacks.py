@@ -18,9 +18,9 @@ def undone_job_warnings(view: View, release: Deployment) -> Iterator[str]:
     for step in view.steps_of(release.id):
         if step.service and runs_once(step.service) and _lacks_work(view, release, step.service):
             yield (
-                f"a restore has undone the work of job {step.name} in release {release.number}, and a "
-                "rollback runs no job, so that release may fail on the present data. To run the job too, "
-                "deploy that release's files instead"
+                f"a restore has undone the changes that job {step.name} made in release {release.number}. A "
+                "rollback does not run jobs, so that release may fail on the current data. To run the job "
+                "too, deploy that release's files instead"
             )
 
 

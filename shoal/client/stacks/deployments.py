@@ -125,7 +125,9 @@ def patiently(ask: Callable[[], T], tell: Tell = lambda line: None) -> T:
             now = time.monotonic()
             began = now if began is None else began
             if now - began > SILENCE_SECONDS:
-                raise Unavailable(f"{error}. What has begun goes on in the cluster") from error
+                raise Unavailable(
+                    f"{error}. Any operation that has already started continues in the cluster"
+                ) from error
             if not told and now - began >= HICCUP_SECONDS:
                 tell(f"{error}; trying again")
                 told = True

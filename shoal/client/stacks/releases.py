@@ -82,7 +82,8 @@ class StackReleases:
         for now in self._looks(release):
             if now.active and timeout is not None and time.monotonic() - began >= timeout:
                 raise TimedOut(
-                    f"release {now.number} of stack {now.stack} is still {now.status}, and goes on"
+                    f"timed out waiting for release {now.number} of stack {now.stack}, which is still "
+                    f"{now.status}. The deployment continues in the cluster"
                 )
         if now.status not in ("deployed", "canary"):
             raise DeploymentFailed(now)

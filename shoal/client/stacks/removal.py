@@ -63,8 +63,8 @@ def follow(engine: Engine, removal: Removal, *, wait: bool) -> Removal:
     while not removal.ended or (wait and removal.tasks):
         if time.monotonic() > deadline:
             raise TimedOut(
-                f"stack {removal.stack} is not gone after {_STOP_SECONDS:.0f} s, and the cluster goes on "
-                "with its removal: `shoal node ps` shows where tasks still run"
+                f"stack {removal.stack} is still being removed after {_STOP_SECONDS:.0f} s. The removal "
+                "continues in the cluster: `shoal node ps` shows where tasks still run"
             )
         time.sleep(pause := min(2 * pause, _POLL_SECONDS))  # a small stack is gone at once
         removal = typed(patiently(lambda: engine.get(path)), Removal)
@@ -77,7 +77,7 @@ def tell_objects(plan: Removal, ended: Removal, tell: Callable[[str], None]) -> 
     for each in plan.objects:
         if each.kind in _OBJECTS and (each.kind, each.name) not in kept:
             tell(f"{each.kind} {each.name}: removed")
-    return [f"{kind} {name} is left: {why}" for (kind, name), why in kept.items()]
+    return [f"{kind} {name} was not removed: {why}" for (kind, name), why in kept.items()]
 
 
 def _path(stack: str) -> str:

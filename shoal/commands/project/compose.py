@@ -81,7 +81,7 @@ class _Verbs(click.Group):
 @refused("--ansi", "colours are for terminals only, and `--no-color` after `up` or `logs` turns them off")
 @refused("--progress", "progress is plain text on standard error unless that is a terminal")
 @refused("--parallel", "`deploy.update_config.parallelism` sets how many tasks are replaced at once")
-@refused("--compatibility", "leave it out, as the `deploy` section always counts")
+@refused("--compatibility", "leave it out, because the `deploy` section is always applied")
 @refused("--all-resources", "leave it out")
 def compose() -> None:
-    """Run Compose's verbs for this folder's project on the cluster."""
+    """Run Docker Compose commands for this folder's project on the cluster."""

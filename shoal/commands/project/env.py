@@ -43,13 +43,16 @@ def set_values(session: Session, pairs: tuple[str, ...], files: tuple[str, ...])
     stack = here.stack_name(session, patterns=True)
     asked = [each for each in pairs if "=" not in each]
     if asked and len(pairs) > 1:  # `NAME VALUE`, or a value with a blank and without quotes
-        raise InvalidArgument("write NAME=VALUE, with quotes around blanks; only a single NAME is asked for")
+        raise InvalidArgument(
+            "write NAME=VALUE, and quote values that contain spaces. To be prompted for a value, give a "
+            "single NAME"
+        )
     kept, _ = variables.read(session.engine, stack)
     given = _of_files(session, kept, files) | {name: _ask(name) for name in asked}
     given |= dict(each.split("=", 1) for each in pairs if "=" in each)
     if not given:
         raise InvalidArgument(
-            "there is nothing to set: give NAME=VALUE, or --from-file with a file that has some"
+            "there is nothing to set: give NAME=VALUE, or --from-file with a file that contains variables"
         )
     marks = [each for each in origin_of(here.folder(session)).marks if kind_of(each) in OF_REPOSITORY]
     variables.update(session.engine, stack, given, marks=marks)
@@ -74,7 +77,7 @@ def remove(session: Session, names: tuple[str, ...]) -> None:
 @_place
 @pass_session
 def list_variables(session: Session, values: bool, quiet: bool, form: str) -> None:
-    """List the variables, also those that an environment shares with the others of its pattern."""
+    """List the variables, including those shared by all environments that match the same name pattern."""
     own, named = here.stack_name(session, patterns=True), here.environment(session)
     rows: dict[str, dict[str, str]] = {}
     for stack in [named.shared, own] if named and named.shared else [own]:
@@ -105,7 +108,7 @@ def _of_files(session: Session, kept: dict[str, str], files: tuple[str, ...]) ->
             cause = (
                 "has no value"
                 if name == needed
-                else f"needs {needed}, which is not set; '…' keeps a $ as it is"
+                else f"refers to {needed}, which is not set. For a literal $, put the value in single quotes"
             )
             raise InvalidArgument(f"{file}: {name} {cause}")
     return given
@@ -124,7 +127,8 @@ def _check_owner(session: Session, file: Path) -> None:
         and (named is None or not named.is_production or owner not in PRODUCTION)
     ):
         raise InvalidArgument(
-            f"{file} has the values of {owner}. If you mean them, give the file another name"
+            f"the name of {file} suggests that it holds the variables of environment {owner}. To use it "
+            "here anyway, rename the file"
         )
 
 
@@ -146,4 +150,7 @@ def _ask(name: str) -> str:
 def _report(session: Session, stack: str, done: str) -> None:
     name = session.project.environment
     print_line(f"{done} for {f'environment {name}' if name else f'stack {stack}'}.")
-    eprint("The next deployment applies that where the Compose files name the variable or `env_file: .env`.")
+    eprint(
+        "The change takes effect at the next deployment, wherever the Compose files use the variable or "
+        "`env_file: .env`."
+    )

@@ -38,7 +38,10 @@ def init(session: Session, port: int | None) -> None:
         raise
     except ShoalError as error:
         text = compose_file(port or port_of(first), routed=False)
-        eprint(f"warning: the file publishes a port, as no cluster has told its base domain: {error}")
+        eprint(
+            "warning: the Compose file publishes a port instead of an HTTP route, because the cluster's "
+            f"base domain could not be read: {error}"
+        )
     if not os.path.lexists(ignore := first.with_name(IGNORE)):
         _write(ignore, "".join(f"{rule}\n" for rule in UNSENT))
     _write(first.with_name(NAMES[0]), text)

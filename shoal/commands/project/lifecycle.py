@@ -75,7 +75,9 @@ def start(session: Session, names: tuple[str, ...], wait_timeout: float) -> None
     _wait_until_ready(deployed, started, wait_timeout, updated=())
     for name in names:
         if name not in started and not _has_no_replicas(deployed, name):
-            deployed.report(name, f"is not stopped: `{compose_line(session, 'restart', name)}` runs it anew")
+            deployed.report(
+                name, f"is not stopped. To run it again, use `{compose_line(session, 'restart', name)}`"
+            )
     _report_started(deployed, started)
     _check_replicas(deployed, names)
 
@@ -120,8 +122,8 @@ def scale(session: Session, targets: tuple[str, ...], no_deps: bool, wait_timeou
         check_one_writer(name, spec_of(service), counts[name], safe=False, project=project)
         if is_job(service) and not is_scheduled(service):
             raise InvalidArgument(
-                f"service {name} is a job, which would run again: write `replicas: {counts[name]}` under "
-                f"`services.{name}.deploy`, and deploy"
+                f"service {name} is a job, and scaling would run it again. Set `replicas: {counts[name]}` "
+                f"under `services.{name}.deploy`, and deploy"
             )
     needed = [each.name for name in counts if counts[name] for each in deployed.dependencies(name)]
     started = [] if no_deps else _start(deployed, needed)
@@ -144,14 +146,19 @@ def scale(session: Session, targets: tuple[str, ...], no_deps: bool, wait_timeou
 @_usual
 @flag("-v --volumes", "Also delete the stack's own volumes, with their data")
 @flag("-y --yes", "Don't ask before deleting volumes")
-@flag("--remove-orphans", "Remove services that the files no longer have, as always", expose_value=False)
+@flag(
+    "--remove-orphans",
+    "No effect: services that are no longer in the files are always removed",
+    expose_value=False,
+)
 @refused("--rmi", "the nodes remove unused images by themselves")
 @no_stop_timeout
 @pass_session
 def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> None:
-    """Remove the project's stack, or these services and those that depend on them.
+    """Remove the project's stack, or these services and the services that depend on them.
 
-    Volumes stay, and are named. So do the inputs that Git lacks, except a preview's.
+    Volumes are kept and listed. The cluster also keeps deployed files and variables that are not in Git,
+    except in a preview environment.
     """
     if names and volumes:
         raise InvalidArgument(
@@ -182,7 +189,7 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
     # Closed previews would pile up their secrets, as no two have the same name.
     keep_inputs = bool(untracked) and not (volumes or is_preview)
     if untracked and not keep_inputs:
-        print_warnings(f"the cluster does not keep {untracked}, which Git lacks, for a later deployment")
+        print_warnings(f"the cluster will not keep {untracked} (not in Git) for a later deployment")
     unrecorded = [] if record and record.inputs else _secrets_and_configs(session, deployed)
     try:
         with project_config.kept(
@@ -203,13 +210,15 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
         print_warnings(f"stack {stack} has nothing to remove")
     if unrecorded:
         print_warnings(
-            f"stack {stack} had no record of its inputs, so these were deleted: {', '.join(unrecorded)}. "
-            "The next `up` needs the files or variables that they came from"
+            f"stack {stack} had no record of where its secrets and configs came from, so these were "
+            f"deleted: {', '.join(unrecorded)}. The next `up` needs the files or variables that they came "
+            "from"
         )
     if keep_inputs:
         eprint(
-            f"The cluster keeps what it has of {untracked} for the next `up`, with the stack's secrets and "
-            f"configs. `{compose_line(session, 'down', '--volumes')}` deletes that, and the volumes"
+            f"The cluster keeps the deployed content of {untracked} for the next `up`, with the stack's "
+            "secrets and configs. To delete all of these and the volumes, run "
+            f"`{compose_line(session, 'down', '--volumes')}`"
         )
 
 
@@ -316,6 +325,6 @@ def _wait_until_ended(deployed: Deployed, names: Sequence[str], *, only_surplus:
         down = {id for id, node in nodes.items() if node["Status"]["State"] == "down"}
         if all(task.get("NodeID") in down for task in left):
             for host in sorted({hostname(nodes[task["NodeID"]]) for task in left}):
-                print_warnings(f"node {host} is down: its tasks may run on until it is back")
+                print_warnings(f"node {host} is down: its tasks may keep running until it reconnects")
             return
         time.sleep(_POLL_SECONDS)  # the tasks have their grace period

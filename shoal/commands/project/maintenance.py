@@ -26,7 +26,7 @@ def maintenance() -> None:
 @here.project_options
 @pass_session
 def on(session: Session, message: str) -> None:
-    """Begin the maintenance of this folder's project, or change its message."""
+    """Turn on the maintenance page of this folder's project, or change its message."""
     stack = here.stack_name(session)
     state = _switch(session, stack, message, enabled=True)
     print_advice(maintenance_text(stack, state, session.project.environment))
@@ -37,7 +37,7 @@ def on(session: Session, message: str) -> None:
 @here.project_options
 @pass_session
 def off(session: Session) -> None:
-    """End the maintenance of this folder's project."""
+    """Turn off the maintenance page of this folder's project."""
     stack = here.stack_name(session)
     _switch(session, stack, "", enabled=False)
     print_line(f"Stack {stack} is out of maintenance.")

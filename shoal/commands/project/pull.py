@@ -69,4 +69,4 @@ def _outcome(result: Pulled | None) -> str:
         return "Skipped: its image is built, has a digest, or has `pull_policy: never`"
     if result.error:
         return f"Error: {result.image}: {result.error}"
-    return f"Pulled: the next deployment takes the newer {result.image}" if result.newer else "Pulled"
+    return f"Pulled: the next deployment uses the newer {result.image}" if result.newer else "Pulled"

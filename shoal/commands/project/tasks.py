@@ -25,8 +25,8 @@ from shoal.commands.tasks.run import run_one_off
 from shoal.commands.tasks.terminal import has_terminal
 
 _BEFORE_THE_SERVICE = {"allow_interspersed_args": False}
-_IN_THE_FILE = "a one-off has its service's settings, so write that in the Compose file and deploy it"
-_NO_TRAFFIC = "a one-off gets no traffic. `shoal forward` reaches a port of a task"
+_IN_THE_FILE = "a one-off container uses its service's settings. Set this in the Compose file and deploy it"
+_NO_TRAFFIC = "a one-off container receives no traffic. Use `shoal forward` to reach a port of a task"
 
 _process_options = options(
     click.argument("service", metavar="SERVICE"),
@@ -34,10 +34,17 @@ _process_options = options(
     many("-e --env", "A variable: NAME=VALUE, or NAME for your value"),
     one("-u --user", "Run as this user: NAME or UID, with an optional :GROUP", default=""),
     one("-w --workdir", "Run in this directory", default=""),
-    flag("-T --no-tty --no-TTY no_tty", "No terminal. There is one if input and output are a terminal"),
+    flag(
+        "-T --no-tty --no-TTY no_tty",
+        "Don't allocate a terminal (default: allocate one if input and output are terminals)",
+    ),
     click.option("-t", "--tty/--without-tty", default=None, hidden=True),
     click.option("-i", "--interactive/--no-interactive", default=True, help="Pass input on (the default)."),
-    refused("-d --detach", "a command ends with its client. Make it a job: `deploy.mode: replicated-job`"),
+    refused(
+        "-d --detach",
+        "the command stops when the client exits. To run it in the background, use a job: `deploy.mode: "
+        "replicated-job`",
+    ),
     no_dry_run,
 )
 
@@ -115,18 +122,21 @@ def execute(
 @_process_options
 @many("--env-from-file env_files", "A file of variables", click.Path(path_type=Path))
 @one("--entrypoint", "Run this in place of the service's entrypoint; '' for none")
-@flag("--no-deps", "Run although services that it depends on don't")
+@flag("--no-deps", "Run even if the service's dependencies are not running")
 @flag("--rm", "No effect: the container is always removed", expose_value=False)
 @flag("-q --quiet --quiet-pull --quiet-build", "No effect: no progress is shown", expose_value=False)
 @one("--index", "Use the volumes of this replica", Count(1), default=1)
 @flag("--no-volumes", "Leave the service's named volumes out")
-@refused("--build --pull", "a one-off has the deployed image. `shoal compose up SERVICE` renews it")
+@refused(
+    "--build --pull",
+    "a one-off container uses the deployed image. Update the image with `shoal compose up SERVICE`",
+)
 @refused("--cap-add --cap-drop", _IN_THE_FILE)
 @refused("-l --label", _IN_THE_FILE)
 @refused("-v --volume", _IN_THE_FILE)
 @refused("-p --publish", _NO_TRAFFIC)
 @refused("-P --service-ports --use-aliases", _NO_TRAFFIC)
-@refused("--name", "a one-off is removed when it ends, and needs no name")
+@refused("--name", "a one-off container is removed when it exits, and needs no name")
 @refused("--remove-orphans", "`shoal compose up --remove-orphans` removes them")
 @pass_session
 def run(
@@ -150,15 +160,15 @@ def run(
     The services that it depends on must run. The container is removed afterwards.
     """
     if tty and no_tty:
-        raise InvalidArgument("--tty does not go with --no-tty")
+        raise InvalidArgument("--tty cannot be used with --no-tty")
     check_no_environment(env)
     program, arguments = _program(entrypoint, command[1:] if command[:1] == ("--",) else command)
     given = _read_variables(env_files) | dict(each.split("=", 1) for each in variables(env))
     deployed, stack = _deployed(session, service, for_one_off=True)
     if not no_deps and (idle := ", ".join(idle_dependencies(service, services_of(session.engine, stack)))):
         raise Conflict(
-            f"{service} depends on what is not running: {idle}. Run `{compose_line(session, 'up')}`, or add "
-            "--no-deps"
+            f"{service} depends on services that are not running: {idle}. Run "
+            f"`{compose_line(session, 'up')}`, or add --no-deps"
         )
     request = {
         "Command": arguments,
@@ -225,7 +235,7 @@ def idle_dependencies(key: str, services: Mapping[str, Json]) -> list[str]:
 @flag("-a --archive", "Keep the files' owners and groups")
 @flag("-L --follow-link", "If SOURCE is a symbolic link, copy what it points to")
 @one("--index", "Use this replica", Count(0), default=0)
-@refused("--all", "one-offs are left out; `shoal cp` copies to a task by its id")
+@refused("--all", "one-off containers are skipped. Use `shoal cp` to copy to a task by its id")
 @environment_option
 @no_dry_run
 @pass_session
@@ -240,7 +250,8 @@ def cp(session: Session, source: str, destination: str, archive: bool, follow_li
     targets = _targets(session, wanted.target, index, every=upload)
     if wanted.source == "-" and len(targets) > 1:
         raise InvalidArgument(
-            f"{wanted.target} has {len(targets)} replicas, and input is read once: add --index"
+            f"{wanted.target} has {len(targets)} replicas, but standard input can be copied to only one: "
+            "add --index"
         )
     for target, replica in targets.items():
         copy(session, wanted._replace(target=target), archive=archive, follow_link=follow_link)

@@ -27,14 +27,14 @@ _ONLY_CHANGES = "only what has changed is replaced, and `up SERVICE` deploys a p
 
 
 @click.command(cls=Command, params=[each for each in deploy.params if each.name not in _OTHERWISE_IN_COMPOSE])
-@flag("-d --detach detached", "Don't follow the logs; the result is waited for all the same")
+@flag("-d --detach detached", "Don't follow the logs, but still wait for the deployment to finish")
 @flag("--wait", "The same as --detach")
 @wait_option("--wait-timeout timeout", "How long to wait for each dependency, and for the rollout", "10m")
 @flag("--build", "Build the images, as this command always does", expose_value=False)
-@one("--pull", "When to ask the registry what a tag stands for", click.Choice(list(_PULLS)), default="policy")
-@flag("--quiet-pull", "Print no progress of pulls, as this command never does", expose_value=False)
+@one("--pull", "When to check the registry for a newer image", click.Choice(list(_PULLS)), default="policy")
+@flag("--quiet-pull", "No effect: pull progress is never printed", expose_value=False)
 @flag("--no-deps", "Deploy neither the migrations nor the missing dependencies of SERVICE")
-@many("--scale", "Deploy a service with so many replicas", metavar="SERVICE=REPLICAS")
+@many("--scale", "Deploy a service with this number of replicas", metavar="SERVICE=REPLICAS")
 @many("--attach", "Follow only this service's log", metavar="SERVICE")
 @many("--no-attach", "Don't follow this service's log", metavar="SERVICE")
 @flag("--attach-dependencies", "Also follow the logs of the dependencies of SERVICE")
@@ -44,7 +44,7 @@ _ONLY_CHANGES = "only what has changed is replaced, and `up SERVICE` deploys a p
 @refused("--abort-on-container-exit", _RUN)
 @refused("--abort-on-container-failure", _RUN)
 @refused("--exit-code-from", _RUN)
-@refused("--always-recreate-deps", "name them, too, with --force-recreate")
+@refused("--always-recreate-deps", "list the dependencies as arguments, and add --force-recreate")
 @refused("--no-recreate", f"{_ONLY_CHANGES}. `shoal compose start` starts services as they were")
 @refused("--no-build", "unchanged images are not built again. `shoal compose start` builds nothing")
 @refused("--quiet-build", "the build's output goes to standard error, which you can redirect")
@@ -97,11 +97,11 @@ def up(
             no_color=no_color,
             no_log_prefix=no_log_prefix,
         )
-        eprint(f"Attaching to {', '.join(names)}. Ctrl-C ends this, and stops no service.")
+        eprint(f"Attaching to {', '.join(names)}. Press Ctrl-C to detach; the services keep running.")
         try:
             show_logs(session, deployed.namespace.name, names, wanted)
         except KeyboardInterrupt:
-            eprint("The services run on: `shoal compose stop` stops them.")
+            eprint("The services are still running. To stop them, run `shoal compose stop`.")
             raise
     return 0
 

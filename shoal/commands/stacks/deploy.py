@@ -38,21 +38,24 @@ from shoal.stack.planning import resolve_option
 from shoal.stack.secret_commands import commands_option
 
 _INTERRUPTED = {
-    "building": "interrupted: nothing was deployed, and no build goes on",
+    "building": "interrupted: nothing was deployed, and no build is left running",
     "asking": "interrupted: nothing was deployed",
-    "posting": "interrupted: the deployment may have begun. The same command follows it, or begins it",
+    "posting": (
+        "interrupted: the deployment may have started. Run the same command again to follow it, or to "
+        "start it if it has not"
+    ),
     "following": (
-        "interrupted: the deployment goes on in the cluster. The same command follows it again, and "
-        "`shoal cancel --stack {stack}` ends it"
+        "interrupted: the deployment continues in the cluster. Run the same command to follow it again, or "
+        "`shoal cancel --stack {stack}` to cancel it"
     ),
     "writing": (
-        "interrupted: what is deployed stays, and a migration or update that has begun goes on. The same "
-        "command resumes"
+        "interrupted: changes made so far are kept, and any migration or update that has started "
+        "continues. Run the same command to resume"
     ),
 }
 _NEEDS_RELEASES = (
-    "needs releases, which this cluster or stack does not have: leave it out, or upgrade all managers and "
-    "run `shoal cluster finalize`"
+    "requires release tracking, which is not available for this cluster or stack. Omit it, or upgrade all "
+    "managers and run `shoal cluster finalize`"
 )
 
 
@@ -86,23 +89,23 @@ def _lifetime(text: str) -> int:
 @flag(ALL_NOTES, "Also show the notes that are unchanged, or only matter with several nodes")
 @flag("--json as_json", "Print only the result on standard output, as JSON")
 @flag("--prune --remove-orphans", "Remove services that the files no longer have")
-@flag(TAKE_OVER, "Make the stack this project's, with its values and volumes")
+@flag(TAKE_OVER, "Transfer the stack to this project, with its variables and volumes")
 @flag("--force-recreate", "Replace the tasks of services that have not changed, too")
-@flag("-d --detach", "Return as soon as the cluster has the deployment")
-@flag(ALLOW_UNSET, "Go on although a variable that is not set changes a running value")
+@flag("-d --detach", "Return as soon as the cluster has accepted the deployment")
+@flag(ALLOW_UNSET, "Deploy even if an unset variable changes a value that is in use")
 @many(
     f"{DROP_INPUT} dropped_inputs",
-    "Remove what this missing file, folder or variable has given",
+    "Remove the deployed content that came from this missing file, folder or variable",
     metavar="NAME",
 )
 @click.option(
     "--expires",
     metavar="DURATION",
     type=_lifetime,
-    help="Remove the stack so long after this deployment, as 7d.",
+    help="Remove the stack this long after the deployment, for example 7d.",
 )
-@flag("--allow-expiry", "Go on although the stack or its data has lived without an expiry")
-@flag("--no-backup", "Take no backup before a service with data gets another image")
+@flag("--allow-expiry", "Allow setting an expiry on an existing stack or data that had none")
+@flag("--no-backup", "Skip the backup that is taken before the image of a service with data changes")
 @resolve_option(default=CHANGED)
 @wait_option("--timeout", "How long to wait for each dependency, and for the rollout", "10m")
 @empty_volumes_option
@@ -120,9 +123,11 @@ def deploy(
 ) -> int:
     """Build and deploy the Compose project in this folder, and wait until it runs.
 
-    With SERVICE, only these are deployed, with their migrations and missing dependencies. The deployment goes
-    on in the cluster if the command is broken off. It exits with 1 after a failure, 2 for a mistake in the
-    command or the files, 3 after a rollback, and 4 when a canary waits for its promotion.
+    With SERVICE, only the named services are deployed, with their migrations and missing dependencies. If you
+    interrupt the command, the deployment continues in the cluster; use `shoal cancel` to stop it.
+
+    The exit code is 1 after a failure, 2 for an error in the command or the files, 3 after a rollback, and 4
+    when a canary is waiting to be promoted.
     """
     if files or name or profiles or env_files:  # from a program, as the flags go to the session
         session.project = ProjectChoice(session.project.environment, name, files, profiles, env_files)
@@ -210,12 +215,18 @@ def _report(result: Result, show: Callable[[str], None], warned: set[str]) -> No
     if result.status in (Status.DEPLOYED, Status.UNCHANGED):
         show(f"Stack {result.stack} is {'deployed' if result.status is Status.DEPLOYED else 'up to date'}.")
     if result.status is Status.STARTED:
-        show(f"Stack {result.stack} is being deployed. The same command without --detach follows that.")
+        show(
+            f"Stack {result.stack} is being deployed. To follow its progress, run the same command without "
+            "--detach."
+        )
     for line in address_lines(result.addresses):
         show(line)
     if result.unchecked and result.status is Status.DEPLOYED:
         names = ", ".join(result.unchecked)
-        show(f"  Answers not checked: {names}. A route, a health check or a readiness check would do that.")
+        show(
+            f"  Responses not checked: {names}. To have them checked, add an HTTP route, a health check or "
+            "a readiness check."
+        )
     if result.release and result.status in (Status.DEPLOYED, Status.UNCHANGED, Status.STARTED):
         show(f"Release {result.release}.")
     for warning in result.warnings:

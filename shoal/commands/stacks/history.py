@@ -74,7 +74,7 @@ def history(
     3339 with a zone (2026-01-02T15:04Z).
     """
     if at and diff:
-        raise InvalidArgument("--at does not go with --diff")
+        raise InvalidArgument("--at cannot be used with --diff")
     if service:
         with suppress(NotFound):  # each form has its own answer to that
             service = resolved(session, service, partial(_recorded, session))
@@ -97,7 +97,9 @@ def history(
         "/shoal/history", service=service, stack=stack, since=since, until=until, limit=tail
     )
     if not revisions and service and not (since or until):
-        raise NotFound(f"no version of a service {service} is kept: `shoal history` lists all that are")
+        raise NotFound(
+            f"the history has no revision of service {service}. `shoal history` lists all stored revisions"
+        )
     show_list("json" if as_json else TABLE, _COLUMNS, [_row(each) for each in revisions], revisions)
     if stack and not as_json:
         eprint(

@@ -95,15 +95,17 @@ def _print_details(release: Release) -> None:
 
 @click.command()
 @stack_option
-@flag("-d --detach", "Don't wait for its end")
-@flag("-y --yes", "Changes nothing, as this command does not ask")
+@flag("-d --detach", "Don't wait for the deployment to stop")
+@flag("-y --yes", "No effect: this command never asks for confirmation")
 @pass_session
 def cancel(session: Session, stack: str | None, detach: bool, yes: bool) -> int:
     """Cancel the deployment of a stack, and wait until it has ended.
 
-    A stack with the safe defaults is rolled back; another stays as far as it has got. A migration that runs
-    is left to end, and a service with data that runs well on a new image keeps it. Exits with 1 if no
-    deployment runs, or the way back fails.
+    A stack with the safe defaults is rolled back. Any other stack keeps the changes made so far. A running
+    migration is allowed to finish. A service with data that is already working on a new image keeps that
+    image.
+
+    The exit code is 1 if no deployment is in progress, or if the rollback fails.
     """
     engine, name = session.engine, _stack(session, stack)
     listed = _listed(engine, name).releases
@@ -113,7 +115,10 @@ def cancel(session: Session, stack: str | None, detach: bool, yes: bool) -> int:
         if listed and listed[0].status == "canary":
             steps = deployments.inspect(engine, name, listed[0].number).steps
             if canary := next((step.name for step in steps if step.progress is Progress.CANARY), ""):
-                advice = f"A canary waits: `{shoal_line('release', 'abort', canary)}` ends it"
+                advice = (
+                    "A canary is waiting to be promoted. To abort it, run "
+                    f"`{shoal_line('canary', 'abort', canary)}`"
+                )
         raise Conflict(f"stack {name} is not being deployed. {advice}")
     release = deployments.cancel(engine, name, running.number)
     if detach:
@@ -141,12 +146,17 @@ def roll_back(
     if not (number := number or listed.rollback_to):
         again = shoal_line("rollback", "--stack", name, "--release", str(last.number))
         undo = (
-            f"`{again}` undoes what docker or a user has changed since. " if last.status == "deployed" else ""
+            f"To undo manual changes made since that release, run `{again}`. "
+            if last.status == "deployed"
+            else ""
         )
         raise Conflict(
-            f"stack {name} is at release {last.number} ({_row(last)['Result']}), and has no good release "
-            "before that; those from before a removal of the stack do not count. "
-            f"`{shoal_line('releases', '--stack', name)}` lists them, and --release N takes any that ran. "
+            (
+                f"stack {name} is at release {last.number} ({_row(last)['Result']}), and has no earlier good "
+                "release to roll back to. Releases from before a removal of the stack are not chosen "
+                f"automatically. List all releases with `{shoal_line('releases', '--stack', name)}`, and choose "
+                "any that was fully deployed with --release N. "
+            )
             + undo
             + _by_version(name)
         )
@@ -167,10 +177,11 @@ def roll_back(
     target = next((_row(each) for each in listed.releases if each.number == number), None)
     about = " ".join(filter(None, (str(target[key]) for key in ("Time", "Commit", "Subject") if target)))
     print_line(
-        f"Stack {name} goes back to release {number} ({about}):", *(f"  {each}" for each in plan.lines)
+        f"Stack {name} will be rolled back to release {number} ({about}):",
+        *(f"  {each}" for each in plan.lines),
     )
     if last.active:
-        print_line(f"Release {last.number} is still being deployed, and would be ended.")
+        print_line(f"Release {last.number} is still being deployed. The rollback would stop that deployment.")
     print_line(*(f"Not undone: {each}." for each in plan.irreversible))
     for warning in plan.warnings:
         eprint(f"warning: {warning}")
@@ -187,13 +198,17 @@ def roll_back(
 
 
 def _check_free(last: Release) -> None:
-    """Raise Conflict during a deployment, unless that is one which nothing else would take back."""
+    """Raise Conflict during a deployment, unless that deployment has no automatic rollback."""
     if last.active and (last.rolls_back or last.restores or last.status != "running"):
         cancellation = shoal_line("cancel", "--stack", last.stack)
         back = last.restores or last.status == "rolling-back"
         raise Conflict(
             f"stack {last.stack} is being {'rolled back' if back else 'deployed'}, as release {last.number}. "
-            + ("Wait for that" if back else f"`{cancellation}` takes that back")
+            + (
+                "Wait for the rollback to finish"
+                if back
+                else f"To cancel the deployment and roll it back, run `{cancellation}`"
+            )
         )
 
 
@@ -206,10 +221,10 @@ def _print_runs_already(listed: Releases, number: int) -> None:
     later = (each for each in listed.releases if each.number > number)
     failed = {each.restores for each in later if each.status in ("failed", "rolled-back")}
     if older and older[0] in failed:
-        print_line(f"The rollback to release {older[0]} has not worked.")
+        print_line(f"The rollback to release {older[0]} failed.")
     elif older:
         further = shoal_line("rollback", "--stack", last.stack, "--release", str(older[0]))
-        print_line(f"`{further}` goes further back.")
+        print_line(f"To roll back further, run `{further}`.")
 
 
 def _followed(engine: Engine, stack: str, wanted: WantedRelease) -> int:
@@ -217,10 +232,16 @@ def _followed(engine: Engine, stack: str, wanted: WantedRelease) -> int:
     try:
         ended = follow(engine, deployments.post(engine, stack, wanted, eprint), result)
     except KeyboardInterrupt:
-        eprint(f"interrupted: a rollback that has begun goes on. `shoal releases --stack {stack}` shows it")
+        eprint(
+            "interrupted: if the rollback has started, it continues in the cluster. Check with `shoal "
+            f"releases --stack {stack}`"
+        )
         return Status.INTERRUPTED.exit_code
     if result.status in (Status.DEPLOYED, Status.UNCHANGED):
-        print_line(f"Stack {stack} is back at release {wanted.release}, as release {ended.number}.")
+        print_line(
+            f"Stack {stack} was rolled back to release {wanted.release}. The rollback is recorded as "
+            f"release {ended.number}."
+        )
     print_failure(result)
     return result.status.exit_code
 
@@ -242,7 +263,7 @@ def _stack(session: Session, given: str | None) -> str:
         if given is not None or session.project.environment:
             raise
         raise InvalidArgument(
-            f"say which stack, with --stack NAME. This folder does not tell:\n{error}"
+            f"specify a stack with --stack NAME. The stack could not be determined from this folder:\n{error}"
         ) from None
 
 

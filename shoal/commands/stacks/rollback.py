@@ -41,8 +41,12 @@ class _Done(TypedDict):
 @flag("--all everything", "Roll back everything that you may change; needs --to")
 @flag("-y --yes", "Don't ask for confirmation")
 @flag("--dry-run", "Only show what would happen")
-@flag("--wait", "Wait until all services have converged, as a release always does")
-@one("--timeout", "How long --wait may take (no limit), or each wait of a release (10m)", SECONDS)
+@flag("--wait", "With --to, wait until all services have converged (other rollbacks always wait)")
+@one(
+    "--timeout",
+    "Time limit for each wait of a rollback (default: 10m), or with --to for --wait (default: none)",
+    SECONDS,
+)
 @one("--release", "A number that `shoal releases` shows (default: the last good one)", Count(1))
 @empty_volumes_option
 @pass_session
@@ -58,24 +62,27 @@ def rollback(
     timeout: float | None,
     release: int | None = None,
 ) -> int:
-    """Return the stack of this folder's project to its last good release. Shows the plan, and asks.
+    """Roll the stack of this folder's project back to its last good release.
 
-    That is a deployment without migrations, and exits as `shoal deploy` does. Volumes keep their data.
+    The command shows the plan and asks for confirmation. Use --release to choose another release from `shoal
+    releases`. A rollback runs no migrations and does not change the data in volumes. The exit codes are those
+    of `shoal deploy`.
 
-    With --to, SERVICE, a --stack or --all go back to an earlier version or time (see `shoal history --help`).
-    Services are updated as at any other time, and removed ones come back. Running services do not wait for
-    steps, and a step runs only if it changes.
+    To undo changes that are not releases, such as those to a service without a stack, use --to. It reverts
+    SERVICE, a --stack or --all to an earlier version or time (see `shoal history --help`). Services are
+    updated in the usual way, and removed services are recreated. A migration runs only if it changes, and
+    running services do not wait for it.
     """
     if to is None:
         if service is not None or everything:
             raise InvalidArgument(
-                "SERVICE and --all need --to, with a version or time that `shoal history` shows. "
-                "A stack goes back without it: `shoal rollback [--stack NAME] [--release N]`"
+                "SERVICE and --all need --to, with a version or time that `shoal history` shows. To roll "
+                "back a stack, run `shoal rollback [--stack NAME] [--release N]`"
             )
         seconds = 0 if timeout is None else min(max(timeout, _MIN_SECONDS), _MAX_SECONDS)
         return roll_back(session, stack, release or 0, yes=yes, dry_run=dry_run, timeout=seconds)
     if release:
-        raise InvalidArgument("--release does not go with --to")
+        raise InvalidArgument("--release cannot be used with --to")
     if session.project.environment and not (service or everything):
         session.project.name = stack
         stack = here.stack_name(session)
@@ -85,7 +92,7 @@ def rollback(
             "For a release of this project, use --release in place of --to"
         )
     if timeout is not None and not wait:
-        raise InvalidArgument("--timeout limits --wait: give both")
+        raise InvalidArgument("with --to, --timeout requires --wait")
     wanted = {"To": to, "Service": service or "", "Stack": stack or "", "All": everything}
     planned: _Plan = only_as_typed(
         session,
@@ -126,5 +133,5 @@ def _confirmed(session: Session, wanted: dict[str, object], yes: bool) -> dict[s
     confirm(yes)
     headers = {HEADER: ALLOW} if session.allow_empty_volumes else None
     done: _Done = session.engine.request("POST", "/shoal/rollback", body=wanted, headers=headers)
-    eprint(f"done; `--to {done['Undo']}` undoes it")
+    eprint(f"Rollback applied. To undo it, run the same command with `--to {done['Undo']}`")
     return done["Services"]

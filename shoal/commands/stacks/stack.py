@@ -145,7 +145,7 @@ def show_preview(session: Session, loaded: Stack, prune: bool, form: str, resolv
 @empty_volumes_option
 @new_reading_option
 @commands_option
-@flag("--no-backup", "Take no backup before a service with data gets another image")
+@flag("--no-backup", "Skip the backup that is taken before the image of a service with data changes")
 @flag("--dry-run", "Only show what would happen, as `shoal plan stack` does")
 @flag("-q --quiet", "Print only warnings and errors")
 @pass_session
@@ -166,9 +166,10 @@ def deploy(
     quiet: bool,
     no_backup: bool = False,
 ) -> None:
-    """Create or update stack NAME from Compose files; unchanged services go on.
+    """Create or update stack NAME from Swarm stack files.
 
-    Services start in the order of depends_on. The command may be broken off and run again.
+    For a Compose project, use `shoal deploy`. Services start in the order of depends_on, and unchanged
+    services keep running. You can interrupt the command and run it again.
     """
     loaded = read_stack(session, files, arguments, profiles, allow_commands)
     if dry_run:
@@ -199,9 +200,12 @@ def deploy(
             try:
                 stored.wait(release, (lambda line: None) if quiet else eprint)
             except KeyboardInterrupt:
-                eprint("the cluster goes on with it; `shoal service ps` shows how far it is")
+                eprint("the deployment continues in the cluster; `shoal service ps` shows its progress")
     except KeyboardInterrupt:
-        eprint("interrupted: what is deployed stays, and what has begun goes on. The same command resumes")
+        eprint(
+            "interrupted: changes made so far are kept, and any migration or update that has started "
+            "continues. Run the same command to resume"
+        )
         raise
     finally:
         print_warnings(*failover_warnings(session.engine, loaded))  # last, where it is read
@@ -241,13 +245,16 @@ def rm(
     variables: bool = False,
     if_exists: bool = False,
 ) -> None:
-    """Remove stacks. Services go before those that they depend on.
+    """Remove stacks. Each service is removed before its dependencies.
 
-    Volumes stay, and are named. --volumes deletes them on all nodes, with the stack's releases, built images
-    and logs; but no external volume, none that another service or a container uses, and no bound folder.
+    Volumes are kept and listed. --volumes deletes them on all nodes, with the stack's releases, built images
+    and logs. It never deletes external volumes, volumes that another service or a container uses, or
+    bind-mounted folders.
     """
     if variables and not volumes:
-        raise InvalidArgument("--variables needs --volumes: the data that stays may need its passwords")
+        raise InvalidArgument(
+            "--variables needs --volumes: the variables may hold passwords for the data in the volumes"
+        )
     remove = partial(
         remove_stacks, session, volumes=volumes, yes=yes, wait=wait or not detach, variables=variables
     )
@@ -271,7 +278,7 @@ def rm(
 def config(arguments: tuple[str, ...], files: tuple[str, ...], skip_interpolation: bool, quiet: bool) -> None:
     """Print the Compose files as one, with variables replaced and short forms written out.
 
-    What would keep them from being deployed is told as a warning, and with --quiet as an error.
+    Problems that would prevent a deployment are reported as warnings, or as errors with --quiet.
     """
     paths, _ = files_and_name(files, (*arguments, "stack"))
     source = read_files(

@@ -145,7 +145,7 @@ def _remove_with_volumes(
     volumes = _look_up(session, stacks)
     for plan in plans:
         if not plan.objects and all(each.stack != plan.stack for each in volumes):
-            others = ". No stack was removed: leave that one out" * (len(plans) > 1)
+            others = ". No stack was removed. Run the command again without that name" * (len(plans) > 1)
             raise NotFound(f"nothing found in stack: {plan.stack}{others}")
     objects = [each for plan in plans for each in plan.objects]
     losses = [_loss(each) for each in volumes if not each.stays]
@@ -155,12 +155,15 @@ def _remove_with_volumes(
         if each.kind == "volume"
     ]
     losses += [
-        f"the kept variables of {each.name} will be deleted" for each in objects if each.kind == "variables"
+        f"the stored variables of {each.name} will be deleted" for each in objects if each.kind == "variables"
     ]
     for line in losses:
         eprint(line)
     if not all(plan.takes_only_volumes for plan in plans):
-        print_warnings("managers of 0.3.0 also delete the stack's unlisted volumes on a node that is down")
+        print_warnings(
+            "managers with Shoal 0.3.0 also delete the stack's volumes on nodes that are down, even if "
+            "they are not listed here"
+        )
     confirm(yes or not losses)
     _name_staying([each for each in volumes if each.stays])
     named = {(each.name, each.node) for each in volumes if each.stays}
@@ -177,13 +180,16 @@ def _remove_with_volumes(
             if each.fate == "deleted":
                 print_line(f"{what}: removed")
             elif each.fate == "doomed" and each.why:
-                left.append(f"{what} is left for now, and its node tries again: {each.why}")
+                left.append(f"{what} could not be deleted yet, and its node will try again: {each.why}")
             elif each.fate == "kept" and (each.name, each.node) not in named:
                 eprint(f"{what} stays ({each.why})")
         print_warnings(
             *(
-                f"node {node} deletes its volumes and logs of stack {plan.stack} later, as {why}. Until then "
-                "it gets no task of a stack of that name. If you remove the node first, they stay on its disk"
+                (
+                    f"node {node} will delete its volumes and logs of stack {plan.stack} later, because {why}. "
+                    "Until then, no task of a stack with that name is scheduled on the node. If you remove the "
+                    "node first, the volumes and logs stay on its disk"
+                )
                 for node, why in ended.nodes.items()
             )
         )
