@@ -419,7 +419,9 @@ def record_reversion(tx: Transaction, id: str, stack: str, version: int, user: s
         id=id,
         stack=stack,
         status=DeploymentStatus.REVERTED,
-        message=f"`shoal rollback --to {version}` reverted the stack's services without checking that they run",
+        message=(
+            f"`shoal rollback --to {version}` reverted the stack's services without checking that they run"
+        ),
         ended_at=now,
         user=user,
         subject=f"Back to version {version}",

@@ -114,8 +114,8 @@ def anonymous_losses(
     seen = paths() if replaced else {}
     return [
         (
-            f"service {name} would lose the data in {', '.join(sorted(seen[name]))}, because new tasks do not "
-            "inherit anonymous volumes. Save the data first with `shoal cp`"
+            f"service {name} would lose the data in {', '.join(sorted(seen[name]))}, because new tasks do "
+            "not inherit anonymous volumes. Save the data first with `shoal cp`"
         )
         for name in replaced
         if seen.get(name)

@@ -58,16 +58,16 @@ class ImageVolumes:
             declared = paths(() if by_node else known or ()) | in_tasks
             warnings += [
                 (
-                    f"service {spec['Name']} will lose the data that is now in {path}, because this deployment "
-                    "mounts a new named volume there. Save the data first with `shoal cp`"
+                    f"service {spec['Name']} will lose the data that is now in {path}, because this "
+                    "deployment mounts a new named volume there. Save the data first with `shoal cp`"
                 )
                 for path in sorted(in_tasks & marked(mounts))
             ]
             warnings += [
                 (
-                    f"service {spec['Name']} loses the data in {path} whenever a task is replaced, because only "
-                    "its image declares that volume. List the path under `volumes` to keep the data, or under "
-                    "`tmpfs` if it is temporary. First save the current data with `shoal cp`"
+                    f"service {spec['Name']} loses the data in {path} whenever a task is replaced, because "
+                    "only its image declares that volume. List the path under `volumes` to keep the data, "
+                    "or under `tmpfs` if it is temporary. First save the current data with `shoal cp`"
                 )
                 for path in sorted(declared - paths(each["Target"] for each in mounts))
             ]

@@ -28,8 +28,8 @@ def with_kept_secrets(stack: Stack, existing: Collection[str]) -> Stack:
         return stack
     notes = [
         (
-            f"{reference.file.name} in {each.name} is stored as a secret rather than a config, because it was a "
-            "secret in an earlier deployment"
+            f"{reference.file.name} in {each.name} is stored as a secret rather than a config, because it "
+            "was a secret in an earlier deployment"
         )
         for each in stack.services
         if (container := each.spec.task_template.container_spec)

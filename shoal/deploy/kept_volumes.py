@@ -53,8 +53,8 @@ def with_image_volumes(
         ]
         notes += [
             (
-                f"the image of {service.name} declares a volume at {each.target}, which becomes a named volume "
-                "for each replica"
+                f"the image of {service.name} declares a volume at {each.target}, which becomes a named "
+                "volume for each replica"
             )
             for each in added
             if not (

@@ -253,7 +253,7 @@ class Preparation:
         if unpulled and self._choices.resolve == ALWAYS:
             yield (
                 f"--resolve-image does not update the base images of {', '.join(unpulled)}. To update them, "
-                "set `pull: true` under `build`"
+                "add `pull: true` under `build`"
             )
 
     def _others(self, stack: Stack) -> list[str]:

@@ -61,7 +61,7 @@ def test_an_interrupted_deployment_goes_on_and_keeps_others_out(cluster: Cluster
     assert deploy(cluster, file)[1]["Status"] == "unchanged"
     code, other = deploy(cluster, write(tmp_path / "two", wiki={}), "--prune")
     assert code == 1, other
-    assert "seems to be another project" in other["Error"], other
+    assert "seems to belong to another project" in other["Error"], other
     assert cluster.inspect("service", "app_web")["Version"] == version
 
 
@@ -80,7 +80,7 @@ def test_it_takes_over_a_stack_and_stops_at_a_canary(cluster: Cluster, tmp_path:
     file = write(tmp_path, web=web, debug={"profiles": ["debug"]}, later=after)
     code, result = deploy(cluster, file, "--prune")
     assert code == 4, result
-    assert "deploys the rest" in result["Error"], result
+    assert "deploy the remaining services" in result["Error"], result
     assert cluster.docker("service", "ls", "--format", "{{.Name}}").split() == ["app_debug", "app_web"]
 
 
@@ -129,6 +129,6 @@ def test_a_bad_release_of_a_plain_file_is_rolled_back_while_the_good_one_serves(
     code, result = release("echo no database; exit 7")
     assert (code, result["Status"], result["Release"]) == (3, "rolled-back", started["Release"] + 1), result
     assert result["Failures"][0]["Log"] == ["no database"]
-    assert "Running (answers not checked): app_web with 1 of 1 tasks." in result["Error"]
+    assert "Running (responses not checked): app_web with 1 of 1 tasks." in result["Error"]
     assert [each["ID"] for each in cluster.running("app_web", 1)] == [task["ID"]]
     assert cluster.fetch("host1", 8081, "/run").strip() == good

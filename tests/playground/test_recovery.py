@@ -152,7 +152,10 @@ def begin_deployment(hosts: Cluster, stack: str) -> str:
 
 
 def await_abandoned(hosts: Cluster, path: str) -> None:
-    eventually("the deployment ends", lambda: "was recovered" in str(hosts.curl("host1", "GET", path)[1]))
+    eventually(
+        "the deployment ends",
+        lambda: "used to recover the cluster" in str(hosts.curl("host1", "GET", path)[1]),
+    )
 
 
 def test_one_survivor_of_a_lost_majority_goes_on_and_the_others_come_back(hosts: Cluster) -> None:

@@ -256,7 +256,7 @@ def test_a_deployment_changes_nothing_before_its_image_is_pulled(
     (first,) = cluster.tasks("shop_app")
     failed = deploy("none", login)
     assert failed.status == "failed"
-    assert "can't get the image of service shop_app" in failed.message
+    assert "cannot pull the image of service shop_app" in failed.message
     assert "manifest unknown" in failed.message
     assert [(task["ID"], task["DesiredState"]) for task in cluster.tasks("shop_app")] == [
         (first["ID"], "running")

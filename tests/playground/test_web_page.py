@@ -182,7 +182,9 @@ def test_releases_and_the_way_back(cluster: Cluster, page: tuple[Chrome, str]) -
         deploy("c", Mode={"Replicated": {"Replicas": 1}}, TaskTemplate=nowhere)
         eventually("the progress is shown", lambda: "Release 3: running" in text(driver, "main"))
         assert "Release 3 is cancelled" in shoal(cluster, "cancel", "--stack", "gallery")
-        assert "back at release 1" in shoal(cluster, "rollback", "--stack", "gallery", "--release=1", "--yes")
+        assert "was rolled back to release 1" in shoal(
+            cluster, "rollback", "--stack", "gallery", "--release=1", "--yes"
+        )
         assert client.service("gallery_web").json["Spec"]["Labels"]["of"] == "a"
     eventually("the rollback is listed", lambda: "deployed, rollback to 1" in text(driver, "main"))
     assert not [line for line in driver.get_log("browser") if line["level"] == "SEVERE"]

@@ -104,7 +104,9 @@ class ReleaseClient(Client):
                     return None
                 continue
             if answer is not None and answer.status < 500:
-                expected = answer.status in (200, 201, 409) or "may still run there" in answer.message
+                expected = (
+                    answer.status in (200, 201, 409) or "may still be running on node" in answer.message
+                )
                 if not expected and path.endswith("deployments"):
                     self.world.checks.violated(f"{body['ID']} is refused: {answer.message}")
                 return answer.json() if answer.status < 300 else None

@@ -123,14 +123,11 @@ def _judge_renamed(stack: Holding, twins: list[Holding]) -> Verdict:
 def _twin_advice(stack: Holding, twins: list[Holding]) -> str:
     named = twins[:_MAX_NAMED]
     ways = (
-        (
-            f"To keep using stack {each.name}, write `name: {_project_name(each)}` at the top of the Compose "
-            "file"
-        )
+        (f"To keep using stack {each.name}, write `name: {_project_name(each)}` at the top of the file")
         for each in named
     )
     return (
-        f"this project is deployed as stack {' and '.join((each.name for each in named))}, and stack "
+        f"this project is deployed as stack {' and '.join(each.name for each in named)}, and stack "
         f"{stack.name} would start without its data and variables. {'. '.join(ways)}"
     )
 

@@ -76,8 +76,8 @@ def downgrade_warnings(view: View, deployment: Deployment, steps: Sequence[Deplo
     order = _order_of_use(view, deployment.stack)
     return [
         (
-            f"service {step.name} is downgraded to an older image, but its data is not. If the newer image has "
-            "upgraded the data, the older image may reject or damage it"
+            f"service {step.name} is downgraded to an older image, but its data is not. If the newer image "
+            "has upgraded the data, the older image may reject or damage it"
         )
         for step in changing
         if _is_downgrade(step, order)

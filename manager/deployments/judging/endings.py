@@ -102,15 +102,15 @@ def after_rollback(
     ]
     faults += [
         (
-            f"Not rolled back: service {step.name} has failed, but a service that stays on the new version may "
-            "have upgraded its data"
+            f"Not rolled back: service {step.name} has failed, but a service that stays on the new version "
+            "may have upgraded its data"
         )
         for step in left_broken
     ]
     faults += [
         (
-            f"Not rolled back: service {step.name} stays on the new version, because somebody else has changed "
-            "it"
+            f"Not rolled back: service {step.name} stays on the new version, because somebody else has "
+            "changed it"
         )
         for step in survey.steps
         if step.id not in survey.kept and keeps_change(view, step)

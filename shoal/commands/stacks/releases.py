@@ -152,10 +152,10 @@ def roll_back(
         )
         raise Conflict(
             (
-                f"stack {name} is at release {last.number} ({_row(last)['Result']}), and has no earlier good "
-                "release to roll back to. Releases from before a removal of the stack are not chosen "
-                f"automatically. List all releases with `{shoal_line('releases', '--stack', name)}`, and choose "
-                "any that was fully deployed with --release N. "
+                f"stack {name} is at release {last.number} ({_row(last)['Result']}), and has no earlier "
+                "good release to roll back to. Releases from before a removal of the stack are not chosen "
+                f"automatically. List all releases with `{shoal_line('releases', '--stack', name)}`, and "
+                "choose any that was fully deployed with --release N. "
             )
             + undo
             + _by_version(name)

@@ -186,9 +186,9 @@ def _remove_with_volumes(
         print_warnings(
             *(
                 (
-                    f"node {node} will delete its volumes and logs of stack {plan.stack} later, because {why}. "
-                    "Until then, no task of a stack with that name is scheduled on the node. If you remove the "
-                    "node first, the volumes and logs stay on its disk"
+                    f"node {node} will delete its volumes and logs of stack {plan.stack} later, because "
+                    f"{why}. Until then, no task of a stack with that name is scheduled on the node. If you "
+                    "remove the node first, the volumes and logs stay on its disk"
                 )
                 for node, why in ended.nodes.items()
             )

@@ -80,7 +80,8 @@ async def test_a_project_that_seems_another(shoal: Shell, line: str, monkeypatch
     sh("git init -q; git remote add origin https://example.com/team/shop")
     await deployed(shoal, "web: {image: v1:1, pull_policy: never}")
     sh(
-        "mkdir b; mv compose.yml b/my.yml; cd b; git init -q; git remote add origin https://example.com/new/store"
+        "mkdir b; mv compose.yml b/my.yml; cd b; git init -q; git remote add origin "
+        "https://example.com/new/store"
     )
     monkeypatch.chdir("b")
     if line.startswith("deploy"):  # as if the other project came between the question and the deployment
@@ -106,7 +107,7 @@ async def test_the_values_of_another_environment(shoal: Shell) -> None:
     Path(".env.staging").write_text("A=1")
     await succeeds(shoal, f"{DEPLOY} -e staging")
     line = f"{DEPLOY} --env-file .env.staging"
-    (option,) = re.findall(r"deploy them with (-e \w+) in place", (await refused(shoal, line)).err)
+    (option,) = re.findall(r"Deploy with (-e \w+) instead", (await refused(shoal, line)).err)
     await succeeds(shoal, f"{DEPLOY} {option}")
 
 
@@ -115,12 +116,14 @@ async def test_a_network_that_others_use(shoal: Shell) -> None:
     await deployed(shoal)
     await succeeds(shoal, "service create -d --no-resolve-image --name x --network shop_n v1:1")
     edit("false", "true")
-    assert "give the network another name" in (await refused(shoal, code=2)).err
+    assert "rename the network" in (await refused(shoal, code=2)).err
     edit("true", "true, name: other")
     await deployed(shoal)
 
 
-@pytest.mark.parametrize("why", ["in the node's folder", "in its folder on host2", "an earlier release"])
+@pytest.mark.parametrize(
+    "why", ["in the node's folder", "in its folder on host2", "an older version of Shoal"]
+)
 async def test_a_volume_with_other_options(shoal: Shell, why: str) -> None:
     write(DB)
     if "host2" in why:
@@ -159,7 +162,7 @@ async def test_a_release_whose_parts_are_gone(shoal: Shell, gone: type) -> None:
     ids = [each.id for each in shoal.live.view.all(gone)]
     await deployed(shoal, "web: {image: v2:1}")
     await shoal.live.store.update(lambda tx: [tx.delete(gone, id) for id in ids])
-    assert "deploy its files again" in (await refused(shoal, "rollback --yes --release 1")).err
+    assert "Deploy its files again" in (await refused(shoal, "rollback --yes --release 1")).err
     write(*first)
     assert await deployed(shoal) == RUNS
 
@@ -187,7 +190,7 @@ async def test_a_release_that_never_ran(shoal: Shell, monkeypatch: pytest.Monkey
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True))
     monkeypatch.setattr("click.confirm", lambda *_, **__: True)
     refusal = await refused(shoal, "rollback --release 2")
-    assert "never ran" in refusal.err
+    assert "never fully deployed" in refusal.err
     await shoal.follow(refusal)
     assert await running(shoal) == RUNS
 
@@ -225,7 +228,7 @@ async def test_a_stack_that_is_too_large(shoal: Shell, monkeypatch: pytest.Monke
     await shoal.live.elect(shoal.live.api.client.app[ACCESS].board)
     monkeypatch.setattr("shoal.deploy.wanted.MAX_OBJECTS", 0)
     write_advised_yaml((await refused(shoal)).err, FILE)
-    (option,) = re.findall(r"`(\S+)` needs releases.*leave it out", (await refused(shoal)).err)
+    (option,) = re.findall(r"`(\S+)` requires release tracking.*Omit it", (await refused(shoal)).err)
     await succeeds(shoal, DEPLOY.replace(option, ""))
 
 

@@ -71,4 +71,4 @@ async def test_data_that_outlives_its_deletion_is_named(shoal: Shell, labels: st
     await set_state(shoal, "anew", NodeState.READY)
     await succeeds(shoal, f"node update --label-add {labels} anew")
     plan = await shoal(f"{DEPLOY} --dry-run")
-    assert "goes on with existing data: volume shop_data on host1 (last taken into use" in plan.out + plan.err
+    assert "will use existing data: volume shop_data on host1 (last mounted" in plan.out + plan.err

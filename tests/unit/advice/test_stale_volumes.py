@@ -46,7 +46,7 @@ async def test_an_older_volume_is_refused_until_it_is_copied_anew(shoal: Shell) 
 
 @pytest.mark.parametrize(
     ("flag", "volume", "words"),
-    [("", "shop_new", "stays on shop_new"), ("--allow-empty-volumes", "shop_data", "kept in shop_new")],
+    [("", "shop_new", "keeps using shop_new"), ("--allow-empty-volumes", "shop_data", "kept in shop_new")],
 )
 async def test_another_service_fails_after_a_rename(shoal: Shell, flag: str, volume: str, words: str) -> None:
     await deployed(shoal, f"{DB}, web: {{image: v2:1}}")

@@ -71,7 +71,7 @@ def test_a_paused_service_loses_its_lines_whatever_they_say() -> None:
         "Services": [{"Name": "s_b", "Action": "update", "Changes": []}],
         "Lines": lines,
     }
-    paused = "Service s_b has a paused update, and stays so until it changes."
+    paused = "Service s_b has a paused update, which stays paused until the service changes."
     assert with_paused_kept(answer, ["s_b"])["Sentences"] == ["<s_a>", "<s_bb>", "<>", paused]
 
 
@@ -155,7 +155,7 @@ def test_a_task_that_waits_for_a_dependency_has_not_failed() -> None:
 def test_a_rollbacks_cause_is_told_whole() -> None:
     update = {"State": "rollback_completed", "Message": "because of this: <message>", "Cause": "<cause>"}
     _, told = verdict({"a": Standing(SERVICE | {"UpdateStatus": update}, [], {})})
-    assert told == "service a is back at its previous version: <cause>"
+    assert told == "service a was rolled back to its previous version: <cause>"
 
 
 def test_an_older_managers_records_of_restarts_are_known_by_their_labels() -> None:

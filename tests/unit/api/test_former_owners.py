@@ -50,7 +50,9 @@ def mounts(api: Api) -> set[str]:
 async def check_refused(api: Api, version: int, what: str) -> None:
     for path in ("/shoal/rollback/plan", "/shoal/rollback"):
         _, said = await api("POST", path, {"To": str(version), "Service": "a_mail"})
-        assert f"a_mail can't go back: {what} no longer belongs to stack a" in said.get("message", ""), said
+        assert f"a_mail cannot be rolled back: {what} no longer belongs to stack a" in said.get(
+            "message", ""
+        ), said
     assert api.manager.store.view().by_name(Service, "a_mail") is None
 
 

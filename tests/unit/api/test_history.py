@@ -133,7 +133,7 @@ async def test_what_was_before_the_history_is_not_made_up(history: Api) -> None:
     status, said = await history("GET", "/shoal/history/state?at=2020-01-01T00:00:00Z")
     assert (status, said["message"]) == (
         404,
-        "nothing is known of earlier moments: the history begins with the next change",
+        "the history is empty: it begins with the next change",
     )
     await history.service("web")
     first = history.index
@@ -212,7 +212,7 @@ async def test_a_rollback_says_that_a_name_keeps_its_newest_content(history: Api
     first = history.index
     await history.ok("POST", "/shoal/configs/conf/versions", config("conf", "b"))
     (told,) = (await back(history, first))["Lost"]
-    assert "config conf.1, but the name conf keeps its newest content" in told
+    assert "config conf.1. The name conf still refers to the newest content" in told
 
 
 async def test_a_rollback_says_that_a_route_keeps_the_newest_content(history: Api) -> None:
@@ -238,7 +238,10 @@ async def test_a_removed_secret_of_a_route_holds_back_only_its_service(history: 
     for path in ("/services/web", "/services/other", "/secrets/tls"):
         await history.ok("DELETE", path)
     done = await back(history, there, "all")
-    why = "Service web can't go back: secret tls was removed, and what was in it with it. Create it again."
+    why = (
+        "Service web cannot be rolled back: secret tls was removed, and its content is no longer stored. "
+        "Create it again."
+    )
     assert (done["Lost"], [*done["Services"]]) == ([why], ["other"])
 
 
@@ -361,7 +364,10 @@ async def test_a_removed_secret_does_not_come_back(history: Api) -> None:
     await history.ok("DELETE", "/services/web")
     await history.ok("DELETE", "/services/other")
     await history.ok("DELETE", "/secrets/key")
-    why = "Service web can't go back: secret key was removed, and what was in it with it. Create it again."
+    why = (
+        "Service web cannot be rolled back: secret key was removed, and its content is no longer stored. "
+        "Create it again."
+    )
     body = {"To": str(there), "Service": "web"}
     for path in ("/shoal/rollback/plan", "/shoal/rollback"):
         assert await history("POST", path, body) == (400, {"message": why})
@@ -570,7 +576,7 @@ async def test_a_rollback_does_not_run_a_step_beside_a_lost_run(history: Api) ->
     await history.manager.store.update(lose)
     with pytest.raises(AssertionError, match="shoal service rm migrate"):
         await history.ok("POST", "/shoal/rollback", {"To": str(there), "All": True})
-    with pytest.raises(AssertionError, match="may still run there"):
+    with pytest.raises(AssertionError, match="may still be running on node"):
         await history.ok("POST", "/shoal/rollback/plan", {"To": str(there), "All": True})
     await history.ok("DELETE", "/services/migrate")
     assert "migrate" in (await back(history, there, "all"))["Services"]

@@ -315,7 +315,7 @@ async def test_a_team_goes_back_with_the_present_content_of_what_is_shared(teams
     await teams.ok("DELETE", f"/{kind}s/{first}")
     done = await teams.ok("POST", "/shoal/rollback", {"To": str(version), "Stack": "a"}, **ANN)
     assert [each.partition(":")[0] for each in done["Lost"]] == [
-        f"Services get the present content of {kind} common"
+        f"Services will use the current content of {kind} common"
     ]
     assert (await teams.ok("GET", "/services/a_x"))["Spec"]["TaskTemplate"]["ContainerSpec"][
         "Image"

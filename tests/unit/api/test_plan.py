@@ -158,8 +158,8 @@ async def test_what_fits_nowhere_says_why(cluster: Api) -> None:
     assert len(service["Starts"]) == 2
     (misfit,) = service["Unplaced"]
     assert "insufficient resources on" in misfit["Reason"]
-    (sentence,) = [s for s in answer["Sentences"] if "fit nowhere" in s]
-    assert "1 task would fit nowhere" in sentence
+    (sentence,) = [s for s in answer["Sentences"] if "not fit on any node" in s]
+    assert "1 task would not fit on any node" in sentence
     assert "insufficient resources" in sentence
 
 
@@ -188,9 +188,11 @@ async def test_an_update_that_gets_stuck_keeps_what_runs(cluster: Api) -> None:
     (service,) = answer["Services"]
     assert service["Kept"] == 2
     assert [m["Reason"] for m in service["Unplaced"]]
-    assert any("the old task would go on" in sentence for sentence in answer["Sentences"])
+    assert any("the old task would keep running" in sentence for sentence in answer["Sentences"])
     assert service["Outdated"] == 2
-    waits = "Service web: the update would wait there, and 2 of them would keep the old specification."
+    waits = (
+        "Service web: the update would wait at that point, and 2 of them would keep the old specification."
+    )
     assert waits in answer["Sentences"]
 
 
@@ -198,7 +200,9 @@ async def test_the_one_task_that_an_update_leaves_gets_a_whole_sentence(cluster:
     await _deployed(cluster, _body(replicas=1))
     stuck = _body(replicas=1, image="nginx:2", Placement={"Constraints": ["node.labels.zone==nowhere"]})
     answer = await _plan(cluster, Services=[{**stuck, "UpdateConfig": {"Order": "start-first"}}])
-    waits = "Service web: the update would wait there, and that task would keep the old specification."
+    waits = (
+        "Service web: the update would wait at that point, and that task would keep the old specification."
+    )
     assert waits in answer["Sentences"]
 
 
@@ -272,7 +276,7 @@ async def test_removing_makes_room(cluster: Api) -> None:
     one, two = answer["Services"]
     assert (one["Action"], len(one["Stops"])) == ("remove", 2)
     assert (two["Name"], len(two["Starts"])) == ("two", 1)
-    assert "Service two waits for nodes and would get them." in answer["Sentences"]
+    assert "Service two has pending tasks, which would be assigned to nodes." in answer["Sentences"]
 
 
 async def test_a_stacks_plan_lists_no_service_of_another_stack(cluster: Api) -> None:
@@ -413,7 +417,7 @@ async def test_a_bind_source_is_doubted_until_a_task_has_found_it(api: Api) -> N
     await api.manager.store.update(lambda tx: tx.delete(Task, tasks["c"].id))
     missing, unknown = (await _plan(api, Services=[_mounting("web", bind, Mode=everywhere)]))["Warnings"]
     assert missing.startswith("service web binds /srv/site, which was missing on b when")
-    assert "can't see whether that exists on c: " in unknown
+    assert "cannot check whether that path exists on c. " in unknown
     for safe in ({"Source": "/proc"}, {"BindOptions": {"CreateMountpoint": True}}):
         assert not (await _plan(api, Services=[_mounting("web", bind | safe, Mode=everywhere)]))["Warnings"]
 
@@ -457,7 +461,7 @@ async def test_a_running_job_is_not_said_to_stop(cluster: Api) -> None:
     await cluster.put(running)
     answer = await _plan(cluster, Services=[job])
     assert answer["Services"][0]["Stops"] == []
-    words = f"Service job is still running, and would run to its end: 1 on {task.node_id}."
+    words = f"Service job is still running, and would run to completion: 1 on {task.node_id}."
     assert answer["Sentences"] == [words]
     (removed,) = (await _plan(cluster, Remove=["job"]))["Services"]
     assert (len(removed["Stops"]), removed["Finishing"]) == (1, [])

@@ -177,7 +177,7 @@ async def test_large_specifications_go_and_their_records_stay(
     assert then["Services"][0]["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "nginx:6"
     status, answer = await api("GET", f"/shoal/history/state?at={versions[-5]}")
     assert status == 404
-    assert "does not reach back so far" in answer["message"]
+    assert "does not go back that far" in answer["message"]
 
 
 def test_defaults_do_not_take_a_small_spec_beyond_the_limit() -> None:

@@ -54,7 +54,7 @@ def test_requests(line: str, asked: dict[str, object], shop: Shop, run: Run) -> 
         ("run -v a:/b web", 2, "--volume is not supported"),
         ("run --service-ports web", 2, "is not supported"),
         ("run --build web", 2, "is not supported"),
-        ("run -tT web", 2, "does not go with"),
+        ("run -tT web", 2, "cannot be used with"),
         ('run --entrypoint "\'" web', 2, "no closing quotation"),
         ("run --entrypoint '' web", 2, "needs a command"),
         ("run --env-from-file none web", 2, "none"),
@@ -78,7 +78,7 @@ def test_a_one_off_needs_its_dependencies_running(shop: Shop, run: Run) -> None:
     ]
     result = run("compose", "run", "web")
     assert result.status == 1
-    assert "web depends on what is not running: db, gone." in result.err
+    assert "web depends on services that are not running: db, gone." in result.err
     assert not shop.engine.asked("POST", RUN)
     assert run("compose", "run", "--no-deps", "web").err == "shoal: enough\n"
 
@@ -95,7 +95,7 @@ def test_a_copy_goes_into_each_running_replica(shop: Shop, run: Run, monkeypatch
 def test_a_project_of_the_same_name_is_not_entered(shop: Shop, run: Run) -> None:
     Path("compose.yaml").write_text("name: shop\nservices: {api: {image: b}, mail: {image: c}}\n")
     for line in ("exec web ls", "run web", "cp vars web:/"):
-        assert "seems to be another project" in run("compose", *line.split()).err
+        assert "seems to belong to another project" in run("compose", *line.split()).err
     assert run("compose", "-p", "shop", "exec", "web", "ls").err == "shoal: enough\n"
 
 

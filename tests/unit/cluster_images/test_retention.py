@@ -54,7 +54,9 @@ def test_a_rollback_to_a_deleted_image_is_refused_with_the_cause():
     world.service(spec("nginx"))
     assert rollback_plan(world.view, then, web).proposal.services
     world.remove(world.view.get(ClusterImage, BUILDS[0]))
-    with pytest.raises(FailedPrecondition, match=f"web can't go back: its image .* was deleted.*{LABEL}"):
+    with pytest.raises(
+        FailedPrecondition, match=f"web cannot be rolled back: its image .* was deleted.*{LABEL}"
+    ):
         rollback_plan(world.view, then, web)
 
 

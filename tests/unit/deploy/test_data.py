@@ -72,7 +72,10 @@ def test_no_task_is_stopped_for_one_that_fits_nowhere(engine: Engine) -> None:
     check(Slot=2)
     check(Waits=True)
     check(Instead="t1")
-    with pytest.raises(Conflict, match="s_b would stop a task for one that fits nowhere: no suitable node"):
+    with pytest.raises(
+        Conflict,
+        match="s_b would stop a running task, but its replacement would not fit on any node: no suitable node",
+    ):
         check()
 
 
@@ -121,7 +124,9 @@ def test_a_run_shows_its_plan_with_the_image_s_volume_and_then_refuses(
     shown: list[str] = []
     with pytest.raises(Conflict, match=r"s_db .*\n.*--allow-empty-volumes"):
         Run(engine, load_project(tmp_path, name="s", environ={}), choices, Result(), shown.append).deploy()
-    assert shown[-2].startswith("  Note: /data, a volume of the image of db, becomes a named volume")
+    assert shown[-2].startswith(
+        "  Note: the image of db declares a volume at /data, which becomes a named volume"
+    )
     (mount,) = fake.asked("POST", "/shoal/plan")[0].body["Services"][0]["TaskTemplate"]["ContainerSpec"][
         "Mounts"
     ]
@@ -153,8 +158,8 @@ def test_a_run_keeps_a_secret_and_hides_data_only_with_consent(
     shown: list[str] = []
     with nullcontext() if allowed else pytest.raises(Conflict, match=r"s_db .*\n.*--allow-empty-volumes"):
         Run(engine, project, choices, Result(), shown.append).deploy()
-    assert shown[-1].startswith("  Warning: the new mount at /d/up hides from service s_db")
-    assert any("/v in db stays a secret" in line for line in shown)
+    assert shown[-1].startswith("  Warning: the new mount at /d/up in service s_db hides")
+    assert any("/v in db is stored as a secret" in line for line in shown)
 
 
 def test_a_renamed_service_s_volume_is_a_warning(fake: FakeEngine, engine: Engine, tmp_path: Path) -> None:
@@ -170,7 +175,7 @@ def test_a_renamed_service_s_volume_is_a_warning(fake: FakeEngine, engine: Engin
     choices = Choices(dry_run=True, take_over=True, prune=True, resolve="never", timeout=1, **off)
     shown: list[str] = []
     Run(engine, load_project(tmp_path, name="s", environ={}), choices, Result(), shown.append).deploy()
-    assert shown[-1].startswith("  Warning: s_old has the volume s_old.d.1 at /d")
+    assert shown[-1].startswith("  Warning: s_old mounts the volume s_old.d.1 at /d")
 
 
 @pytest.mark.parametrize(
@@ -203,7 +208,7 @@ def test_a_service_of_an_inactive_profile_is_watched_if_it_is_updated(
     result = Result()
     Rollout(engine, stack, Options(timeout=5, tell=lambda _: None), lambda: None, ["s_p"]).run(result)
     assert result.status is Status.ROLLED_BACK
-    assert "service s_p is back at its previous version" in result.error
+    assert "service s_p was rolled back to its previous version" in result.error
 
 
 @pytest.mark.parametrize("volumes", [[], ["/data"]])
@@ -228,7 +233,7 @@ def test_replacing_a_task_with_an_anonymous_volume_needs_consent(fake: FakeEngin
     for way in ("Replaced", "Moves"):
         losses = anonymous_losses([kept | {way: [{}]}], volumes.in_tasks)
         check_losses(losses, allowed=True)
-        with pytest.raises(Conflict, match="s_db would lose what its tasks have in /data"):
+        with pytest.raises(Conflict, match="s_db would lose the data in /data"):
             check_losses(losses, allowed=False)
 
 
@@ -247,7 +252,7 @@ def test_a_volume_at_another_path_is_a_warning(tmp_path: Path, mounts: str, plac
     container = {"Mounts": [{"Source": "s_rd", "Target": "/data/r"}]}
     old = {"Spec": {"Name": "s_db", "TaskTemplate": {"ContainerSpec": container}}}
     found = moved_volumes(load_project(tmp_path, name="s", environ={}).stack({}), [old])
-    assert [each.split("have it at ")[1].split(":")[0] for each in found] == ([place] if place else [])
+    assert [each.split("mount it at ")[1].split(":")[0] for each in found] == ([place] if place else [])
 
 
 def test_a_paused_update_goes_on_only_with_a_change() -> None:

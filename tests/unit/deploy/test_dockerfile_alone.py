@@ -140,4 +140,4 @@ def test_a_name_that_the_dns_lacks_gets_a_warning(monkeypatch: pytest.MonkeyPatc
     addresses = [{"Service": "web", "URL": url, "EveryNode": False} for url in urls]
     assert [*dns_warnings(addresses, "known.test"), *dns_warnings(addresses, "")] == []
     (warning,) = dns_warnings(addresses, "new.test")
-    assert "web.new.test is not in the DNS yet" in warning
+    assert "web.new.test does not resolve from this machine yet" in warning

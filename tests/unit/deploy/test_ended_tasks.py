@@ -52,7 +52,7 @@ def test_a_task_that_has_ended_for_good_starts_again(
         (spec,) = Deployment(engine, whole, Options(restart_failed=asked)).proposal()["Services"]
         assert spec["TaskTemplate"]["ForceUpdate"] == int(again and asked)
     said = " ".join(task_sentences(engine, whole, [found], planned(found["Spec"]["Name"])))
-    assert ("ended for good would start again" in said) == again
+    assert ("no longer restarted would start again" in said) == again
 
 
 @pytest.mark.parametrize(("state", "told"), [("running", True), ("complete", False)])

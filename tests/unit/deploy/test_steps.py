@@ -55,7 +55,10 @@ def test_a_holder_at_work_is_named_and_a_dead_one_is_waited_out(fake: FakeEngine
     with pytest.raises(Conflict, match=r"by ann@laptop \(user ann\), who began 7 s ago"):
         lease.take()
     lease.take()
-    assert told == ["the deployment by ann@laptop (user ann) is silent: waiting for its lease to end"]
+    assert told == [
+        "the deployment by ann@laptop (user ann) is not responding: waiting for its lock on the stack to "
+        "expire"
+    ]
 
 
 def test_a_command_that_slept_asks_again_before_it_goes_on(fake: FakeEngine, engine: Engine) -> None:
@@ -66,7 +69,7 @@ def test_a_command_that_slept_asks_again_before_it_goes_on(fake: FakeEngine, eng
     fake.on("POST", LEASE, held(1, 0))
     lease.check()
     time.sleep(60)
-    with pytest.raises(Conflict, match="cut off, ann@laptop"):
+    with pytest.raises(Conflict, match="disconnected, ann@laptop"):
         lease.check()
 
 
@@ -82,7 +85,7 @@ def test_only_a_lost_connection_is_tried_again_and_not_for_ever() -> None:
     assert told == [], "a hiccup is not worth a line"
     begun = time.now
     with pytest.raises(
-        Disconnected, match=r"^gone\. What is deployed stays; the same command goes on from here$"
+        Disconnected, match=r"^gone\. Changes made so far are kept\. Run the same command to resume$"
     ):
         reconnecting(
             lambda: reconnecting(step, told.append, time.clock, time.sleep), print, time.clock, time.sleep

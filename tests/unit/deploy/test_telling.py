@@ -23,7 +23,7 @@ def test_the_plan_names_a_base_that_changes() -> None:
         {"Reference": NEW, "Bases": {"a": "sha256:cc", "b": "sha256:bb", "c": "sha256:dd"}},
     ]
     assert list(base_changes(deployed, {"shop_web": NEW, "shop_new": NEW}, lambda: listed)) == [
-        "service shop_web gets another base a: aa becomes cc"
+        "service shop_web: base image a changes from aa to cc"
     ]
     assert not list(base_changes(deployed, {"shop_web": OLD}, lambda: pytest.fail("asked in vain")))
 
@@ -51,4 +51,4 @@ def test_sigterm_ends_a_deployment_as_ctrl_c_does(capsys: pytest.CaptureFixture[
         signal.signal(signal.SIGTERM, before)
     result = json.loads(capsys.readouterr().out)
     assert result["Status"] == "interrupted"
-    assert "nothing was deployed, and no build goes on" in result["Error"]
+    assert "nothing was deployed, and no build is left running" in result["Error"]

@@ -51,7 +51,7 @@ async def test_a_network_is_made_anew_and_a_rollback_takes_that_back(live: Live,
     ids, first = {name: live.service(name).id for name in ("db", "web")}, network(live)
     plan = await preview(live, *shop(), **net(Internal=True, **subnet))
     assert plan["Lines"] == [
-        "! network shop_default (is made anew: its services stop together, a short outage)",
+        "! network shop_default (is recreated: its services stop together, causing a short outage)",
         "    internal: true",
     ]
     assert plan["Warnings"][0].endswith("stop together and start again: shop_db, shop_web")
@@ -138,13 +138,18 @@ async def test_a_network_of_others_is_not_made_anew(live: Live) -> None:
     await live.api.ok("POST", "/networks/create", {"Name": "proxy", "Labels": {"a": "b"}})
     assert (await preview(live, Networks=[{"Name": "proxy"}]))["Refusals"] == []
     (refusal,) = (await preview(live, Networks=[{"Name": "proxy", "Internal": True}]))["Refusals"]
-    assert "(internal), and is not this stack's to change: write `{external: true" in refusal["Message"]
+    assert (
+        "(internal), and this stack is not allowed to change it. To use it unchanged, replace its settings "
+        "under `networks` with `{external: true"
+    ) in refusal["Message"]
     await live.deploy(*shop(), **net())
     await live.api.ok("POST", "/services/create", service("x", Template=ON, Spec={"Name": "other"})["Spec"])
     (refusal,) = (await preview(live, *shop(), **net(Internal=True)))["Refusals"]
-    assert "but services outside this stack use it: take them off it first" in refusal["Message"]
+    assert "but services outside this stack use it. Disconnect them first" in refusal["Message"]
     plan = await live.api.ok("POST", "/shoal/plan", net(Internal=True))
-    assert plan["Warnings"][0].startswith("network shop_default exists with other settings (Internal)")
+    assert plan["Warnings"][0].startswith(
+        "network shop_default already exists with different settings (Internal)"
+    )
 
 
 def with_volume(device: str = "", **labels: str) -> Json:
@@ -168,7 +173,7 @@ async def test_only_a_changed_mount_makes_the_node_change_its_volume(live: Live)
     assert is_marked(live)
     assert (await live.post(with_volume("/new")))["Unchanged"]
     (refusal,) = (await preview(live, with_volume()))["Refusals"]
-    assert "would no longer show the data that it has on the old device" in refusal["Message"]
+    assert "would hide its existing data on the old device" in refusal["Message"]
 
 
 async def test_a_device_does_not_hide_a_volumes_folder(live: Live) -> None:
@@ -193,7 +198,10 @@ async def test_a_cluster_volume_keeps_what_its_driver_has_made(live: Live) -> No
 
     await live.deploy(service("web"), **volume(1))
     (refusal,) = (await preview(live, **volume(2)))["Refusals"]
-    assert "(x-cluster-spec.capacity_range.required_bytes), but its driver" in refusal["Message"]
+    assert (
+        "(x-cluster-spec.capacity_range.required_bytes), but these settings cannot change"
+        in refusal["Message"]
+    )
     await live.deploy(service("web"), **volume(1, Labels={"a": "b"}))
     await live.deploy(service("web", "crash"), **volume(1, Labels={"a": "c"}))
     assert live.view.by_name(Volume, "shop_disk").spec.labels["a"] == "b"
@@ -225,7 +233,7 @@ async def test_a_rollback_says_that_an_added_subnet_stays(live: Live) -> None:
     await live.deploy(*shop(), **net(**FIXED))
     plan = await live.api.ok("POST", "/shoal/stacks/shop/rollback?dry-run=1", {})
     assert plan["Irreversible"] == [
-        "network shop_default keeps subnet 10.9.0.0/24, as that release names none"
+        "network shop_default keeps subnet 10.9.0.0/24, because the target release specifies no subnet"
     ]
 
 
@@ -239,4 +247,6 @@ async def test_services_that_move_to_another_network_are_apart_meanwhile(live: L
     both = [{"Name": "shop_default"}, {"Name": "shop_back"}]
     assert not (await preview(live, *on("shop_default", "shop_back"), Networks=both)).get("Warnings")
     (warning,) = (await preview(live, *on("shop_back"), Networks=both[1:]))["Warnings"]
-    assert warning.startswith("network shop_default: shop_db, shop_web leave it one by one")
+    assert warning.startswith(
+        "network shop_default: services shop_db, shop_web leave this network one at a time"
+    )

@@ -51,8 +51,8 @@ async def test_a_bad_release_takes_the_whole_stack_back(shoal: Shell, live: Live
     assert (same["Status"], same["Release"], same["Plan"]) == ("unchanged", 1, ["Nothing would change."])
     bad = await shoal.deploy(code=3, WEB="crash", WORKER="v2", MIGRATE="v2")
     assert (bad["Status"], bad["Release"]) == ("rolled-back", 2)
-    assert "Not undone: the work of shop_migrate" in bad["Error"]
-    assert "Running (answers not checked)" in bad["Error"]
+    assert "Not undone: the changes made by shop_migrate" in bad["Error"]
+    assert "Running (responses not checked)" in bad["Error"]
     assert live.images() == {"web": {"v1:1"}, "worker": {"v1:1"}, "db": {"v1:1"}}
 
 
@@ -157,7 +157,7 @@ async def test_the_same_command_attaches_and_another_takes_its_place(
     started = await shoal.deploy(stuck, WEB="deaf", MIGRATE="long")
     again = await shoal.deploy(stuck, WEB="deaf", MIGRATE="long")
     assert [(each["Status"], each["Release"]) for each in (started, again)] == [("started", 2)] * 2
-    assert "is under way" in again["Told"]
+    assert "is already deploying the same changes" in again["Told"]
     other = await shoal.deploy(WEB="v3", MIGRATE="long")
     assert (other["Status"], other["Release"]) == ("deployed", 3)
     assert (await live.api.ok("GET", f"{PATH}/2"))["Status"] == "cancelled"

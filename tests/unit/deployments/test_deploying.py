@@ -56,7 +56,7 @@ async def test_a_plain_stack_stays_plain_until_it_opts_in(live: Live) -> None:
     assert live.service("web").spec.update_config is None
     release = await live.deploy(*shop("crash", "v3", "v3"))
     assert release["Status"] == "failed"
-    assert "These have the new version: shop_migrate, shop_worker" in release["Message"]
+    assert "Services on the new version: shop_migrate, shop_worker" in release["Message"]
     assert (await live.deploy(*shop("v2"), Defaults="safe"))["Status"] == "deployed"
     assert (await live.api.ok("GET", PATH))["Safe"]
 
@@ -73,9 +73,9 @@ async def test_a_good_release_is_no_outage(live: Live, image: str) -> None:
 @pytest.mark.parametrize(
     ("bad", "status", "cause"),
     [
-        (shop("crash"), "rolled-back", "service shop_web was given up"),
+        (shop("crash"), "rolled-back", "service shop_web was aborted"),
         (shop("deaf"), "rolled-back", "shop_web is not ready after 60 s (the default limit;"),
-        (shop("v2", "crash"), "rolled-back", "service shop_worker was given up"),
+        (shop("v2", "crash"), "rolled-back", "service shop_worker was aborted"),
         (shop("v2", migrate="crash"), "failed", "service shop_migrate: task: non-zero exit (1)"),
         ([*shop("v2"), service("new", "crash")], "rolled-back", "shop_new does not start"),
     ],
@@ -89,7 +89,7 @@ async def test_a_bad_release_is_taken_back_whole(
     release = await live.deploy(*bad)
     assert release["Status"] == status
     assert cause in release["Message"]
-    assert "Not undone: the work of shop_migrate" in release["Message"]
+    assert "Not undone: the changes made by shop_migrate" in release["Message"]
     assert any(step["Task"] for step in release["Steps"])
     await live.run(3)
     assert live.images() == V1
@@ -105,7 +105,7 @@ async def test_a_file_that_says_pause_is_not_rolled_back(live: Live) -> None:
     assert release["Status"] == "failed"
     assert live.images()["worker"] == {"v2"}
     again = await live.deploy(service("web", "crash", Spec=pause), service("worker", "v2"))
-    assert "this deployment does not change it" in again["Message"]
+    assert "this deployment does not change the service" in again["Message"]
 
 
 async def test_a_service_that_was_broken_before_takes_no_other_back(live: Live) -> None:
@@ -225,7 +225,7 @@ async def test_a_rollback_whose_secret_is_gone_changes_nothing(live: Live) -> No
     await live.run(40)
     status, answer = await live.api("POST", "/shoal/stacks/shop/rollback", {"Release": 1})
     assert status == 400
-    assert "that release's is gone" in answer["message"]
+    assert "its old content is no longer stored" in answer["message"]
     assert (content(live, "web"), live.view.count(Secret)) == (b"four", 2)
 
 
@@ -235,7 +235,7 @@ async def test_each_rollback_goes_one_good_release_further_and_runs_no_job(live:
     await live.deploy(*shop("crash", "v2", "v3"))
     await live.deploy(*shop("v4", "v4", "v4"), service("new"))
     preview = await live.api.ok("POST", "/shoal/stacks/shop/rollback?dry-run=1", {})
-    assert preview["Irreversible"][0].startswith("job shop_migrate has run in release 4")
+    assert preview["Irreversible"][0].startswith("job shop_migrate ran in release 4")
     assert (await live.roll_back())["Restores"] == 2
     await live.run(3)
     assert live.images() == {"db": {"pg"}, "web": {"v2"}, "worker": {"v2"}}

@@ -131,8 +131,8 @@ async def test_previews_share_values(shoal, live):
     ("arguments", "reason"),
     [
         ("-e staging -p shop", "is stack shop-staging, not shop"),
-        ("-p shop-staging", "is environment staging, and would get other values"),
-        ("--env-file .env.staging", "has the values of environment staging"),
+        ("-p shop-staging", "belongs to environment staging, but would be deployed with different variables"),
+        ("--env-file .env.staging", "contains the variables of environment staging"),
         ("-e staging --env-file .env", "leave out --env-file"),
         ("-e stagign", "there is no environment stagign"),
         ("-e prod", "environment production has no values"),
@@ -152,11 +152,11 @@ async def test_values_go_to_no_other_stack(shoal, live, arguments, reason):
 async def test_only_production_takes_over_the_projects_own_stack(shoal, live):
     await ok(shoal, DEPLOY)
     declare("{staging: {stack: shop}}")
-    assert "is the project's own" in await refused(shoal, f"{DEPLOY} -e staging")
+    assert "is the project's main stack" in await refused(shoal, f"{DEPLOY} -e staging")
     await ok(shoal, "env set -e production DB=kept")
     await ok(shoal, f"{DEPLOY} -e production")
     assert variables_of(live, "shop") == {"DB": "kept", "SEEN": "kept", "ONLY": "live"}
-    assert "deploy it with -e production" in await refused(shoal, DEPLOY)
+    assert "Deploy it with -e production" in await refused(shoal, DEPLOY)
     declare("{production: }")
     assert "say which environment" in await refused(shoal, "env ls")
 
@@ -212,7 +212,7 @@ async def test_no_build_and_no_env_set_takes_another_environments_file(shoal, li
         "--from-file .env.staging",
         "-e staging --from-file .env",
     ):
-        assert "has the values of" in await refused(shoal, f"env set {line}")
+        assert "holds the variables of" in await refused(shoal, f"env set {line}")
     assert not any(each.variables for each in all_stacks(live.view))
     await ok(shoal, "env set -e production --from-file .env")
     write(**{"compose.staging.yaml": "services: {web: {build: .}}", "Dockerfile": "FROM scratch\nCOPY . /"})
@@ -243,7 +243,7 @@ async def test_what_a_removed_stack_leaves_stays_its_projects(shoal, live, tmp_p
     monkeypatch.chdir(tmp_path / "other")
     write(**{"compose.yml": "name: shop\nservices: {site: {image: 'v2:1'}}"})
     for line in (DEPLOY, "env ls --values", "compose down -v -y"):
-        assert "seems to be another project" in await refused(shoal, line)
+        assert "seems to belong to another project" in await refused(shoal, line)
     monkeypatch.chdir(tmp_path)
     for line in (DEPLOY, "compose down", "env rm DB", "compose down"):
         await ok(shoal, line)
@@ -292,7 +292,7 @@ async def test_values_are_their_repositorys_before_and_after_their_stack(shoal, 
         "env rm DB",
         "env ls --values",
     ):
-        assert "seems to be another project" in await refused(shoal, line)
+        assert "seems to belong to another project" in await refused(shoal, line)
     await ok(shoal, "env set -p shop DB=theirs")
     await shoal.follow(await shoal(DEPLOY))
     assert variables_of(live, "shop")["DB"] == "theirs"

@@ -21,7 +21,7 @@ async def test_a_release_is_followed_to_its_end(live: Live) -> None:
     assert (result.status, result.release) == (Status.ROLLED_BACK, 2)
     assert result.error.splitlines()[-2:] == [
         "Release 2 is rolled back: the services are as before.",
-        "Running (answers not checked): shop_web with 1 of 1 tasks.",
+        "Running (responses not checked): shop_web with 1 of 1 tasks.",
     ]
     assert [(each.service, each.error) for each in result.failures] == [
         ("shop_web", "task: non-zero exit (1)")
@@ -60,7 +60,7 @@ async def test_a_site_that_a_drain_moves_is_not_down(live: Live) -> None:
     await live.run(3)
     result, _ = await deploy(live, web, migration("crash"))
     assert "DOWN" not in result.error
-    assert "A drain is moving shop_web" in result.error
+    assert "A node drain is moving shop_web" in result.error
 
 
 async def test_a_service_that_only_goes_back_with_its_release_has_no_problem(live: Live) -> None:

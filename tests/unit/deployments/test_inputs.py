@@ -94,7 +94,7 @@ async def test_a_clone_keeps_what_its_missing_files_gave(
     for name in (".env", "key.local", "TOKEN", "uploads", "conf", "mixed", "app.local", "certs"):
         assert f" {name} is missing" in cloned["Told"]
     assert "hidden" not in cloned["Told"]
-    assert "no longer bound" not in cloned["Told"]
+    assert "no longer mounted" not in cloned["Told"]
 
 
 async def test_deletions_go_through_and_the_record_follows_a_rollback(shoal: Shell, live: Live) -> None:
@@ -316,7 +316,7 @@ async def test_down_keeps_a_config_that_a_variable_has_filled(shoal: Shell, live
     check_out("name: shop\nservices: {web: {image: 'v1:1', configs: [a]}}\nconfigs: {a: {content: x$A}}")
     await shoal.deploy()
     os.chdir("../clone")
-    assert "keeps what it has of A " in (await shoal("compose down")).err
+    assert "keeps the deployed content of A " in (await shoal("compose down")).err
     assert "A is not set" in (await shoal(DEPLOY)).err
     assert (await shoal("rollback --yes --release 1")).code == 0
     assert live.images() == {"web": {"v1:1"}}

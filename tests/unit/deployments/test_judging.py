@@ -105,7 +105,7 @@ async def test_late_counts_are_awaited(live: Live, image: str, interval: int, en
     ingress.of_probe, ingress.interval = lambda _: 200, interval * SECOND
     release = await live.deploy(*site(image))
     assert release["Status"] == ending
-    assert ("is unchecked" in release["Message"]) is (interval == 999)
+    assert ("could not be checked" in release["Message"]) is (interval == 999)
 
 
 @pytest.mark.parametrize(("old", "new", "warnings"), [(200, 403, 1), (404, 400, 1), (404, 404, 0)])
@@ -159,7 +159,8 @@ async def test_a_site_is_called_up_only_when_it_has_answered(live: Live) -> None
     await live.deploy(*site("v1"))
     result, _ = await deploy(live, *site("bad"))
     assert (
-        "The site is up: shop_proxy with 1 of 1 tasks.\nRunning (answers not checked): shop_" in result.error
+        "The site is up: shop_proxy with 1 of 1 tasks.\nRunning (responses not checked): shop_"
+        in result.error
     )
 
 
@@ -195,7 +196,7 @@ async def test_a_site_that_still_answers_errors_after_the_rollback_is_not_called
     ingress.status = lambda: 500 if live.starts["web", "v2"] else 200
     result, _ = await deploy(live, *site("v2"))
     assert result.status.exit_code == 1
-    assert "The way back has failed, too: the route" in result.error
+    assert "The rollback also failed: the route" in result.error
     assert "The site is up" not in result.error
 
 
@@ -234,7 +235,7 @@ async def test_no_default_timer_stops_an_upgrade(live: Live, web: str) -> None:
     await skip(live, 640)
     release = await live.ended(posted, 5)
     assert release["Status"] == "failed"
-    assert "shop_db is not ready after 600 s, and is left running" in release["Message"]
+    assert "shop_db is not ready after 600 s. It is left running" in release["Message"]
     assert (live.starts["db", "db7"], live.starts["db", "deaf8"]) == (1, 1)
     assert (await live.roll_back())["Status"] == "deployed"
     assert live.images() == {"db": {"db7"}, "web": {"v1"}}
@@ -315,7 +316,7 @@ async def test_a_database_stays_with_what_it_needs_until_a_person_takes_it_back(
     again = await preview(live, *upgraded, service("web"), **secret("new"))
     assert {step["Action"] for step in again["Steps"]} == {"keep"}
     plan = await live.api.ok("POST", "/shoal/stacks/shop/rollback?dry-run=1", {})
-    assert "service shop_db gets an older image" in str(plan["Warnings"])
+    assert "service shop_db is downgraded to an older image" in str(plan["Warnings"])
     assert (await live.roll_back())["Status"] == "deployed"
     assert "older image" not in str((await preview(live, *upgraded, **secret("new")))["Warnings"])
 
@@ -349,7 +350,7 @@ async def test_a_renamed_database_keeps_the_name_that_a_kept_service_calls(live:
     app = service("app", "a2", Container=volume("app"), DependsOn="pg")
     release = await live.deploy(renamed, app, service("web", "crash", DependsOn="app"), Prune=True)
     assert live.images() == {"pg": {"db8"}, "app": {"a2"}, "web": {"v1"}}
-    assert "a kept service has its data: shop_db" in release["Message"]
+    assert "stays on the new version uses the same data: shop_db" in release["Message"]
 
 
 @pytest.mark.parametrize(

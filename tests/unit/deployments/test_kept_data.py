@@ -65,7 +65,7 @@ async def test_the_advice_for_a_crashing_database_names_the_risk_of_a_rollback(l
     await live.deploy(db("db8"))
     live.amend = lambda task, status: TaskStatus(state=TaskState.FAILED) if task.running else status
     await live.run(60)
-    assert "puts the old version on the data of shop_db" in str(await problems(live))
+    assert "runs the old version of shop_db on data" in str(await problems(live))
 
 
 async def test_both_go_back_if_the_server_fails_soon_after_its_worker(live: Live) -> None:

@@ -45,7 +45,7 @@ async def test_a_moved_project_needs_no_flag_and_a_copy_is_another(shoal, monkey
     await ok(shoal, "env set DB=kept", DEPLOY)
     sh("mkdir a b; git mv compose.yml a; commit move; cp a/compose.yml b; commit copy")
     monkeypatch.chdir("b")
-    assert "seems to be another project" in (await shoal(DEPLOY)).err
+    assert "seems to belong to another project" in (await shoal(DEPLOY)).err
     monkeypatch.chdir("../a")
     assert "up to date" in await ok(shoal, "status", DEPLOY)
 

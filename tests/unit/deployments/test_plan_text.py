@@ -28,9 +28,9 @@ async def test_a_release_is_a_few_lines_in_the_order_of_its_steps(live: Live) ->
         "+ service shop_new",
         "~ migration shop_migrate (runs before the services are updated)",
         "    image: v1 → v2",
-        "~ service shop_web (new task first)",
+        "~ service shop_web (starts the new task first)",
         "    image: v1 → v2",
-        "~ service shop_worker (stops first: new connections wait up to 60 s)",
+        "~ service shop_worker (the old task stops first: new connections wait up to 60 s)",
         "    image: v1 → v2",
         "- service shop_old (is removed)",
         "Unchanged: 1 service",
@@ -53,7 +53,7 @@ async def test_variables_are_named_and_no_confidential_value_is_shown(live: Live
     plan = await preview(live, web("hunter2", ["A=hunter2", "KEY=", "NEW=hunter2", "SAME=hunter"], 2))
     assert "hunter" not in json.dumps(plan)
     assert plan["Lines"] == [
-        "~ service shop_web (new task first)",
+        "~ service shop_web (starts the new task first)",
         "    x-shoal.http.host: v1.example → v2.example",
         "    x-shoal.ready.cmd: changed",
         "    labels: changed auth",
@@ -72,10 +72,11 @@ async def test_a_change_by_hand_is_named_also_after_a_deployment_of_other_servic
     plan = await preview(live, service("web", "v2"))
     assert plan["Lines"][1:] == [
         "    image: v1 → v2",
-        "    environment: removed HOTFIX (undoes a change by hand)",
+        "    environment: removed HOTFIX (reverts a manual change)",
     ]
     assert plan["Warnings"] == [
-        "service shop_web was changed by hand, and this undoes it: environment HOTFIX"
+        "service shop_web was changed manually, and this deployment reverts the changes to: environment "
+        "HOTFIX"
     ]
     assert (await preview(live, service("web", Container={"Env": ["HOTFIX=1"]})))["Warnings"] == []
 
@@ -93,7 +94,10 @@ async def test_a_rotation_and_a_services_own_rollback_are_no_hand(live: Live) ->
 async def test_opting_in_is_one_line(live: Live) -> None:
     await live.deploy(service("web", port=80), migration(), Defaults="plain")
     lines = (await preview(live, service("web", port=80), Defaults="safe"))["Lines"]
-    assert lines == ["The stack gets the safe defaults.", "~ service shop_web (new task first)"]
+    assert lines == [
+        "The stack starts using the safe defaults.",
+        "~ service shop_web (starts the new task first)",
+    ]
 
 
 def test_a_large_plan_is_bounded_and_shows_what_is_removed() -> None:

@@ -40,7 +40,7 @@ async def test_a_missing_image_changes_nothing(live: Live) -> None:
     release = await live.deploy(service("web", "v2", port=80), service("worker", "missing"), migration("v2"))
     node = running(live, "worker")[0].node_id
     assert release["Status"] == "failed"
-    assert release["Message"] == f"{node} can't get the image of service shop_worker: no such image"
+    assert release["Message"] == f"node {node} cannot pull the image of service shop_worker: no such image"
     assert [live.service(name) for name in ("web", "worker", "migrate")] == before
     assert (live.starts, pulls(live)) == (starts, [])
 
@@ -190,7 +190,7 @@ async def test_a_rollback_to_an_image_that_is_gone_changes_nothing(live: Live, d
     before, live.pull = live.service("worker"), lambda _: DENIED
     release = await live.roll_back()
     assert release["Status"] == "failed"
-    assert release["Message"].endswith("can't get the image of service shop_worker: No such image")
+    assert release["Message"].endswith("cannot pull the image of service shop_worker: No such image")
     assert (live.service("worker"), live.images()) == (before, {"worker": {"v2"}})
 
 

@@ -87,7 +87,7 @@ async def test_the_running_digest_is_pinned_without_a_restart(live: Live, regist
     await live.run(3)
     assert digests(live, "db", "migrate") == {running}
     assert live.starts == starts
-    assert "by hand" not in str(await live.deploy(service("db", APP, Pinning="newest")))
+    assert "manual" not in str(await live.deploy(service("db", APP, Pinning="newest")))
     await live.roll_back()
     assert digests(live, "db") == {running}
 
@@ -125,7 +125,7 @@ async def test_pull_and_up_move_a_name_and_a_split_has_a_cure(
 
     await ok("compose up -d")
     before, pulled = live.service("web"), registry.push(APP)
-    assert "takes the newer" in await ok("compose pull web")
+    assert "uses the newer" in await ok("compose pull web")
     assert live.service("web") == before
     newest = registry.push(APP)
     await ok("compose up -d web")
@@ -274,7 +274,7 @@ async def test_a_rollback_passes_a_release_of_a_login(live: Live, registry: Priv
 async def test_a_tag_set_by_hand_is_undone(live: Live, registry: PrivateRegistry, shoal: Shell) -> None:
     await shoal("deploy -y")
     await update(live, "", image="r.example/app:2")
-    assert "by hand" in (await shoal("deploy -y")).out
+    assert "manual" in (await shoal("deploy -y")).out
     assert digests(live, "web") == {registry.tags[APP]}
 
 
@@ -285,7 +285,7 @@ async def test_a_mistyped_tag_stops_a_client_without_a_login(
     await update(live, login("owner"))
     registry.accounts = {"owner"}
     Path("compose.yml").write_text(Path("compose.yml").read_text().replace(APP, f"{APP}x"))
-    assert "does not exist, says its registry" in (await shoal("deploy -y")).err
+    assert "does not exist in its registry" in (await shoal("deploy -y")).err
     registry.push(f"{APP}x")
     assert (await shoal("deploy -y")).code == 0
 
@@ -329,7 +329,7 @@ async def test_a_rollback_names_what_docker_deployed(
     assert "rollback --stack shop --release 1`" in (await shoal("rollback -y")).err
     registry.push(APP)
     await shoal("compose pull")
-    assert "by hand" not in (await shoal("deploy -y")).out
+    assert "manual" not in (await shoal("deploy -y")).out
     plan = await shoal("rollback --dry-run")
     assert "shop_web (image)" in plan.out + plan.err
 

@@ -63,9 +63,9 @@ async def test_a_bare_rollback_shows_its_plan_asks_and_is_listed(live: Live, sho
     await live.deploy(service("web", "v2", Container=DATA), migration("v2", Migration=True), Subject=subject)
     status, out, _ = await shoal("rollback --dry-run")
     assert status == 0
-    assert out.startswith("Stack shop goes back to release 1 (")
+    assert out.startswith("Stack shop will be rolled back to release 1 (")
     assert "image: v2 → v1" in out
-    assert "Not undone: job shop_migrate has run in release 2" in out
+    assert "Not undone: job shop_migrate ran in release 2" in out
     assert "Not undone: the data in volumes stays" in out
     status, _, err = await shoal("rollback")
     assert status == 2
@@ -73,7 +73,10 @@ async def test_a_bare_rollback_shows_its_plan_asks_and_is_listed(live: Live, sho
     assert live.view.count(Deployment) == 2
 
     status, out, _ = await shoal("rollback --yes", ticking=True)
-    assert (status, out.splitlines()[-1]) == (0, "Stack shop is back at release 1, as release 3.")
+    assert (status, out.splitlines()[-1]) == (
+        0,
+        "Stack shop was rolled back to release 1. The rollback is recorded as release 3.",
+    )
     assert (live.images(), live.starts["migrate", "v1"]) == ({"web": {"v1"}}, 1)
     head, third, second, first = (await shoal("releases")).out.splitlines()
     assert head.split() == ["RELEASE", "TIME", "USER", "COMMIT", "SUBJECT", "RESULT"]
@@ -85,7 +88,7 @@ async def test_a_bare_rollback_shows_its_plan_asks_and_is_listed(live: Live, sho
     assert (await shoal("releases -p shop --format {{.Release}}")).out.split() == ["3", "2", "1"]
     status, _, err = await shoal("rollback --yes")
     assert status == 1
-    assert "has no good release before that" in err
+    assert "has no earlier good release to roll back to" in err
     assert "`shoal rollback --stack shop --to VERSION`" in err
     assert (await shoal("rollback --stack shop --release 2 --yes", ticking=True)).status == 0
     assert live.images() == {"web": {"v2"}}
@@ -97,7 +100,7 @@ async def test_after_a_release_that_was_rolled_back_the_last_good_one_runs(live:
     assert await shoal("rollback --yes") == (
         0,
         "Stack shop runs release 2 already (release 3: rolled-back). Nothing was changed.\n"
-        "`shoal rollback --stack shop --release 1` goes further back.\n",
+        "To roll back further, run `shoal rollback --stack shop --release 1`.\n",
         "",
     )
     out = (await shoal("releases 3")).out
@@ -106,7 +109,7 @@ async def test_after_a_release_that_was_rolled_back_the_last_good_one_runs(live:
     assert json.loads((await shoal("releases 3 --json")).out)["Steps"][-1]["Name"] == "shop_web"
     status, _, err = await shoal("rollback --release 3 --yes")
     assert status == 1
-    assert "never ran as a whole" in err
+    assert "was never fully deployed" in err
 
 
 async def test_a_stack_without_releases_is_pointed_to_its_versions(live: Live, shoal: Shoal) -> None:
@@ -147,7 +150,7 @@ async def test_a_rollback_whose_image_is_gone_leaves_what_ran(live: Live, shoal:
     status, _, err = await shoal("rollback --yes", ticking=True)
     assert status in (1, 3)
     assert "no such image" in err
-    assert "Running (answers not checked)" in err
+    assert "Running (responses not checked)" in err
     assert (live.images(), live.starts["web", "v2"]) == ({"web": {"v2"}}, 1)
 
 
@@ -225,4 +228,4 @@ async def test_a_rollback_that_has_failed_is_not_suggested(live: Live, shoal: Sh
         else status
     )
     assert (await live.roll_back())["Status"] == "rolled-back"
-    assert (await shoal("rollback --dry-run")).out.endswith("The rollback to release 1 has not worked.\n")
+    assert (await shoal("rollback --dry-run")).out.endswith("The rollback to release 1 failed.\n")

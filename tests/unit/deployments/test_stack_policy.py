@@ -132,7 +132,7 @@ async def test_only_a_file_changes_the_defaults(live: Live) -> None:
     await live.deploy(db(image="v2"), Defaults="plain", AsDocker=True)
     assert_safe(live)
     plan = await live.api.ok("POST", f"{PATH}?dry-run=1", {"Services": [db()], "Defaults": "plain"})
-    assert "Without the data guard" in plan["Warnings"][0]
+    assert "start on other nodes with empty volumes" in plan["Warnings"][0]
     await live.deploy(db(), Defaults="plain")
     await write(live, db(image="v3")["Spec"])
     assert live.service("db").spec.labels == {STACK: "shop"}

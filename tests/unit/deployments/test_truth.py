@@ -26,7 +26,8 @@ async def test_a_service_that_is_not_taken_back_fails_the_release(live: Live) ->
     assert release["Status"] == "failed"
     assert "service shop_worker stays on the new version" in release["Message"]
     assert (await preview(live, service("worker")))["Warnings"] == [
-        "service shop_worker was changed by hand, and this undoes it: environment HAND"
+        "service shop_worker was changed manually, and this deployment reverts the changes to: environment "
+        "HAND"
     ]
     await live.roll_back()
     assert live.images() == {"web": {"v1"}, "worker": {"v1"}}
@@ -38,7 +39,7 @@ async def test_a_migration_that_still_runs_is_named(live: Live, defaults: str) -
     release = await live.post(*shop("v2", migrate="long"))
     await live.run(5)
     await live.api.ok("POST", f"{PATH}/2/cancel")
-    assert "Still running at its end: shop_migrate" in (await live.ended(release))["Message"]
+    assert "Still running when the deployment ended: shop_migrate" in (await live.ended(release))["Message"]
 
 
 @pytest.mark.parametrize(("image", "kept"), [("pg", []), ("pg2", ["shop_db"])])
@@ -99,7 +100,7 @@ async def test_a_service_stops_with_its_network(live: Live) -> None:
     await live.deploy(web, Networks=[network])
     web, network = stack("v2", Internal=True)
     lines = (await preview(live, web, Networks=[network]))["Lines"]
-    assert "~ service shop_web (stops with its network: an outage)" in lines
+    assert "~ service shop_web (unavailable while its network is recreated)" in lines
 
 
 async def test_the_database_of_a_partial_deployment_gets_a_secret_before_the_migration(live: Live) -> None:
@@ -117,7 +118,7 @@ async def test_the_database_of_a_partial_deployment_gets_a_secret_before_the_mig
     assert (await live.deploy(*part, Partial=True, **secret("two")))["Status"] == "deployed"
     assert live.starts["migrate", "v1"] == 2
     lines = (await live.api.ok("POST", "/shoal/stacks/shop/rollback?dry-run=1", {}))["Lines"]
-    assert lines[0] == "~ secret shop_key (gets its earlier content)"
+    assert lines[0] == "~ secret shop_key (reverts to its earlier content)"
 
 
 async def test_a_plan_has_no_line_that_the_user_has_not_caused(live: Live) -> None:
@@ -125,7 +126,7 @@ async def test_a_plan_has_no_line_that_the_user_has_not_caused(live: Live) -> No
     await live.deploy(service("web", "crash", port=80), service("worker", "v2"))
     web = service("web", port=80, Container={**DATA, "Hosts": ["10.0.0.1 hunter2"]})
     assert (await preview(live, web, service("worker")))["Lines"] == [
-        "~ service shop_web (has a volume, and stops first: new connections wait up to 60 s)",
+        "~ service shop_web (has a volume, so the old task stops first: new connections wait up to 60 s)",
         "    volumes: added /data (shop_data)",
         "    extra_hosts: added",
         "Unchanged: 1 service",
@@ -149,7 +150,7 @@ async def test_turning_restarts_off_gets_a_warning(live: Live) -> None:
     never = service("web", Template={"RestartPolicy": {"Condition": "none"}})
     await live.deploy(service("web"), Defaults="plain")
     (warning,) = (await live.deploy(never, Defaults="safe"))["Warnings"]
-    assert "write `restart: unless-stopped`" in warning
+    assert "set `restart: unless-stopped`" in warning
     assert not (await preview(live, never)).get("Warnings")
 
 
@@ -157,4 +158,4 @@ async def test_a_changed_cron_job_is_not_said_to_run(live: Live) -> None:
     cron = {"Mode": {"ReplicatedJob": {}}, "Labels": {SCHEDULE: "0 3 1 1 *"}}
     await live.deploy(service("cron", Spec=cron))
     plan = await preview(live, service("cron", "v2", Spec=cron))
-    assert plan["Lines"][0] == "~ service shop_cron (from its next run on)"
+    assert plan["Lines"][0] == "~ service shop_cron (applies from its next run)"

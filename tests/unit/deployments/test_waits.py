@@ -58,7 +58,7 @@ async def test_a_service_that_never_gets_back_is_not_waited_for_for_ever(live: L
     await live.deploy(service("web", "deaf", Spec=back), Defaults="plain", Timeout=5)
     release = await live.ended(await live.post(service("web", "crash", Spec=back), Timeout=20), 60)
     assert release["Status"] == "failed"
-    assert "was given up" in release["Message"]
+    assert "was aborted" in release["Message"]
 
 
 async def test_a_reboot_during_the_update_is_no_failure(live: Live) -> None:
@@ -155,7 +155,7 @@ async def test_a_migration_whose_node_is_lost_is_not_run_beside_itself(live: Liv
     await change_node(live, *live.silent, status=NodeStatus(state=NodeState.DOWN))
     for ended in (await live.ended(release), await live.deploy(*wanted)):
         assert ended["Status"] == "failed"
-        assert "may still run there" in ended["Message"]
+        assert "may still be running on node" in ended["Message"]
     assert live.starts["migrate", "long"] == 1
 
 

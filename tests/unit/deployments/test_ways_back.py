@@ -63,7 +63,7 @@ async def test_a_failure_after_a_canary_goes_back_to_the_good_release(
     await live.deploy(*tried("v1", "v1"))
     await live.deploy(*tried("v2", "v2"), service("new"))
     release = await live.deploy(*tried(*versions), service("new"))
-    assert "Release 2 was still on trial, and is taken back with it" in release["Message"]
+    assert "Release 2 was still unfinished, so it is rolled back too" in release["Message"]
     assert await statuses(live) == ["rolled-back", "superseded", "deployed"]
     await live.run(5)
     assert live.images() == {"web": {"v1"}, "worker": {"v1"}}

@@ -191,7 +191,7 @@ def test_a_secret_stays_one_and_restarts_nothing(folder: Folder, web: str) -> No
     assert spec_json(kept.services[0].spec) == spec_json(first.services[0].spec)
     for got, wanted in ((kept.secrets, first.secrets), (kept.configs, first.configs)):
         assert {each.name: each.spec for each in got} == {each.name: each.spec for each in wanted}
-    assert kept.warnings[0].startswith("/app/vars in web stays a secret")
+    assert kept.warnings[0].startswith("/app/vars in web is stored as a secret")
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from tests.unit.stack.steps import DONE, deployment
 @pytest.mark.parametrize(("mode", "desired"), [("replicated", "shutdown"), ("global", "complete")])
 def test_a_change_is_refused_until_the_step_is_removed(mode: str, desired: str) -> None:
     run, engine, answers = deployment(mode, "down", desired)
-    with pytest.raises(Conflict, match=r"node h3, but may still run.*shoal service rm"):
+    with pytest.raises(Conflict, match=r"may still be running on node h3, .*shoal service rm"):
         run.run()
     assert {call.args[0] for call in engine.post.call_args_list} == {"/shoal/plan"}
     engine.request.assert_not_called()

@@ -143,7 +143,7 @@ def test_an_escaped_dollar_is_no_filled_variable(folder: Folder, capsys: pytest.
 def test_hidden_data_is_not_called_an_empty_volume() -> None:
     check_hidden(["p_db"], allowed=True)
     check_hidden([], allowed=False)
-    with pytest.raises(Conflict, match=r"p_db would get .* over kept data\n.*--allow-empty-volumes"):
+    with pytest.raises(Conflict, match=r"would hide existing data of p_db\n.*--allow-empty-volumes"):
         check_hidden(["p_db", "p_db"], allowed=False)
 
 

@@ -54,7 +54,7 @@ def roll_back(*flags: str, **planned: Any) -> Result:
 def test_the_wait_of_a_rollback_times_out() -> None:
     change = {"Action": "update", "Kind": "service", "Name": "migrate", "Differences": []}
     assert "waited 0 s" in str(roll_back("--wait", "--timeout=0", Changes=[change]).exception)
-    assert "give both" in str(roll_back("--timeout=0").exception)
+    assert "--timeout requires --wait" in str(roll_back("--timeout=0").exception)
 
 
 def test_a_repeated_rollback_names_the_failed_step() -> None:
