@@ -1,6 +1,6 @@
-"""A rollback does not treat steps as a deployment does, and its plan says so.
+"""A rollback does not treat migrations as a deployment does, and its plan says so.
 
-A step is a job that another service waits for with `service_completed_successfully`.
+A migration is a job that another service waits for with `service_completed_successfully`.
 """
 
 from collections.abc import Callable

@@ -55,8 +55,8 @@ def moved_volumes(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[str
             if places and _place(mount) not in places:
                 yield (
                     f"service {new.name} mounts the volume {_shown(mount)} at {_place(mount)}, and would "
-                    f"mount it at {', '.join(places)} instead. Its data is kept, but is no longer at the "
-                    "same paths"
+                    f"mount it at {', '.join(places)} instead. The data is kept, but the service would no "
+                    "longer find it at the same paths"
                 )
 
 
@@ -98,10 +98,11 @@ def hidden_files(stack: Stack, deployed: Sequence[ServiceJson]) -> Iterator[Hidd
             had = _files_in(old, mount.target)
             if gained := sorted(map(str, _files_in(new, mount.target) - had)):
                 more = f" and {len(gained) - _NAMED} more" if len(gained) > _NAMED else ""
-                effect = "files take the place of" if SEED.get(new.labels) else "read-only files hide"
+                effect = "files would displace" if SEED.get(new.labels) else "read-only files would hide"
                 warning = (
-                    f"in service {new.name}, new {effect} anything that its tasks have written to "
-                    f"{', '.join(gained[:_NAMED])}{more}. That data is kept in the volume {_shown(mount)}"
+                    f"new {effect} anything that service {new.name} has written to "
+                    f"{', '.join(gained[:_NAMED])}{more}. The existing data is kept in the volume "
+                    f"{_shown(mount)}"
                 )
                 yield HiddenFiles(new.name, warning, not had)
 
@@ -115,7 +116,7 @@ def anonymous_losses(
     return [
         (
             f"service {name} would lose the data in {', '.join(sorted(seen[name]))}, because new tasks do "
-            "not inherit anonymous volumes. Save the data first with `shoal cp`"
+            "not reuse the anonymous volumes of the old tasks. Save the data first with `shoal cp`"
         )
         for name in replaced
         if seen.get(name)

@@ -43,7 +43,7 @@ def engine(fake: FakeEngine, tmp_path: Path) -> Engine:
 def test_a_new_service_away_from_its_data_needs_consent(engine: Engine) -> None:
     plan = PLAN | {"UnreachedVolumes": [{"Name": "s_db", "Message": "s_db lacks data"}]}
     check_plan(engine, plan, {}, allow_empty=True)
-    with pytest.raises(Conflict, match=r"s_db .*\n.*--allow-empty-volumes"):
+    with pytest.raises(Conflict, match=r"of s_db\n.*--allow-empty-volumes"):
         check_plan(engine, plan, {}, allow_empty=False)
 
 
@@ -74,7 +74,8 @@ def test_no_task_is_stopped_for_one_that_fits_nowhere(engine: Engine) -> None:
     check(Instead="t1")
     with pytest.raises(
         Conflict,
-        match="s_b would stop a running task, but its replacement would not fit on any node: no suitable node",
+        match="s_b would stop a running task, but its replacement would not fit on any node: "
+        "no suitable node",
     ):
         check()
 
@@ -122,7 +123,7 @@ def test_a_run_shows_its_plan_with_the_image_s_volume_and_then_refuses(
     choices = Choices(yes=True, take_over=True, resolve="never", timeout=1, **off)
     fake.on("POST", "/shoal/stacks/s/lease", {"Granted": True, "Held": True})
     shown: list[str] = []
-    with pytest.raises(Conflict, match=r"s_db .*\n.*--allow-empty-volumes"):
+    with pytest.raises(Conflict, match=r"of s_db\n.*--allow-empty-volumes"):
         Run(engine, load_project(tmp_path, name="s", environ={}), choices, Result(), shown.append).deploy()
     assert shown[-2].startswith(
         "  Note: the image of db declares a volume at /data, which becomes a named volume"
@@ -156,7 +157,7 @@ def test_a_run_keeps_a_secret_and_hides_data_only_with_consent(
         dry_run=True, take_over=True, allow_empty_volumes=allowed, resolve="never", timeout=1, **off
     )
     shown: list[str] = []
-    with nullcontext() if allowed else pytest.raises(Conflict, match=r"s_db .*\n.*--allow-empty-volumes"):
+    with nullcontext() if allowed else pytest.raises(Conflict, match=r"of s_db\n.*--allow-empty-volumes"):
         Run(engine, project, choices, Result(), shown.append).deploy()
     assert shown[-1].startswith("  Warning: the new mount at /d/up in service s_db hides")
     assert any("/v in db is stored as a secret" in line for line in shown)
@@ -252,7 +253,9 @@ def test_a_volume_at_another_path_is_a_warning(tmp_path: Path, mounts: str, plac
     container = {"Mounts": [{"Source": "s_rd", "Target": "/data/r"}]}
     old = {"Spec": {"Name": "s_db", "TaskTemplate": {"ContainerSpec": container}}}
     found = moved_volumes(load_project(tmp_path, name="s", environ={}).stack({}), [old])
-    assert [each.split("mount it at ")[1].split(":")[0] for each in found] == ([place] if place else [])
+    assert [each.split("mount it at ")[1].split(" instead")[0] for each in found] == (
+        [place] if place else []
+    )
 
 
 def test_a_paused_update_goes_on_only_with_a_change() -> None:

@@ -99,7 +99,7 @@ def test_a_new_file_over_a_volume_hides_data(folder: Folder, web: str, mode: int
     stack = folder.load(web).stack({})
     (found,) = hidden_files(stack, deployed)
     assert found.first
-    assert "written to /data/a:" in found.warning
+    assert "written to /data/a. " in found.warning
     assert not [*hidden_files(stack, []), *hidden_files(stack, [{"Spec": folder.specs(web)["web"]}])]
 
 
@@ -112,7 +112,7 @@ def test_a_further_file_is_a_warning_only_over_a_volume(folder: Folder) -> None:
         folder.write(name, b"b")
     (found,) = hidden_files(folder.load(web).stack({}), deployed)
     assert not found.first
-    assert "written to /app/b:" in found.warning
+    assert "written to /app/b. " in found.warning
 
 
 def test_a_volume_binds_no_relative_path(folder: Folder) -> None:
