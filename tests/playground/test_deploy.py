@@ -74,7 +74,7 @@ def test_it_takes_over_a_stack_and_stops_at_a_canary(cluster: Cluster, tmp_path:
     file = write(tmp_path, web=web, debug={"profiles": ["debug"]})
     code, result = deploy(cluster, file)
     assert (code, result["Status"]) == (4, "canary"), result
-    assert result["Next"][0] == "shoal release promote app_web"
+    assert result["Next"][0] == "shoal canary promote app_web"
     assert [note.split()[1] for note in result["Notes"] if "--prune" in note] == ["app_old"]
     after = {"depends_on": ["web"]}
     file = write(tmp_path, web=web, debug={"profiles": ["debug"]}, later=after)

@@ -217,7 +217,7 @@ async def test_cancel_names_the_abort_of_a_waiting_canary(live: Live, shoal: Sho
         await live.deploy(service("web", image, replicas=3, Spec={"Labels": {"shoal.release.canary": "1"}}))
     status, _, err = await shoal("cancel")
     assert status == 1
-    assert "`shoal release abort shop_web`" in err
+    assert "`shoal canary abort shop_web`" in err
 
 
 async def test_a_rollback_that_has_failed_is_not_suggested(live: Live, shoal: Shoal) -> None:

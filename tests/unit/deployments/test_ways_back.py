@@ -116,7 +116,7 @@ async def test_a_waiting_canary_is_neither_left_out_nor_released_twice(live: Liv
             "POST", PATH, {"Services": [service("worker", "v3")], "Partial": partial}
         )
         assert status == 400
-        assert "`shoal release abort shop_web`" in answer["message"]
+        assert "`shoal canary abort shop_web`" in answer["message"]
     again = await live.post(*tried("v2", "v2"))
     assert (again["Number"], again["Status"]) == (2, "canary")
     assert not again.get("Unchanged")
