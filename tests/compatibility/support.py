@@ -10,11 +10,13 @@ from cluster.volumes.local_options import LOCAL_OPTIONS
 from worker.containers.security import SECURITY_OPTIONS
 
 _INTRODUCTION = """\
-Every field and parameter of the Engine API is honoured, unless it is listed here. Zero values are always
-accepted. Warnings are in the answer's `Warnings` where it has them, in the header `Shoal-Warning`, and once
-in shoald's log. A field that the request's API version does not have gets a warning. So does an unknown field
-or parameter, but it is refused where the table says so, or if its name is that of a protection (`Seccomp…`,
-`ReadOnly…`, `Capabilities`)."""
+Shoal supports every field and parameter of the Engine API that is not listed here.
+Zero values are always accepted. Warnings appear in the response's `Warnings` field if there is one, in the
+`Shoal-Warning` header, and once in shoald's log.
+
+Shoal warns about an unknown field or parameter, and about a field that does not exist in the request's API
+version. It refuses an unknown field or parameter if the table says so, or if the name suggests a security
+setting (`Seccomp…`, `ReadOnly…`, `Capabilities`)."""
 
 
 def within(fields: Fields) -> Iterator[Fields]:

@@ -21,7 +21,7 @@ def rendered() -> str:
     parts += ["## Fields and options that have no effect or are refused", section()]
     parts += ["## Small differences in answers", _beside_dockerd()]
     parts += ["## In figures", _figures(rows)]
-    parts += ["[The checklist](checklist.md) has each of them, with the test that shows it."]
+    parts += ["[The checklist](checklist.md) lists every item with the test that verifies it."]
     return "\n\n".join(parts) + "\n"
 
 
@@ -50,7 +50,7 @@ def _contents() -> str:
 def _beside_dockerd() -> str:
     engine = Recording.read(HERE / "dockerd-1.50.json").engine
     count = sum(len(story.requests) for story in stories())
-    asked = f"The tests send Shoal {count} requests that dockerd {engine} has answered. These answers differ:"
+    asked = f"Tests compare how Shoal and dockerd {engine} respond to {count} requests. The differences are:"
     return "\n".join([asked, "", *(f"- {each.why}" for each in explanations())])
 
 
@@ -68,7 +68,7 @@ def _figures(rows: list[Row]) -> str:
         counts = [sum(row.state == state for row in some) for state in ("works", "differently", "not")]
         lines.append(f"| {title} | {len(some)} | {' | '.join(map(str, counts))} |")
     works = share(rows, "works", "differently")
-    return "\n".join(lines) + f"\n\n{works:.1f}% work."
+    return "\n".join(lines) + f"\n\n{works:.1f}% of these items work, including those that work differently."
 
 
 def _reasons(rows: Iterable[Row]) -> str:

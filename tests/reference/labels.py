@@ -13,15 +13,15 @@ def rendered() -> str:
 
 def _section(extension: Extension) -> str:
     notes = [f"See [the guide](../{extension.page})."]
-    notes += [f"For {extension.modes.value} only."] if extension.modes is not Modes.ALL else []
-    notes += [f"`{extension.switch}` turns it on."] if extension.switch else []
-    notes += ["A change replaces the tasks."] if extension.replaces_tasks else []
+    notes += [f"Applies only to {extension.modes.value}."] if extension.modes is not Modes.ALL else []
+    notes += [f"Set `{extension.switch}` to enable this feature."] if extension.switch else []
+    notes += ["Changing an option replaces the service's tasks."] if extension.replaces_tasks else []
     if any(option.per_port for option in extension.options):
-        notes.append("For one port, end the label or key in `.8080` or `.8080/tcp`.")
+        notes.append("To configure a single port, append `.8080` or `.8080/tcp` to the label or key.")
     if extension.grouped:
-        notes.append(f"For a named route, put its name before the last part: `{extension.prefix}api.path`.")
+        notes.append(f"For a route named `api`, insert the name as in `{extension.prefix}api.path`.")
     if any(option.node_feature for option in extension.options):
-        notes.append("Tasks stay off nodes whose version would ignore it.")
+        notes.append("Tasks that use this feature run only on nodes whose version of Shoal supports it.")
     head = "| label | flag | `x-shoal` key | meaning | example | role |\n|---|---|---|---|---|---|\n"
     rows = "".join(_row(extension, option) for option in extension.options)
     return f"## {extension.title}\n\n{' '.join(notes)}\n\n{head}{rows}"

@@ -64,10 +64,16 @@ Row = tuple[str, str, str, str]
 def rendered() -> str:
     """Return a table for each kind of node that reports metrics, and one of the alerts."""
     sections = {
-        "Every node": ("The labels `service` and `stack` also name those of Compose.", _every_node()),
-        "Nodes of a cluster": ("A node reports these while it is in a cluster.", _member()),
+        "Every node": (
+            "For Compose containers, the labels `service` and `stack` name the Compose service and project.",
+            _every_node(),
+        ),
+        "Nodes of a cluster": ("A node reports these metrics while it is in a cluster.", _member()),
         "Managers": ("If `shoal_manager_up` is 0, the manager's other metrics are missing.", _manager()),
-        "The cluster": ("Only the leader reports these, so that a sum over all nodes is right.", _leader()),
+        "The cluster": (
+            "Only the leader reports these metrics, so a sum over all nodes counts nothing twice.",
+            _leader(),
+        ),
         "Under cAdvisor's names": (
             "Series of containers also have the [container labels](#cadvisor-compatibility).",
             _cadvisor(),

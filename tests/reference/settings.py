@@ -13,10 +13,11 @@ def rendered() -> str:
     parts = [part for title, options in GROUPS.items() for part in (f"## {title}", _effective(options))]
     parts += [
         "## Accepted without an effect",
-        "You may leave them in your file. The log names those that ask for something that Shoal does not do.",
+        "shoald ignores these dockerd settings, so you can leave them in your file. "
+        "It logs each setting that requests behaviour which Shoal does not provide.",
         _others(IDLE, lambda option: option.idle),
         "## Refused",
-        "shoald does not start with these. Empty values and `false` are accepted.",
+        "shoald does not start if any of these settings is set, unless the value is empty or `false`.",
         _others(REFUSED, lambda option: option.refused),
     ]
     return "\n\n".join(parts) + "\n"
