@@ -105,7 +105,8 @@ def _unanswered(view: View, service: Service) -> str:
     texts = {
         "{} listens only on loopback (127.0.0.1), not on 0.0.0.0": closed & loopback,
         "nothing listens on {} of its tasks so far": (closed & watched) - loopback,
-        "it is not known whether {} listens, as its tasks are older than that address": closed - watched,
+        "it is not known whether {} is open, because the tasks started before the port was published or "
+        "routed": closed - watched,
     }
     return "; ".join(text.format(_named(ports)) for text, ports in texts.items() if ports)
 
@@ -203,5 +204,5 @@ def data_warnings(view: View, services: Sequence[Service]) -> Iterator[str]:
         if len(hosts) > 1:
             yield (
                 f"tasks of the affinity group {group} run on {', '.join(sorted(hosts)[:_SHOWN])}, and each "
-                f"node has its own volume {name}: bring them together with `shoal task move`"
+                f"node has its own volume {name}. Move the tasks to one node with `shoal task move`"
             )

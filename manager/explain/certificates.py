@@ -38,13 +38,16 @@ def bad_certificates(
 
 def more_certificates(count: int) -> str:
     """Return the words for the bad certificates that are not named."""
-    return f"the same holds for {many(count, 'more certificate')}: `shoal certificate ls`"
+    return f"there are problems with {many(count, 'more certificate')}: see `shoal certificate ls`"
 
 
 def certificate_next(view: View, service: Service, now: int) -> str:
     """Return what comes next for a service that waits for a certificate by ACME; "" if it does not."""
     if any(each.acme and each.state(now) != "valid" for each in statuses(view, [service])):
-        return "its tasks go on; it waits for a certificate: `shoal certificate ls` shows the next attempt"
+        return (
+            "the tasks keep running while the service waits for a certificate: `shoal certificate ls` "
+            "shows the next attempt"
+        )
     return ""
 
 
@@ -61,5 +64,5 @@ def _problem(status: CertificateStatus, end: int, now: int) -> str:
 
 def _advice(status: CertificateStatus) -> str:
     if status.acme:
-        return "Remove the cause, then type `shoal certificate retry`."
-    return f"Bring the next certificate with `shoal secret update {status.secret} FILE`."
+        return "Fix the cause, then run `shoal certificate retry`."
+    return f"Replace the certificate with `shoal secret update {status.secret} FILE`."

@@ -1,4 +1,4 @@
-"""These sentences explain what the data guard holds back, and what goes wrong without it."""
+"""Explains why the data guard blocks a task, and reports data faults of services without the guard."""
 
 import shlex
 from collections.abc import Iterator, Sequence
@@ -38,16 +38,16 @@ from manager.store import View
 
 _PUT_BACK = "Put the data back or mount its disk."
 _WAYS_BACK: dict[Verdict | None, str] = {
-    Verdict.UNMOUNTED: "Mount its disk, or a replacement. The other ways are only for a disk that is gone.",
-    Verdict.OLDER: "Put back the copy that was used last: it may be on another disk, or beneath this one.",
+    Verdict.UNMOUNTED: "Mount the data's disk or a replacement. Use the other options only if the disk is lost.",
+    Verdict.OLDER: "Put back the copy that was used last: it may be on another disk, or hidden under this mount.",
     Verdict.UNMARKED: "If you have the disk or folder that was used last, put it back.",
-    Verdict.OTHER: "Put the service's own disk or folder in the place of this one.",
+    Verdict.OTHER: "Replace this disk or folder with the one that belongs to the service.",
 }
 _WITH_FILES = frozenset({Verdict.OLDER, Verdict.OTHER, Verdict.UNMARKED})
 
 
 class DataFault(StrEnum):
-    """These go wrong with local data, mostly for lack of the guard."""
+    """The kinds of faults of local data. The data guard prevents most of them."""
 
     LEFT = "data"
     WRITERS = "writers"
@@ -73,10 +73,10 @@ def guard_advice(service_name: str) -> str:
 def abandon_outcome(view: View, located: Sequence[Location]) -> str:
     """Say what a task starts with once this data is given up without `--to`."""
     if any(_is_awaited_in_place(view, each) for each in located):
-        return "starts with what is there now, be that nothing or older data"
+        return "starts with whatever is there now, which may be older data or none"
     if any(_is_of_host(view, each.data) for each in located):
-        return "starts with what its next node has in that folder or device, which is not emptied"
-    return "gets it empty"
+        return "starts with the existing contents of that folder or device on its next node"
+    return "starts with an empty volume"
 
 
 def _is_awaited_in_place(view: View, location: Location) -> bool:
@@ -98,13 +98,13 @@ def _is_of_host(view: View, data: Data) -> bool:
 
 
 def abandon_advice(view: View, located: Sequence[Location], where: str = "on another node") -> str:
-    """Say how a person goes on without this data. A bound folder has to be created `where`."""
+    """Say how to continue without this data. A bind-mounted folder has to be created `where`."""
     sources = shlex.join(each.data.source for each in located)
     folder = any(each.data.kind is DataKind.FOLDER for each in located)
     return (
-        f"To go on without that data, {f'create the folder {where}, and ' * folder}run "
-        f"`{ABANDON} --node {located[0].hostname} {sources}`: the task {abandon_outcome(view, located)}, "
-        "and nothing is deleted."
+        f"To continue without that data, {f'create the folder {where}, and ' * folder}run `{ABANDON} --node "
+        f"{located[0].hostname} {sources}`: the task {abandon_outcome(view, located)}, and nothing is "
+        "deleted."
     )
 
 
@@ -132,25 +132,34 @@ def advice_for(view: View, task: Task, now: int) -> str:
     there = [each for each in located if each.node_id == located[0].node_id]
     if node is None or node.status.state is not NodeState.READY:
         back = (
-            f"Bring node {name} back." if node else f"Let {name} join the cluster again, if it has the data."
+            f"Bring node {name} back."
+            if node
+            else f"If {name} still has the data, join it to the cluster again."
         )
         if others := sorted(each.display_name for each in silent if each is not node):
-            back += f" A newer copy may be on {', '.join(others)}, from which the managers have yet to hear."
+            back += (
+                f" A newer copy may be on {', '.join(others)}, from which the managers have no report yet."
+            )
         first = " ".join([back, *_successor_advice(view, task, there, now)])
     elif node.spec.availability is not Availability.ACTIVE:
-        first = f"`shoal node update --availability active {node_argument(view, node)}` lets it start there."
+        first = (
+            f"Run `shoal node update --availability active {node_argument(view, node)}` to let the task "
+            "start there."
+        )
         first = f"{constraint_advice(view, task, node)} {first}".lstrip()
     elif len(there) < len(located):
         return _gathering_advice(view, task, located)
     else:
-        first = constraint_advice(view, task, node) or f"Let node {name} take the task."
+        first = constraint_advice(view, task, node) or (
+            f"Fix what prevents the task from running on node {name}."
+        )
     return f"{first} {abandon_advice(view, there)}"
 
 
 def _gathering_advice(view: View, task: Task, located: Sequence[Location]) -> str:
     """Say how a task's data gets to one node. A bound folder can't be exported, so its node is chosen."""
     if moves := gathering_moves(view, task, located):
-        return f"Bring its data to one node, with {moves}."
+        return f"Move the task's data to one node with {moves}."
     home = max(located, key=lambda each: each.data.kind is DataKind.FOLDER)
     service, name = view.get(Service, task.service_id), task.service_name
     steps = [f"run `shoal service scale {name}=0`"]
@@ -163,7 +172,7 @@ def _gathering_advice(view: View, task: Task, located: Sequence[Location]) -> st
                 f"`shoal volume export {source} --node {old} | shoal volume import {source} --node {new}`"
             )
     steps.append(f"`shoal service scale {name}={replicas(service.spec) if service else 1}`")
-    return f"Bring its data to node {home.hostname}: {', then '.join(steps)}."
+    return f"Move the task's data to node {home.hostname}: {', then '.join(steps)}."
 
 
 def missing_data_advice(view: View, task: Task, now: int) -> str:
@@ -182,8 +191,8 @@ def missing_data_advice(view: View, task: Task, now: int) -> str:
     if (node := there[0].node) is not None and _WITH_FILES.intersection(verdicts):
         name, sources = node_argument(view, node), shlex.join(each.data.source for each in there)
         return (
-            f"{first} To go on with the files that are there now, run `{ABANDON} --node {name} --to {name} "
-            f"{sources}`: they then count as the newest copy, and nothing is deleted."
+            f"{first} To continue with the files that are there now, run `{ABANDON} --node {name} --to "
+            f"{name} {sources}`: they then count as the newest copy, and nothing is deleted."
         )
     return f"{first} {abandon_advice(view, there, 'if it is missing')}"
 
@@ -227,10 +236,12 @@ def writer_advice(view: View, task: Task) -> str:
     rule = data_rule(view, task)
     writers = (each for node_id in rule.barred for each in other_writers(view, task, node_id))
     if all(each.task.desired_state.stops for each in writers):
-        return "It starts when that has ended." if rule.barred else ""
+        return (
+            "The task starts when the other task that writes to the data has stopped." if rule.barred else ""
+        )
     return (
-        f"Remove one of the services, as by `shoal service rm {task.service_name}`. If both are to write it, "
-        f"list the mount in the label {SHARED.label}."
+        f"Remove one of the services, for example with `shoal service rm {task.service_name}`. If both "
+        f"services are meant to write to the data, list the mount in the label {SHARED.label}."
     )
 
 
@@ -238,11 +249,11 @@ def second_server_advice(view: View, task: Task) -> str:
     """Say what a user can do for a task that its node holds back as a database's second server."""
     if (service := view.get(Service, task.service_id)) is None:
         return ""
-    advice = f"Run {one_replica_advice(service.spec)}, which keeps the server that runs."
+    advice = f"Run {one_replica_advice(service.spec)}, which keeps the running database server."
     statuses = (each.status for each in view.tasks_of_service(service.id))
     if database := database_in(undeclared_data(service.id, service.spec), statuses):
         sharing = sharing_advice(service.spec, database.data)
-        advice += f" If the replicas are not servers of that data, {sharing}."
+        advice += f" If the replicas are not database servers, {sharing}."
     return advice
 
 
@@ -260,14 +271,14 @@ def replicas_together(view: View, service: Service) -> Iterator[tuple[Data, list
 
 
 def two_servers(view: View, service: Service) -> Iterator[LeftData]:
-    """Yield each database on which several replicas run: without the guard, or since an earlier release."""
+    """Yield each database with several replicas, started without the guard or by an older version."""
     for data, tasks in replicas_together(view, service):
         if database := database_in([data], (task.status for task in tasks)):
             yield LeftData(
                 f"{len(tasks)} replicas write {database} on node {host(view, tasks[0].node_id)}, which "
                 "corrupts it",
-                f"Dump what each server has, run {one_replica_advice(service.spec)}, and check the data. If "
-                f"the replicas are not servers of that data, {sharing_advice(service.spec, data)}.",
+                f"Dump the database from each replica, run {one_replica_advice(service.spec)}, and check "
+                f"the data. If the replicas are not database servers, {sharing_advice(service.spec, data)}.",
                 DataFault.WRITERS,
             )
 
@@ -287,7 +298,7 @@ def unguarded_faults(view: View, service: Service) -> Iterator[LeftData]:
 
 
 def _second_writer(view: View, service: Service, task: Task) -> Iterator[LeftData]:
-    """Services of one stack may stand in one file, so only the same program twice counts there."""
+    """Report a second writer. Sharing within a stack may be intended, unless both run the same program."""
     stack = stack_in(service.spec.labels)
     for writer in other_writers(view, task, task.node_id):
         other = view.get(Service, writer.task.service_id)
@@ -296,10 +307,10 @@ def _second_writer(view: View, service: Service, task: Task) -> Iterator[LeftDat
         older = age(writer.task) < age(task) or is_guarded(other.spec.labels)
         if older and (not stack or stack != stack_in(other.spec.labels) or is_twin(service.spec, other.spec)):
             yield LeftData(
-                f"task {place(task)} writes {writer.data} on node {host(view, task.node_id)} beside task "
-                f"{place(writer.task)}, which can corrupt a database",
-                f"Stop one of them, and prevent this with {guard_advice(service.spec.name)}. If both are to "
-                f"write it, list the mount in the label {SHARED.label}.",
+                f"task {place(task)} writes to {writer.data} on node {host(view, task.node_id)} at the same "
+                f"time as task {place(writer.task)}, which can corrupt a database",
+                f"Stop one of the tasks, and prevent this with {guard_advice(service.spec.name)}. If both "
+                f"are meant to write to the data, list the mount in the label {SHARED.label}.",
                 DataFault.WRITERS,
             )
             return
@@ -315,10 +326,13 @@ def _left_folder(view: View, task: Task, tasks: Sequence[Task]) -> Iterator[Left
         there, node = host(view, before.node_id), view.get(Node, before.node_id)
         back = f"run `shoal service update --constraint-add node.hostname=={there} {task.service_name}`"
         if node is None or unfit(task.spec, node) or not available(node):
-            back = f"let node {there} take the task again: it must be up, active, and meet the constraints"
+            back = (
+                f"let the task run on node {there} again: the node must be up, active, and meet the "
+                "constraints"
+            )
         yield LeftData(
-            f"task {place(task)} runs on node {host(view, task.node_id)} without what it wrote to "
+            f"task {place(task)} runs on node {host(view, task.node_id)} without the data that it wrote to "
             f"{', '.join(folders)} on node {there}",
-            f"To go on with that data, {back}. If it may go, add the label {AFTER.label}=0.",
+            f"To continue with that data, {back}. If the data is disposable, add the label {AFTER.label}=0.",
             node_id=before.node_id,
         )

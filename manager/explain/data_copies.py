@@ -22,7 +22,7 @@ from manager.explain.formatting import node_argument, span
 from manager.store import View
 
 _MAX_NAMED = 3
-"""So many replacements are named for one volume or folder."""
+"""The maximum number of other copies that are suggested for one volume or folder."""
 
 
 class _Replacement(NamedTuple):
@@ -36,20 +36,20 @@ def silence_advice(view: View, silent: Sequence[Node]) -> str:
     """Say how the wait ends for nodes that have not reported since a recovery."""
     awaited = [node for node in silent if not node.status.presumed_lost]
     if not awaited:
-        return "Wait a few seconds, until the former managers have reported or count as down."
+        return "Wait a few seconds, until the former managers have reconnected or are marked as down."
     names = ", ".join(sorted(node.display_name for node in awaited))
     arguments = " ".join(sorted(node_argument(view, node) for node in awaited))
     return (
-        f"Bring {names} back; a node that can't find this manager must leave the swarm and join again. If a "
-        f"node is gone for good, remove it, as by `shoal node rm --force {arguments}`: tasks then start on "
-        "the newest copies that the other nodes have."
+        f"Bring {names} back online. A node that cannot find this manager must leave the swarm and join "
+        "again. If a node is permanently lost, remove it, for example with `shoal node rm --force "
+        f"{arguments}`. Tasks then start on the newest copies on the remaining nodes."
     )
 
 
 def divergence_advice(view: View, found: Divergence) -> str:
     """Say how a person chooses one of two copies that each have writes of their own."""
     return (
-        f"Each has writes that the other lacks, and choosing deletes neither. "
+        "Each copy has writes that the other lacks. Choosing one deletes neither. "
         f"{_choice(view, found.newer, found.older)} {_choice(view, found.older, found.newer)}"
     )
 
@@ -68,14 +68,17 @@ def _choice(view: View, kept: Copy, left: Copy) -> str:
         started = " ".join(f"{spec.name}={replicas(spec)}" for spec in specs)
         steps = [f"`shoal service scale {stopped}`", *steps, f"`shoal service scale {started}`"]
     back = "" if kept.node.status.state is NodeState.READY else "bring that node back and "
-    return f"To go on with the copy on {kept.node.display_name}, {back}run {', then '.join(steps)}."
+    return f"To use the copy on {kept.node.display_name}, {back}run {', then '.join(steps)}."
 
 
 def replaced_copy_advice(view: View, copy: Copy) -> str:
-    """Say how a person saves and removes a copy that its service has gone on without."""
+    """Say how to save and remove a copy that the service no longer uses."""
     node, name = node_argument(view, copy.node), copy.source
     if name.startswith("/"):
-        return f"Take what you need from that folder on {copy.node.display_name}, then rename or delete it."
+        return (
+            f"Copy the files that you need from that folder on {copy.node.display_name}, then rename or "
+            "delete the folder."
+        )
     return (
         f"To save its files, run `shoal volume export --node {node} {name} {name}.tar`. When you have what "
         f"you need, remove that copy with `shoal volume rm --node {node} {name}`."
@@ -85,7 +88,7 @@ def replaced_copy_advice(view: View, copy: Copy) -> str:
 def later_mounts_advice(view: View, task: Task, later: Sequence[LaterMount]) -> str:
     """Say how a person chooses between a restored spec's data and what has taken its place since."""
     if stack_in(task.service_labels):
-        forward = "deploy the present project, with `shoal deploy`"
+        forward = "deploy the current project with `shoal deploy`"
     else:
         mounts = " ".join(f"--mount-add {shlex.quote(_mount_argument(each))}" for each in later)
         forward = f"run `shoal service update {mounts} {task.service_name}`"
@@ -94,7 +97,7 @@ def later_mounts_advice(view: View, task: Task, later: Sequence[LaterMount]) -> 
         for each in later
     )
     return (
-        f"To go on with {', '.join(str(each.newer) for each in later)}, {forward}. To go back to "
+        f"To continue with {', '.join(str(each.newer) for each in later)}, {forward}. To return to "
         f"{', '.join(str(each.older) for each in later)}, run {back}, which deletes nothing."
     )
 
@@ -103,12 +106,12 @@ def later_image_advice(view: View, task: Task, later: Sequence[LaterImage]) -> s
     """Say how a person chooses between a restored spec's image and the one that has run since."""
     image, place = later[0].later, later[0].location
     node = node_argument(view, place.node) if place.node else place.hostname
-    deploy = "deploy the present project, with `shoal deploy`, or " if stack_in(task.service_labels) else ""
+    deploy = "deploy the current project with `shoal deploy`, or " if stack_in(task.service_labels) else ""
     sources = shlex.join(each.location.data.source for each in later if each.location.node is place.node)
     return (
-        f"To go on with the later image, {deploy}run `shoal service update --image {shlex.quote(image)} "
-        f"{task.service_name}`. To start {task.spec.image} on these files all the same, run "
-        f"`{ABANDON} --node {node} --to {node} {sources}`."
+        f"To continue with the newer image, {deploy}run `shoal service update --image {shlex.quote(image)} "
+        f"{task.service_name}`. To start {task.spec.image} on these files anyway, run `{ABANDON} --node "
+        f"{node} --to {node} {sources}`."
     )
 
 
@@ -147,7 +150,7 @@ def _backup(view: View, lost: Location, successor: str, now: int, *, force: bool
     if force:
         target += " --force"
     time = last_backup_of(view, name, lost.node_id, lost.hostname) or 0
-    backup = f"For the backup of {span(now - time)} ago" if time else "If it has a backup"
+    backup = f"To use the backup from {span(now - time)} ago" if time else "If you have a backup"
     yield _Replacement(time, f"{backup}, run `shoal restore volume {name}{origin}{target}`.")
 
 
@@ -161,9 +164,9 @@ def _other_copies(view: View, lost: Location, now: int) -> Iterator[_Replacement
             time = max(mark.used_at, mark.generation) if mark else last_use(node, [source])
             yield _Replacement(
                 time,
-                f"Node {node.display_name} has another copy of {source}, last taken into use "
-                f"{span(now - time)} ago: to go on with that, run "
-                f"`{ABANDON} --node {lost.hostname} --to {node_argument(view, node)} {shlex.quote(source)}`.",
+                f"Node {node.display_name} has another copy of {source}, last put into use "
+                f"{span(now - time)} ago: to use that copy, run `{ABANDON} --node {lost.hostname} --to "
+                f"{node_argument(view, node)} {shlex.quote(source)}`.",
             )
 
 
@@ -181,11 +184,11 @@ def _moved_copies(view: View, lost: Location, successor: str, now: int) -> Itera
     for _, time, name, node in sorted(copies, key=lambda each: each[:2]):
         here, rank = node_argument(view, node), max(time, rank + 1)
         target = f"--node {lost.hostname}" if is_up else f"--node {successor or here} --force"
-        when = "at a doubtful date" if is_doubtful(time, [rank], now) else f"{span(now - time)} ago"
+        when = "at an uncertain time" if is_doubtful(time, [rank], now) else f"{span(now - time)} ago"
         yield _Replacement(
             rank,
-            f"A move left a copy on node {node.display_name} {when}: to go on with that, run "
-            f"`shoal volume export {name} --node {here} | shoal volume import {source} {target}`.",
+            f"A move left a copy on node {node.display_name} {when}: to use that copy, run `shoal volume "
+            f"export {name} --node {here} | shoal volume import {source} {target}`.",
         )
 
 

@@ -1,4 +1,4 @@
-"""A drain says beforehand what it would do to the data of a node. Pure."""
+"""Predicts what draining a node would do to the data on it. Pure."""
 
 from collections.abc import Iterator
 from enum import StrEnum
@@ -67,8 +67,9 @@ def _on_unfinished_work(view: View, task: Task) -> str:
         return f"First the drain waits for {upgrade}"
     if first_start(view, task) is FirstStart.UNKNOWN:
         return (
-            f"Task {place(task)} has no health check and has never listened, so it is taken for a worker. "
-            "If it is still setting up its data, the drain interrupts that"
+            f"Task {place(task)} has no health check and has never listened on a port, so Shoal treats it "
+            "as a background worker and does not wait for it. If the task is still initialising its data, "
+            "the drain interrupts it"
         )
     return ""
 
@@ -94,7 +95,9 @@ def _own_part(view: View, departure: targets.Departure, stacks: tuple[str, ...])
     slots = tuple(slot for slot in departure.slots if _sees(view.by_name(Service, slot[0]), stacks))
     if (claims, slots) == (departure.claims, departure.slots):
         return departure
-    obstacle = departure.obstacle and "it is tied to another stack's data, and they can't move together"
+    obstacle = departure.obstacle and (
+        "it can only move together with another stack's data, and that move is not possible"
+    )
     return targets.Departure(claims, slots, departure.target, obstacle)
 
 
@@ -112,7 +115,7 @@ def _of_claims(view: View, node: Node, stacks: tuple[str, ...]) -> Iterator[Fate
                 outcome, text = Outcome.MOVES, f"{data} moves to {departure.target.display_name}{pause}"
             else:
                 outcome = Outcome.WAITS if users else Outcome.STAYS
-                waits = f". These stop and wait: {tasks}" if users else ""
+                waits = f". These tasks stop and wait for the node: {tasks}" if users else ""
                 text = f"{data} stays on {name}: {departure.obstacle}{waits}"
             yield Fate(claim.source, users or claim.service_name, outcome, text)
 
@@ -137,12 +140,15 @@ def _of_task(view: View, node: Node, task: Task) -> Iterator[Fate]:
             yield Fate(source, service.spec.name, Outcome.WAITS, text)
         else:
             text = f"{data} stays on {name}, and task {place(task)} starts elsewhere without it"
-            advice = f". {guard_advice(service.spec.name)} prevents that" * (
+            advice = f". To prevent that, run {guard_advice(service.spec.name)}" * (
                 AFTER.get(service.spec.labels) != 0
             )
             yield Fate(source, service.spec.name, Outcome.EMPTY, text + advice)
     for path in anonymous:
-        text = f"task {place(task)} loses what it has in {path}, as no new task gets an anonymous volume"
+        text = (
+            f"task {place(task)} loses its data in {path}, because an anonymous volume is not passed on to "
+            "a new task"
+        )
         yield Fate(path, service.spec.name, Outcome.EMPTY, text)
 
 
@@ -155,6 +161,7 @@ def claimed_data(view: View, node: Node) -> str:
         return ""
     more = f" and {len(sources) - _MAX_NAMED} more" if len(sources) > _MAX_NAMED else ""
     return (
-        f"Node {node.display_name} has the data of {', '.join(sources[:_MAX_NAMED])}{more}. Without the node "
-        f"its services wait for a restore, or until `{ABANDON} --node {node.display_name}` gives it up."
+        f"Node {node.display_name} has the data of {', '.join(sources[:_MAX_NAMED])}{more}. Without the "
+        "node, the services that use this data cannot start until you restore the data or abandon it with "
+        f"`{ABANDON} --node {node.display_name}`."
     )

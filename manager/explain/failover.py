@@ -41,55 +41,68 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
     name, delay = host(view, node.id), Waiting(service.spec, view.by_id(Node)).delay(node.id)
     guarded = advice_for(view, task, now)
     has_data = bool(guarded) or has_local_volumes(task) or follows_task(task)
-    waits = f"node {name} is down{' and has its data' if has_data else ''}: the task waits for it"
+    waits = f"node {name} is down{' and has its data' if has_data else ''}: the task waits for the node"
     drain = guarded or (
-        f"If node {name} is gone for good, "
-        f"`shoal node update --availability drain {node_argument(view, node)}` ends the wait."
+        f"If node {name} is permanently lost, run `shoal node update --availability drain "
+        f"{node_argument(view, node)}` to stop waiting."
     )
     until = now + delay - view.downtimes.get(node.id, now - node.status.down_at)
     if delay == NEVER:
-        reason = f"{LABEL} is never" if AFTER.get(service.spec.labels) == NEVER else "it can run nowhere else"
+        reason = (
+            f"{LABEL} is never"
+            if AFTER.get(service.spec.labels) == NEVER
+            else ("the task cannot run on any other node")
+        )
         reason = "its service has the data guard" if guarded else reason
-        why, then, until = f"{waits} without a limit, as {reason}", "", 0
+        why, then, until = f"{waits} indefinitely, because {reason}", "", 0
         if not guarded and pinned(service.spec, node.id, view.by_id(Node).items()):
             without = " The task then starts without its data." * has_data
-            drain = f"Bring node {name} back. If it is gone for good, let the service run elsewhere.{without}"
+            drain = (
+                f"Bring node {name} back. If it is permanently lost, change the service's constraints to "
+                f"allow another node.{without}"
+            )
     elif until > now:
         why, then = (
-            f"{waits} about {span(until - now)} more",
-            f"; else it is replaced in about {span(until - now)}",
+            f"{waits} for about {span(until - now)} more",
+            f"; otherwise the task is replaced in about {span(until - now)}",
         )
     else:
         why, until = f"{waits} until another node can take over", 0
-        then = "; else it is replaced as soon as another node can run it"
+        then = "; otherwise the task is replaced as soon as another node can run it"
     if owned := owned_volumes(view, task, node.id):
         volume = view.get(ReplicatedVolume, owned[0])
         if volume is not None and volume.sync is not None:
-            drain = f"`shoal volume inspect {owned[0]}` says how to go on."
+            drain = f"Run `shoal volume inspect {owned[0]}` to see the recovery options."
             if volume.sync.in_sync:
-                then = then and f"; else the secondary of volume {owned[0]} takes over"
+                then = then and f"; otherwise the secondary of volume {owned[0]} takes over"
             else:
-                why = f"{waits} without a limit, as volume {owned[0]} has no secondary that is in sync"
+                why = f"{waits} indefinitely, because volume {owned[0]} has no secondary that is in sync"
                 then, until = "", 0
         elif volume is not None and volume.copies:
-            drain = f"No copy can be reached: `shoal volume inspect {owned[0]}` says how to go on."
+            drain = (
+                f"No copy of the volume is reachable. Run `shoal volume inspect {owned[0]}` to see the "
+                "recovery options."
+            )
             if (copy := newest_copy(view.by_id(Node), volume)) is not None:
                 force = "" if fenced(view.by_id(Node), volume, copy) else "--force "
                 command = f"shoal volume failover {force}{owned[0]}"
-                drain = f"If node {name} is gone for good, `{command}` goes on from a copy."
-            then = then and f"; else a copy of volume {owned[0]} takes over, once that is safe"
+                drain = (
+                    f"If node {name} is permanently lost, run `{command}` to continue from a copy of the "
+                    "volume."
+                )
+            then = then and f"; otherwise a copy of volume {owned[0]} takes over, once that is safe"
         else:
-            why, then, until = f"{waits} without a limit, as volume {owned[0]} has no copy", "", 0
+            why, then, until = f"{waits} indefinitely, because volume {owned[0]} has no copy", "", 0
             command = f"shoal restore volume {owned[0]} --force"
-            drain = f"If node {name} is gone for good, restore a backup with `{command}`."
+            drain = f"If node {name} is permanently lost, restore a backup with `{command}`."
         if guarded:
             drain += f" That alone does not start the task, which also has local data there. {guarded}"
     elif then and has_local_volumes(task):
         then += ", without the data of its local volumes"
         why += ", and then starts elsewhere without that data"
         command = f"shoal service update {AFTER.flag_name} never {service.spec.name}"
-        drain = f"To wait without a limit, run `{command}`."
-    return Wait(why, f"it goes on there when the node is back{then}", drain, until)
+        drain = f"To wait for the node indefinitely, run `{command}`."
+    return Wait(why, f"the task continues on the same node when the node is back{then}", drain, until)
 
 
 def left_data(view: View, service: Service) -> Iterator[LeftData]:
@@ -127,10 +140,9 @@ def left_data_of(view: View, data: LocalData, task: Task) -> LeftData | None:
     if is_guarded(labels):
         move = f"`{ABANDON} --node {here} --to {there} {' '.join(stranded.names)}` with the service stopped"
     return LeftData(
-        f"task {place(task)} runs on node {here} without the data of its {volumes}, "
-        f"which lies on node {there}",
-        f"To go on with that data, run {move}{back}; what was written on {here} stays there. "
-        f"To do without it, remove the ended containers on {there}, "
-        f"and there `docker volume rm {' '.join(stranded.names)}`.",
+        f"task {place(task)} runs on node {here} without the data of its {volumes}, which is on node {there}",
+        f"To continue with that data, run {move}{back}. Data written on {here} stays on {here}. To discard "
+        f"the old data instead, remove the stopped containers on {there}, then run `docker volume rm "
+        f"{' '.join(stranded.names)}` on that node.",
         node_id=stranded.node.id,
     )

@@ -54,9 +54,7 @@ def http_faults(view: View, service: Service, board: Board | None = None) -> Ite
         if route.password and (fault := password_fault(view, route.password)):
             yield HttpFault(HttpCause.SECRET, f"{route.names[0]} answers 503 to everybody: {fault}")
         if fault := never_matches(route.path):
-            yield HttpFault(
-                HttpCause.ROUTE, f"only the very path {route.path} is routed, letter by letter; {fault}"
-            )
+            yield HttpFault(HttpCause.ROUTE, f"only the literal path {route.path} is routed; {fault}")
     if routes and view.has_node_with(OLD_INGRESS):
         if main_route(service) is None:
             yield _too_old(view, "the options of its routes, and serves none of them")
@@ -84,7 +82,7 @@ def _withheld(view: View, service: Service, route: HttpRoute) -> Iterator[HttpFa
 
 def _too_old(view: View, lacking: str) -> HttpFault:
     name = min(node.display_name for node in view.nodes_with(OLD_INGRESS))
-    return HttpFault(HttpCause.ROUTE, f"node {name} is too old for {lacking}")
+    return HttpFault(HttpCause.ROUTE, f"the version of Shoal on node {name} is too old for {lacking}")
 
 
 def _of_route(view: View, service: Service, route: HttpRoute, board: Board | None) -> list[HttpFault]:
@@ -132,15 +130,15 @@ def _ingress_advice(view: View, *, by_tls: bool) -> str:
         return ENABLE_INGRESS
     if not (ingress.https_port if by_tls else ingress.http_port):
         option = "--https-port 443" if by_tls else "--http-port 80"
-        return f"The ingress has no port for them: run `shoal ingress enable {option}`."
+        return f"The ingress has no port for these requests: run `shoal ingress enable {option}`."
     nodes = ((*node_state(ingress, node), node.display_name) for node in view.all(Node))
     state, cause, name = min(
         nodes, key=lambda each: (each[0] not in (FAILED, BLOCKED), each[0] == OFF, each[2])
     )
     cause = cause.rstrip(".") or f"it is {state}"
     return (
-        f"The ingress is enabled, but serves nowhere; on node {name}: {cause}. "
-        "`shoal ingress status` shows each node."
+        f"The ingress is enabled, but no node serves it. On node {name}: {cause}. `shoal ingress status` "
+        "shows each node."
     )
 
 
@@ -150,14 +148,14 @@ def serves_http(view: View) -> bool:
 
 
 def _wrong(view: View, name: str, hosts: tuple[str, ...]) -> list[str]:
-    """What is with the certificate that a user has put into a secret."""
+    """Return what is wrong with the certificate that a user has stored in a secret."""
     secret = view.by_name(Secret, name)
     if secret is None:
-        return [f"there is no secret {name} with its certificate"]
+        return [f"the certificate secret {name} does not exist"]
     try:
         certificate = certificate_of(payload_bytes(secret.spec.data))
     except (InvalidArgument, ValueError) as error:
-        return [f"secret {name} is no certificate for it: {error}"]
+        return [f"secret {name} does not contain a usable certificate: {error}"]
     others = [host for host in hosts if not covers(certificate, host)]
     return [f"the certificate in secret {name} is not for {host}" for host in others[:1]]
 
@@ -168,7 +166,9 @@ def mistaken(view: View, service: Service) -> tuple[list[str], list[str]]:
     for port, label in {each.port: each.label(PORT) for each in reversed(http_routes(service.spec))}.items():
         nodes = sorted(node.display_name for node in view.nodes_with(refused_key(service.id, port)))
         if nodes:
-            why.append(f"HTTP requests at node {nodes[0]} get no connection to port {port} of its tasks")
+            why.append(
+                f"the HTTP ingress on node {nodes[0]} cannot connect to port {port} of the service's tasks"
+            )
             advice.append(
                 f"Set {label} to the port at which the program listens, on all addresses (0.0.0.0)."
             )

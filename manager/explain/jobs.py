@@ -26,11 +26,13 @@ def job_advice(view: View, service: Service, faults: Problems, *, runs: bool) ->
     task = view.get(Task, faults.failure.task_id) if faults.failure is not None else None
     advice = [failure_advice(task)] if task is not None else []
     if any(each.is_overlap for each in faults if each is not None):
-        advice.append(f"Give its runs more time between them, or see {OVERLAP_LABEL}.")
+        advice.append(f"Schedule the job's runs further apart, or set the label {OVERLAP_LABEL}.")
     if any(faults) and not runs:
         hosts = ", ".join(silent_hosts(view, service))
         caution = (
-            f"Its run may still be alive on {hosts}. When you are sure that it has stopped, " if hosts else ""
+            f"The job may still be running on {hosts}. When you are sure that it has stopped, "
+            if hosts
+            else ""
         )
         advice.append(f"{caution}`shoal service update --force {service.spec.name}` runs it again")
     return list(filter(None, advice))

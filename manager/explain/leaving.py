@@ -31,9 +31,9 @@ def stays(view: View, service: Service, wanted: Sequence[Task]) -> Iterator[Stay
                 yield Stay(f"{cause}, but Shoal waits for {upgrade}")
         elif task.id in relieved and task.running and (rejected := _rejected_successor(view, task)):
             yield Stay(
-                f"{cause}, but task {place(task)} still runs there, as node {host(view, rejected.node_id)} "
-                f"has rejected its successor: {rejected.status.error}",
-                f"Keep node {host(view, task.node_id)} up, and remove the cause. Shoal tries again.",
+                f"{cause}, but task {place(task)} still runs there because node "
+                f"{host(view, rejected.node_id)} rejected the replacement task: {rejected.status.error}",
+                f"Keep node {host(view, task.node_id)} up, and fix the cause. Shoal retries automatically.",
                 rejected,
             )
 

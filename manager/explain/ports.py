@@ -22,7 +22,8 @@ _MAX_SHOWN = 3
 TakenPorts = Mapping[tuple[str, int], list[tuple[str, TakenPort]]]
 """By protocol and port: the hostnames of the nodes, and who has it there."""
 TAKEN_PORT_ADVICE = (
-    "Stop what has the port there, and the node opens it within a minute; or publish another port."
+    "Stop the program that uses the port on that node, or publish another port. The node opens the port "
+    "within a minute after it becomes free."
 )
 OWN_PORT_ADVICE = "Shoal itself needs the port: publish another one."
 FLOATING_ADVICE = (
@@ -45,8 +46,8 @@ def closed_ports(service: Service, taken: TakenPorts) -> list[str]:
     addresses."""
     ports = service.endpoint.ports if service.endpoint is not None and taken else ()
     return [
-        f"port {port.port}/{port.protocol} is not open on node {hostname}"
-        f"{f' at {port.address}' if port.address else ''}: {port.holder} has it"
+        f"port {port.port}/{port.protocol} is not open on node "
+        f"{hostname}{f' at {port.address}' if port.address else ''}: {port.holder} is using it"
         for each in ports
         if each.publish_mode != "host"
         for hostname, port in taken.get((each.protocol or "tcp", each.published_port), ())
@@ -131,9 +132,9 @@ def refused_at_floating(view: View, service: Service) -> Iterator[str]:
         for cause, ports in refused.items():
             more = f" and {len(ports) - 1} more are" if ports[1:] else " is"
             yield (
-                f"port {ports[0]}{more} refused at floating address {floating.address}: its holder, "
-                f"node {host(view, floating.holder)}, runs no task of the service, "
-                f"and {cause} leads to no other node"
+                f"port {ports[0]}{more} refused at floating address {floating.address}: its holder, node "
+                f"{host(view, floating.holder)}, runs no task of the service, and {cause} does not forward "
+                "connections to other nodes"
             )
 
 

@@ -28,9 +28,10 @@ _BESIDE_EXIT_CODE: dict[str, str] = {
     TaskReason.DISK_FULL: "its node's disk was full",
 }
 _ADVICE: dict[str, str] = {
-    TaskReason.NO_IMAGE: "See that the image exists and may be pulled (`shoal service update "
-    "--with-registry-auth`), and that the node reaches its registry.",
-    TaskReason.PORT_IN_USE: "Publish another port, or stop what has this one there, unless that is shoald.",
+    TaskReason.NO_IMAGE: "Check that the image exists, that the node has credentials to pull it (`shoal service update "
+    "--with-registry-auth`), and that the node can reach the registry.",
+    TaskReason.PORT_IN_USE: "Publish another port, or stop the program that uses this port on the node, unless that program is "
+    "shoald.",
 }
 
 
@@ -87,7 +88,7 @@ def how_it_ended(view: View, task: Task) -> list[str]:
         case TaskState.REJECTED:
             reasons.append(f"node {host(view, task.node_id)} could not run it{_after_colon(detail)}")
         case TaskState.ORPHANED:
-            reasons.append(f"nobody knows how it ended{_after_colon(detail)}")
+            reasons.append(f"its exit status is unknown{_after_colon(detail)}")
         case _:
             reasons.append(f"it was stopped: {task.stopped_because or status.message}")
     if status.state != TaskState.SHUTDOWN and task.has_no_successor:
@@ -99,17 +100,19 @@ def failure_advice(task: Task) -> str:
     """Return what to do about a task that failed or was rejected; "" for others."""
     if task.status.state == TaskState.FAILED:
         if _node_was_short(task):
-            return "Set `--limit-memory` on the service that grows, or give the node more memory."
+            return (
+                "Set `--limit-memory` on the service that uses too much memory, or give the node more memory."
+            )
         if task.status.known_reason == TaskReason.OUT_OF_MEMORY:
             return (
-                f"Give it more memory (`shoal service update --limit-memory … {task.service_name}`), or "
-                "find out why it takes so much."
+                f"Raise the memory limit (`shoal service update --limit-memory … {task.service_name}`), or "
+                "find out why the program uses so much memory."
             )
-        return f"{logs_command(task)} shows what it wrote"
+        return f"{logs_command(task)} shows the task's output"
     if task.status.state == TaskState.REJECTED:
         if _DISK_FULL in task.status.error:  # the kernel's text, whichever program passed it on
-            return "Free some space on the node: `docker system prune` there removes what is unused."
-        return _ADVICE.get(task.status.known_reason, "See that the node has what the task needs.")
+            return "Free some space on the node: run `docker system prune` there to remove unused data."
+        return _ADVICE.get(task.status.known_reason, "Check that the node has what the task requires.")
     return ""
 
 

@@ -48,7 +48,7 @@ from manager.store import View
 from manager.store.format import withheld_warnings
 
 _MAX_SHOWN = 20
-AS_ITS_SPEC_ASKS = "nothing: it is as its spec asks, until something changes"
+AS_ITS_SPEC_ASKS = "nothing: the service matches its spec"
 _MAX_DIFFERENCES = 3
 
 
@@ -118,8 +118,8 @@ def _explain(view: View, service: Service, now: int, nodes: Nodes | None, board:
     if service.rollout is not None and (good := service.rollout.good) is not None:
         promoted = "it was promoted to" if service.rollout.promoted else "its share is"
         report.why.append(
-            f"a new version is on trial, and {promoted} {service.rollout.share}; "
-            f"other tasks and an abort get the last good one{_image_of(good.spec)}"
+            f"a new revision is running as a canary, and {promoted} {service.rollout.share}; the other "
+            f"tasks use the last good revision{_image_of(good.spec)}, which an abort also returns to"
         )
     if closed := closed_ports(service, taken_ports(view)):
         report.why += closed
@@ -151,7 +151,7 @@ def _explain(view: View, service: Service, now: int, nodes: Nodes | None, board:
     nodes, tasks = nodes or Nodes(view), unhealthy_tasks(view, service, now)
     report.tasks += [explain_task(view, task, now, nodes) for task in tasks[:_MAX_SHOWN]]
     if (more := len(tasks) - _MAX_SHOWN) > 0:
-        report.why.append(f"{many(more, 'more task')} besides those shown are not as they should be")
+        report.why.append(f"not shown: {many(more, 'more task')} with problems")
     report.advice += dict.fromkeys(text for task in report.tasks for text in task.advice)
     of_volumes = volume_problems(view, volumes_of_services(view, [service]), now)
     add_problems(of_volumes[:_MAX_SHOWN], report.why, report.advice)
@@ -174,14 +174,16 @@ def _explain(view: View, service: Service, now: int, nodes: Nodes | None, board:
     if (load := scaling(service.spec)) is not None:
         reason = board.reasons[AUTOSCALER].get(service.id)
         because = f": {reason}" if reason else ""
-        report.next.append(f"it gets {load.least} to {load.most} tasks, as its load asks{because}")
+        report.next.append(
+            f"it is scaled between {load.least} and {load.most} tasks, depending on its load{because}"
+        )
     if is_job(service) and any(task.running for task in present(snapshot)):
-        report.next.append("when a task completes it counts, and the next one starts if any is left")
+        report.next.append("when a task completes, the next task starts if more completions are required")
     elif not (report.tasks or left or plan.steps or service.updating) and times is None and load is None:
-        idle = "its tasks go on, but HTTP requests fail" if wrong_port[0] else AS_ITS_SPEC_ASKS
-        idle = "its tasks go on; its image needs attention" if of_images else idle
+        idle = "its tasks keep running, but HTTP requests fail" if wrong_port[0] else AS_ITS_SPEC_ASKS
+        idle = "its tasks keep running; its image needs attention" if of_images else idle
         idle = certificate_next(view, service, now) or idle
-        report.next.append("its tasks go on; its volumes need attention" if of_volumes else idle)
+        report.next.append("its tasks keep running; its volumes need attention" if of_volumes else idle)
     return report
 
 
@@ -222,7 +224,7 @@ def _standing(view: View, service: Service) -> str:
     wanted = [task for task in tasks if not task.desired_state.stops and not on_down_node(view, task)]
     running = sum(task.status.state == TaskState.RUNNING for task in wanted)
     serving = sum(task.status.state == TaskState.RUNNING and task.status.fit for task in wanted)
-    sick = f", {running - serving} of them without connections" if serving < running else ""
+    sick = f", {running - serving} of them not receiving connections" if serving < running else ""
     if standbys := sum(task.status.stands_by for task in wanted):
         sick += f" ({standbys} on standby{'' if serving else ', and no primary'})"
     if is_global(service):
@@ -258,7 +260,7 @@ def _update(report: ServiceExplanation, status: UpdateStatus, now: int) -> None:
     match status.state:
         case UpdateState.UPDATING:
             report.why.append(
-                f"an update is under way for {since}, {_pace(config.parallelism, config.order)}"
+                f"an update has been in progress for {since}, {_pace(config.parallelism, config.order)}"
             )
         case UpdateState.ROLLBACK_STARTED:
             config = effective.update_config(spec.rollback_config)
@@ -266,9 +268,9 @@ def _update(report: ServiceExplanation, status: UpdateStatus, now: int) -> None:
             report.why.append(f"it is being rolled back, {pace}: {status.message}")
         case UpdateState.PAUSED | UpdateState.ROLLBACK_PAUSED:
             report.why.append(status.message)
-            report.next.append("tasks that fail are still replaced; no further slot is updated")
+            report.next.append("tasks that fail are still replaced, but no more tasks are updated")
             report.advice.append(
-                f"Fix it and `shoal service update {spec.name}`, which goes on, or "
+                f"Fix the cause and resume the update with `shoal service update {spec.name}`, or run "
                 f"`shoal service rollback {spec.name}`."
             )
         case _:
@@ -294,6 +296,6 @@ def last_change(view: View, service: Service, now: int) -> list[str]:
     more = len(last.differences) - _MAX_DIFFERENCES
     what = "; ".join(last.differences[:_MAX_DIFFERENCES]) + (f"; and {more} more" if more > 0 else "")
     return [
-        f"{last.user or 'somebody'} changed it {span(now - last.created_at)} ago: {what}. "
-        f"`shoal rollback {service.spec.name} --to {last.created_version - 1}` takes that back"
+        f"{last.user or 'somebody'} changed it {span(now - last.created_at)} ago: {what}. `shoal rollback "
+        f"{service.spec.name} --to {last.created_version - 1}` undoes that change"
     ]

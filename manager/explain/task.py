@@ -61,11 +61,11 @@ def explain_task(view: View, task: Task, now: int, nodes: Nodes | None = None) -
     at = f" on {where}" if where else ""
     report = TaskExplanation(task, where, f"task {place(task)} is {state.word}{at}{since}")
     if task.created_because:
-        report.history.append(f"why it was made: {task.created_because}")
+        report.history.append(f"why it was created: {task.created_because}")
     if count := task.restarts.count:
         streak = task.restarts.streak
         report.history.append(
-            f"its slot was restarted {many(count, 'time')} under the present spec"
+            f"this replica was restarted {many(count, 'time')} with the current spec"
             + (f", the last {streak} runs ended soon after they began" if streak > 1 else "")
         )
     if task.placed_because and task.node_id and not task.lacks_data:
@@ -99,16 +99,19 @@ def _wanted(
             _pending(report, nodes)
         elif not _node_awaited(report, view, snapshot, task):
             report.why.append(at_home)
-            report.next.append("it gets that node as soon as it fits there")
+            report.next.append("the task is assigned to that node as soon as the node can run it")
             report.advice += filter(None, [writer_advice(view, task) or advice_for(view, task, now)])
     elif snapshot is not None and snapshot.waiting.awaited(task) and not is_global_job(snapshot.service):
         _node_awaited(report, view, snapshot, task)
     elif node is not None and node.status.state != NodeState.READY:
-        report.why.append(f"node {report.node} is {node.status.state.value}: nothing is heard of the task")
+        report.why.append(
+            f"node {report.node} is {node.status.state.value}, so the state of the task is unknown"
+        )
         report.next.append(
-            "it is the node's own part of the job: it is waited for until the node is back or removed"
+            "a global job must run on this node, so the job waits until the node is back or is removed"
             if snapshot is not None and is_global_job(snapshot.service)
-            else "it is replaced elsewhere when the node counts as down, or goes on when it is back"
+            else "the task is replaced on another node once its node is marked as down, or continues if the "
+            "node reconnects"
         )
     elif task.is_second_server:
         _lead_with(report, status.error)
@@ -116,7 +119,7 @@ def _wanted(
         report.advice.append(second_server_advice(view, task))
     elif task.lacks_data:
         report.why.append(status.error)
-        report.next.append("it starts when that data is back, or was given up")
+        report.next.append("the task starts when that data is restored or abandoned")
         report.advice.append(missing_data_advice(view, task, now))
     elif status.state == TaskState.RUNNING:
         _running(report, snapshot, now)
@@ -125,16 +128,16 @@ def _wanted(
             report.advice.append(left.advice)
     elif status.state < TaskState.STARTING and (waits := list(_volume_waits(view, task, now))):
         report.why += waits
-        report.next.append("it starts when it has its volumes")
+        report.next.append("the task starts when its volumes are available")
     elif task.desired_state < TaskState.RUNNING:
         _waiting(report, view, snapshot, now)
     elif status.state == TaskState.STARTING:
         _starting(report, view)
     else:
-        report.why.append(f"node {report.node} gets it ready: {status.message or status.state.word}")
-        report.next.append("it starts when its image is there and its network is set up")
+        report.why.append(f"node {report.node} is preparing the task: {status.message or status.state.word}")
+        report.next.append("the task starts when its image is available and its network is set up")
     if snapshot is not None and snapshot.dirty(task):
-        report.next.append("it does not run the service's present spec: the update replaces it in its turn")
+        report.next.append("the task does not run the service's current spec, so the update will replace it")
 
 
 def _volume_waits(view: View, task: Task, now: int) -> Iterator[str]:
@@ -164,7 +167,7 @@ def _restarted(report: TaskExplanation, view: View, now: int) -> None:
         return
     often = f"{streak} runs in a row ended soon after they began"
     report.why.append(
-        f"{often if streak > 1 else 'the task before it has ended'}: {how_it_ended(view, before)[0]}"
+        f"{often if streak > 1 else 'the previous task ended'}: {how_it_ended(view, before)[0]}"
     )
     report.ended = before
     report.advice += filter(None, (failure_advice(before),))
@@ -173,22 +176,22 @@ def _restarted(report: TaskExplanation, view: View, now: int) -> None:
 def _pending(report: TaskExplanation, nodes: Nodes) -> None:
     if away := nodes.waits_for(report.task):
         report.why.append(away)
-        back = "its data" if away == RESTORING else "one that has the content"
-        report.next.append(f"it gets a node as soon as {back} is back")
+        back = "its data" if away == RESTORING else "a node that has the content"
+        report.next.append(f"the task is scheduled as soon as {back} is available again")
         return
     report.nodes = nodes.verdicts(report.task)
     refusing = [verdict for verdict in report.nodes if verdict.filter]
     if len(refusing) < len(report.nodes):
         fits = next(verdict.hostname for verdict in report.nodes if not verdict.filter)
-        report.why.append(f"it is about to be given a node: {fits} fits")
+        report.why.append(f"the task is about to be scheduled: node {fits} can run it")
         return
     meant = nodes.meant_for(report.task, refusing)
     refusing = list(dict.fromkeys((*meant, *refusing)))
-    report.why.append(f"no node takes it, of {many(len(report.nodes), 'node')} that there are")
+    report.why.append(f"no node can run the task ({many(len(report.nodes), 'node')} checked)")
     report.why += [f"node {verdict.hostname}: {verdict.reason}" for verdict in refusing[:_MAX_NODES]]
     if (more := len(refusing) - _MAX_NODES) > 0:
         report.why.append(f"and {more} more nodes (all of them with --json)")
-    report.next.append("it is tried again as soon as a node changes or a task ends")
+    report.next.append("scheduling is retried as soon as a node changes or a task ends")
     report.advice = list(dict.fromkeys((*advice(meant), *advice(report.nodes))))
 
 
@@ -196,18 +199,24 @@ _MAX_NODES = 10
 
 
 def _held(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | None) -> None:
-    """By what its service depends on."""
+    """Explain a task that waits for the dependencies of its service."""
     reasons = list(waits_for(view, snapshot.service)) if snapshot is not None else []
-    report.why += [f"it waits for {reason}" for reason in reasons] or ["it is about to be let go"]
-    report.next.append("then it gets a node; later tasks of the service will not wait again")
+    report.why += [f"it waits for {reason}" for reason in reasons] or ["its dependencies are ready"]
+    report.next.append("the task is then scheduled; later tasks of the service do not wait for dependencies")
 
 
 def _waiting(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | None, now: int) -> None:
     task = report.task
     if task.not_before > now:
         delay = span(task.not_before - task.created_at)
-        grown = ", longer each time, as its runs end soon" if task.restarts.streak > TIMEOUT else ""
-        report.why.append(f"it waits for the restart delay ({delay}{grown}), and is made ready meanwhile")
+        grown = (
+            ", increasing because the task keeps exiting soon after it starts"
+            if task.restarts.streak > TIMEOUT
+            else ""
+        )
+        report.why.append(
+            f"it waits for the restart delay ({delay}{grown}), and is being prepared in the meantime"
+        )
         report.next.append(f"it starts in {span(task.not_before - now)}")
         report.next_at = task.not_before
         return
@@ -215,11 +224,14 @@ def _waiting(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | No
         holds = snapshot is None or not stopped(snapshot, other)
         if other.desired_state.stops and not other.status.state.terminal and other.node_id and holds:
             report.why.append(
-                f"it waits until task {other.id} on node {host(view, other.node_id)} has stopped: "
-                "two tasks of a slot never run at once"
+                f"it waits until task {other.id} on node {host(view, other.node_id)} has stopped: two tasks "
+                "of the same replica never run at once"
             )
             if not _node_awaited(report, view, snapshot, other):
-                report.next.append(f"it starts when that is reported; that task's {time_to_stop(other)}")
+                report.next.append(
+                    "it starts when the previous task is reported as stopped; that task's "
+                    f"{time_to_stop(other)}"
+                )
             return
     report.why.append("it is ready, and about to be started")
 
@@ -238,14 +250,16 @@ def _starting(report: TaskExplanation, view: View) -> None:
 
 
 def _listening_advice(view: View, task: Task) -> str:
-    cure = f"the program listen at that port on all addresses (0.0.0.0), or name its ports in {PORTS}."
+    cure = (
+        f"the program listen on that port on all addresses (0.0.0.0), or list its ports in the label {PORTS}."
+    )
     service = view.get(Service, task.service_id)
     has_data = any(data.written for data in data_of(task))
     if service is None or not service.updating or not has_data or task.status.confined:
-        return f"Have {cure}"
+        return f"Make {cure}"
     return (
-        "It may be upgrading its data, which a stop could damage: "
-        f"`shoal service logs {service.spec.name}` shows what it does. If it is not upgrading, have {cure}"
+        "The task may be upgrading its data, and stopping it could damage the data. Check `shoal service "
+        f"logs {service.spec.name}`. If it is not upgrading, make {cure}"
     )
 
 
@@ -258,17 +272,23 @@ def _lead_with(report: TaskExplanation, why: str) -> None:
 def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int) -> None:
     task = report.task
     if task.status.known_reason == TaskReason.MACHINE_STOPS:
-        report.why.append("its machine stops: it gets no new connections, and is stopped")
-        report.next.append("it is replaced as any task of a node that is down, or when the machine is back")
+        report.why.append(
+            "its machine is shutting down: the task receives no new connections and is being stopped"
+        )
+        report.next.append(
+            "the task is replaced like any task on a node that is down, or when the machine is back"
+        )
     elif task.status.stands_by:
         report.why.append("it is a standby: only the task that passes the readiness check gets connections")
         report.next.append("it gets connections when its program makes it the primary")
     elif task.status.healthy and not task.status.ready:
-        _lead_with(report, "its readiness check fails: it runs on, without new connections")
+        _lead_with(
+            report, "its readiness check fails: the task keeps running, but receives no new connections"
+        )
         report.why += [f"it is {task.status.error}"] if task.status.error else []
         report.next.append("it gets connections again as soon as the check succeeds")
     elif task.status.healthy:
-        again = f"it runs again for {span(now - task.running_at)}"
+        again = f"it has been running again for {span(now - task.running_at)}"
         report.why.append(AS_IT_SHOULD if report.ended is None else again)
         if task.status.known_reason == TaskReason.CONNECTIONS_LOST:
             report.why.append(f"it {task.status.message}")
@@ -276,7 +296,7 @@ def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int
         _lead_with(report, "its health check fails: it gets no connections any more")
         stays = STAYS_UNREADY.get(task.service_labels)
         report.next.append(
-            "it gets them again when the check passes" if stays else "it is stopped and replaced"
+            "it receives connections again when the check passes" if stays else "it is stopped and replaced"
         )
         return
     if task.job_iteration is not None:
@@ -286,7 +306,7 @@ def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int
 
 
 def _if_it_fails(task: Task, now: int) -> str:
-    """What its restart policy will do, from the very decision that would be made."""
+    """Say what the restart policy would do if the task failed now."""
     failed = replace(task, status=TaskStatus(state=TaskState.FAILED), updated_at=now)
     verdict = judge(failed, now, NoChance())
     if not verdict.restart:
@@ -304,10 +324,14 @@ def _ended(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | None
         node = view.get(Node, task.node_id) if task.node_id else None
         if node is not None and node.status.state != NodeState.READY:
             report.next.append(
-                f"node {report.node} is {node.status.state.value}; it learns of it when it is back"
+                f"node {report.node} is {node.status.state.value}; it is told to stop the task when it "
+                "reconnects"
             )
         else:
-            report.next.append("balancers let go of it, then it gets its stop signal and its grace period")
+            report.next.append(
+                "the task is removed from the load balancers, then receives its stop signal and has its "
+                "grace period to exit"
+            )
     else:
         report.why += how_it_ended(view, task)
     _successor(report, view, snapshot)
@@ -319,7 +343,7 @@ def _ended(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | None
 def _successor(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | None) -> None:
     task = report.task
     if snapshot is None:
-        report.next.append("its service was removed: it goes, too")
+        report.next.append("its service was removed, so the task is removed too")
         return
     if task.desired_state >= TaskState.REMOVE:
         report.next.append("it is removed when it has stopped; nothing takes its place")
@@ -335,7 +359,7 @@ def _successor(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | 
         )
         return
     if task.job_iteration is not None and task.status.state == TaskState.COMPLETE:
-        report.next.append("nothing: its completion counts until the job is executed anew")
+        report.next.append("nothing: the task counts as completed until the job is run again")
         return
     verdict = judge(task, task.updated_at, NoChance(), service=snapshot.service)
     if verdict.restart and snapshot is not None and task.not_before > snapshot.now:

@@ -18,7 +18,7 @@ from manager.problems.snapshot import Detector, Snapshot
 from manager.store import View
 
 LATE = 15 * 60 * SECOND
-"""A backup that is due has this long to begin, and a restore has this long for a step."""
+"""How long a backup may be overdue, or a restore may report no progress, before it is a problem."""
 TOO_LONG = 24 * 3600 * SECOND
 _NAMED = 3
 RESTORE_KEY = "backup/restore"
@@ -29,28 +29,32 @@ RESTORE = _kind(
     "restore-unfinished",
     noun="restore",
     level=Level.CRITICAL,
-    meaning="A restore has stopped, or has been silent for 15 minutes. Until then it is planned work. The "
-    "services and volumes that wait for it are part of this problem.",
-    cure="See `shoal restore status`, remove the cause, and run `shoal restore resume`.",
-    ended="The restore of {subject} is no longer pending: it has finished, or was given up.",
+    meaning="A restore has stopped, or has reported no progress for 15 minutes. A restore that is making "
+    "progress is listed as planned work. Services and volumes that wait for the restore are listed under "
+    "this problem.",
+    cure="Run `shoal restore status` to see the cause. Fix it, then run `shoal restore resume`.",
+    ended="The restore of {subject} is no longer pending: it has finished or was abandoned.",
 )
 PAUSED = _kind(
     "backups-paused",
-    meaning="A restored cluster makes no backups. That is planned work for an hour after the restore.",
-    cure="When the original cluster is gone, run `shoal backup setup`.",
+    meaning="Backups are paused because the cluster was restored from a backup. For the first hour after "
+    "the restore, this is listed as planned work.",
+    cure="Once the original cluster is permanently shut down, resume backups with `shoal backup setup`.",
     ended="Backups are resumed.",
 )
 OVERDUE = _kind(
     "backup-late",
-    meaning="A backup is 15 minutes overdue or has run for a day, or the manager with the folder is away.",
-    cure="See `shoal backup status`, and the log of shoald on the manager that makes backups.",
-    ended="Backups are no longer held up.",
+    meaning="A backup is 15 minutes overdue or has been running for a day, or the manager that stores the "
+    "backup folder is unavailable.",
+    cure="Check `shoal backup status`, and the log of shoald on the manager that runs the backups.",
+    ended="Backups are no longer delayed.",
 )
 FAILED = _kind(
     "backup-failed",
-    meaning="The last backup lacks parts. It is critical if nothing was stored. One that was cancelled, or "
-    "gave way to a restore, is planned work for a day, unless the one before had failed.",
-    cure="Remove the cause, then run `shoal backup now`.",
+    meaning="The last backup failed or is incomplete. The problem is critical if nothing was stored. A "
+    "backup that was cancelled, or interrupted by a restore, is listed as planned work for a day, unless "
+    "the previous backup failed.",
+    cure="Fix the cause, then run `shoal backup now`.",
     ended="A backup has succeeded.",
     hold=AFTER_NODE_DOWN,
     critical_from=1,
@@ -58,15 +62,15 @@ FAILED = _kind(
 DAMAGED = _kind(
     "backup-damaged",
     level=Level.CRITICAL,
-    meaning="A check has found damage in the backups' repository.",
-    cure="Repair it with restic and run `shoal backup check`, or set up a new repository.",
+    meaning="A check found damage in the backup repository.",
+    cure="Repair the repository with restic and run `shoal backup check`, or set up a new repository.",
     ended="A check of the backups has found no damage.",
     hold=0,
 )
 UNCHECKED = _kind(
     "backup-check-failed",
     meaning="The last check of the backups could not be finished.",
-    cure="Remove the cause, then run `shoal backup check`.",
+    cure="Fix the cause, then run `shoal backup check`.",
     ended="A check of the backups has passed.",
     hold=AFTER_NODE_DOWN,
 )
@@ -83,7 +87,7 @@ def _running(view: View, run: BackupRun, now: int) -> str:
     if (at := run.progress) is None:
         return text
     number = f" (part {at.number} of {at.total})" if at.total else ""
-    return f"{text}, the last {span(now - at.since)} on {at.part}{number}"
+    return f"{text}, and has spent the last {span(now - at.since)} on {at.part}{number}"
 
 
 def is_held(view: View, service: Service) -> bool:
@@ -93,7 +97,7 @@ def is_held(view: View, service: Service) -> bool:
 
 
 def is_held_as_planned(view: View, service: Service, now: int) -> bool:
-    """Return whether a service waits for a restore that goes on."""
+    """Return whether a service waits for a restore that is making progress."""
     return is_held(view, service) and restore_goes_on(view, now)
 
 
@@ -122,13 +126,13 @@ def _problem(which: str, kind: Kind, text: str, advice: str = "") -> Problem:
 
 
 def backup_problems(view: View, now: int) -> Iterator[Problem]:
-    """Yield why backups are not made, not whole, or not readable."""
+    """Yield the problems of backups that are late, incomplete or damaged, and of an unfinished restore."""
     if (cluster := view.cluster()) is None:
         return
     if (restore := cluster.restore) is not None:
         because = f": {restore.waits}" if restore.waits else ""
         text = sentence(f"the restore of {restore.subject} is not finished{because}")
-        advice = f"See `shoal restore status`. `{restore.resume_command}` continues it."
+        advice = f"See `shoal restore status`. To continue the restore, run `{restore.resume_command}`."
         problem = _problem("restore", RESTORE, text, advice)
         causes = tuple(each.name for each in restore.steps if each.failed and not each.done)
         yield problem._replace(subject=restore.subject, expected=restore_goes_on(view, now), causes=causes)
@@ -136,7 +140,8 @@ def backup_problems(view: View, now: int) -> Iterator[Problem]:
         return
     if backups.paused:
         advice = (
-            "When the data is back and the original cluster is gone, resume them with `shoal backup setup`."
+            "Once the data is restored and the original cluster is permanently shut down, resume backups "
+            "with `shoal backup setup`."
         )
         text = "Backups are paused, because the cluster was restored."
         yield _problem("paused", PAUSED, text, advice).planned(_PAUSED_FOR)
@@ -149,10 +154,11 @@ def backup_problems(view: View, now: int) -> Iterator[Problem]:
         yield _problem(
             "damaged",
             DAMAGED,
-            f"The backups' repository is damaged: {backups.damage.rstrip('.')}. "
-            "New backups may be damaged too, and none expires.",
-            "Run `restic check --read-data`, take the repair steps that it names, and run "
-            "`shoal backup check`. Or run `shoal backup setup` with a new repository, and keep this one.",
+            f"The backup repository is damaged: {backups.damage.rstrip('.')}. New backups may be damaged "
+            "too, and old backups are no longer deleted.",
+            "Run `restic check --read-data`, follow the repair steps that it prints, then run `shoal "
+            "backup check`. Alternatively, run `shoal backup setup` with a new repository, and do not "
+            "delete the damaged repository.",
         )
     elif (check := backups.last_check) and check.error:
         text = sentence(f"the check of the backups {ended_by(check.error)}")
@@ -161,10 +167,10 @@ def backup_problems(view: View, now: int) -> Iterator[Problem]:
 
 def _age_of_newest(backups: Backups, now: int) -> str:
     if not backups.stored_at:
-        return "None was stored since setup."
+        return "No backup has been stored since backups were set up."
     if is_doubtful(backups.stored_at, backups.dates, now):
-        return "The age of the newest is doubtful, as a clock was wrong."
-    return f"The newest is {span(now - backups.stored_at)} old."
+        return "The age of the newest backup is uncertain because a clock was wrong."
+    return f"The newest backup is {span(now - backups.stored_at)} old."
 
 
 def _of_last_backup(view: View, backups: Backups, last: BackupRun, now: int) -> Iterator[Problem]:
@@ -191,7 +197,7 @@ def _of_last_backup(view: View, backups: Backups, last: BackupRun, now: int) -> 
 def _of_error(problem: Problem, backups: Backups, run: BackupRun) -> Problem:
     problem = problem._replace(since=run.ended_at, causes=run.causes)
     if AFTER_FAILURE in run.causes:
-        return problem._replace(text=f"{problem.text} The one before had failed.")
+        return problem._replace(text=f"{problem.text} The previous backup had failed.")
     if was_stopped(run.error):
         return problem.planned(TOO_LONG)
     broke_off = 0 < backups.broken_off_at == run.ended_at
@@ -199,7 +205,7 @@ def _of_error(problem: Problem, backups: Backups, run: BackupRun) -> Problem:
 
 
 def _lost_with(view: View, parts: Sequence[str]) -> tuple[str, ...]:
-    """Return the nodes that are down with the parts of these keys; none unless that explains all parts."""
+    """Return the down nodes that hold these failed parts, or nothing if some part is on no down node."""
     lost: dict[str, str] = {}
     for node in (each for each in view.all(Node) if each.status.state is NodeState.DOWN):
         own = [key for key in parts if key.split(" ")[::2] == ["local", node.display_name]]
@@ -213,12 +219,18 @@ def _lost_with(view: View, parts: Sequence[str]) -> tuple[str, ...]:
 def _not_running(view: View, backups: Backups, now: int) -> Iterator[Problem]:
     pinned, running, late = backups.settings.node_id, backups.running, partial(_problem, "late", OVERDUE)
     if pinned and not can_run(view, pinned):
-        text = f"No backups are made: their folder is on {host(view, pinned)}, which is down or no manager."
-        advice = "Bring it back, or run `shoal backup setup REPOSITORY` on another manager."
+        text = (
+            f"Backups cannot run: the backup folder is on node {host(view, pinned)}, which is down or is "
+            "not a manager."
+        )
+        advice = (
+            "Make that node available as a manager again, or run `shoal backup setup REPOSITORY` on "
+            "another manager."
+        )
         yield late(text, advice)._replace(nodes=(pinned,), causes=("folder",))
     elif running is not None and now - running.started_at > TOO_LONG:
         text = sentence(_running(view, running, now))
-        advice = "No backup begins meanwhile. `shoal backup cancel` ends it."
+        advice = "No new backup can start until this run ends. To stop it, run `shoal backup cancel`."
         yield late(text, advice)._replace(causes=("running",))
     elif running is None:
         runs = (backups.last_backup, backups.last_check, *backups.restore_points)
@@ -232,7 +244,7 @@ def _not_running(view: View, backups: Backups, now: int) -> Iterator[Problem]:
 
 
 def _hides(snapshot: Snapshot, told: Told) -> bool:
-    """No backup is due during a restore, damage displaces a check's error, and a backup's."""
+    """Return whether a pause, a restore or repository damage may be masking a reported problem."""
     cluster = snapshot.view.cluster()
     if cluster is None or (backups := cluster.backups) is None or told.kind == RESTORE.name:
         return False
@@ -252,11 +264,11 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
     if (backups := cluster.backups) is None:
         return "Backups were switched off."
     if told.kind == FAILED.name and backups.last_backup is None:
-        return "Backups were set up anew. None was made since."
+        return "Backups were set up again. No backup has run since then."
     if told.kind in (DAMAGED.name, UNCHECKED.name) and backups.last_check is None:
-        return "Backups were set up anew. They were not checked since."
+        return "Backups were set up again. The repository has not been checked since then."
     if told.kind == DAMAGED.name and backups.last_check and backups.last_check.error:
-        return "The damage is no longer on record, but the last check has failed."
+        return "The backup repository is no longer marked as damaged, but its last check failed."
     return ""
 
 

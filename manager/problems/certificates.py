@@ -15,9 +15,10 @@ CERTIFICATE = Kind(
     "certificate",
     Area.SERVICES,
     Level.WARNING,
-    meaning="An HTTPS certificate is not renewed, is near its end, or is not valid yet. It is critical once "
-    "it has expired.",
-    cure="Remove the cause and run `shoal certificate retry`, or bring the next with `shoal secret update`.",
+    meaning="An HTTPS certificate could not be renewed, expires soon, or is not valid yet. The problem is "
+    "critical once the certificate has expired.",
+    cure="For an ACME certificate, fix the cause and run `shoal certificate retry`. Replace a certificate "
+    "of your own with `shoal secret update`.",
     ended="The certificate for {subject} was replaced.",
     critical_from=1,
     explained=True,
@@ -51,11 +52,14 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
     if status is None:
         return f"No service serves {name} by HTTPS any more."
     if status.validity is None:
-        return f"The certificate for {name} is gone, and there is no other."
+        return f"The certificate for {name} was removed and has not been replaced."
     if status.state(snapshot.now) != "valid":
-        return f"The certificate for {name} is still in trouble, which is told under another of its names."
+        return (
+            f"The certificate for {name} still has a problem, which is reported under another of its host "
+            "names."
+        )
     return (
-        f"The certificate for {name} is good now, and expires in {span(status.validity.end - snapshot.now)}."
+        f"The certificate for {name} is now valid, and expires in {span(status.validity.end - snapshot.now)}."
     )
 
 

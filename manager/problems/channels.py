@@ -10,9 +10,9 @@ FAILING = Kind(
     "channel",
     Area.CLUSTER,
     Level.WARNING,
-    "Three deliveries in a row to a notification channel have failed. The other channels are told of it.",
-    "`shoal notify ls` shows the server's reason. Repair that, or add the channel again with another URL. "
-    "Then run `shoal notify test NAME`.",
+    "Three deliveries in a row to a notification channel have failed. The other channels are notified.",
+    "Run `shoal notify ls` to see the server's error. Fix the cause, or add the channel again with another "
+    "URL. Then run `shoal notify test NAME`.",
     "Notification channel {subject} no longer fails.",
     admins_only=True,
 )
@@ -21,8 +21,8 @@ PAUSED = Kind(
     "cluster",
     Area.CLUSTER,
     Level.WARNING,
-    "The cluster was restored from a backup, so its notification channels are told nothing.",
-    "When the original cluster is gone for good, run `shoal notify resume`.",
+    "Notifications are paused because the cluster was restored from a backup.",
+    "Once the original cluster is permanently shut down, run `shoal notify resume`.",
     "No notification channel is paused any more.",
     admins_only=True,
 )
@@ -41,7 +41,7 @@ def channel_problems(view: View) -> list[Problem]:
         Problem(
             channel_key(each.name),
             f"Notification channel {each.name} keeps failing: {each.error.rstrip('.')}.",
-            f"`shoal notify test {each.name}` tries it again.",
+            f"To try the channel again, run `shoal notify test {each.name}`.",
             # Its server's reason may echo what tasks printed.
             plain=f"Notification channel {each.name} keeps failing." if each.include_output else "",
             kind=FAILING,

@@ -1,4 +1,4 @@
-"""A copy to another node shows with its progress. A move that keeps failing is a problem."""
+"""Reports the progress of data moves between nodes, and moves that keep failing."""
 
 from collections.abc import Iterator
 
@@ -13,14 +13,14 @@ from manager.problems.snapshot import Detector, Snapshot
 from manager.store import View
 from manager.store.tables import stack_of
 
-_ADVICE = "The data is whole on its node. Remove the cause, or let the node keep it."
+_ADVICE = "The data is intact on its original node. Fix the cause, or keep the data on that node."
 MOVE = Kind(
     "data-move",
     "move",
     Area.DATA,
     Level.WARNING,
-    meaning="A move of local volumes keeps failing, or is stuck. An attempt is planned work for 15 minutes, "
-    "and a second more for every 5 MiB.",
+    meaning="A move of local volumes to another node keeps failing or is stuck. Each attempt is listed as "
+    "planned work for 15 minutes, plus one second for every 5 MiB of data.",
     cure=_ADVICE,
     ended="The move of {subject} is no longer pending.",
     hold=AFTER_NODE_DOWN,
@@ -38,7 +38,7 @@ def move_problems(view: View, seen: View, now: int, *, restricted: bool) -> Iter
         problem = Problem(
             f"move/{move.id}",
             sentence(describe(view, move)),
-            "Keep both nodes up until it has ended.",
+            "Keep both nodes running until the move has finished.",
             kind=MOVE,
             subject=", ".join(move.sources),
             subject_id=move.id,
@@ -47,13 +47,18 @@ def move_problems(view: View, seen: View, now: int, *, restricted: bool) -> Iter
             nodes=(move.source_id, move.target_id),
         )
         if len(move.failed_on) > 1 or move.phase is MovePhase.FAILED or (move.error and move.obstacle):
-            again = sentence(f"before, {move.error}") + " " if move.phase.under_way else ""
+            again = sentence(f"previous attempt: {move.error}") + " " if move.phase.under_way else ""
             yield problem._replace(advice=again + _ADVICE, causes=("failing",))
         elif move.phase is MovePhase.RETIRING and move.error:
-            advice = "Its tasks use the data on the new node. Stop that container."
+            advice = (
+                "The tasks already use the data on the new node. Stop the container that still uses the "
+                "old copy."
+            )
             yield problem._replace(advice=advice, causes=("retiring",))
         elif move.phase.under_way and now - move.since > 2 * FIRST_COPY_TIMEOUT + copy_time(move.size):
-            advice = "It takes too long: look at both nodes' disks, and at their link."
+            advice = (
+                "The move is taking too long. Check the disks of both nodes and the network between them."
+            )
             yield problem if awaited(view, move) else problem._replace(advice=advice)
         elif move.phase.under_way or move.phase is MovePhase.WAITING:
             yield problem.planned()
@@ -64,7 +69,7 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
     if (move := view.get(DataMove, told.subject_id)) is not None:
         return describe(view, move)
     hosts = sorted({host(view, e.node_id) for e in view.all(DataClaim) if e.source in sources and e.node_id})
-    return f"The move of {told.subject} is over: the data is on {', '.join(hosts)}." if hosts else ""
+    return f"The move of {told.subject} has ended: the data is on {', '.join(hosts)}." if hosts else ""
 
 
 DETECTOR = Detector(

@@ -1,4 +1,4 @@
-"""An ending says how a problem that was told has ended. Pure."""
+"""Describes how a problem ended, for the channels that were notified of it. Pure."""
 
 from cluster.objects import Network, Node, ReplicatedVolume, Service
 from cluster.objects.base import StoreObject
@@ -35,7 +35,7 @@ def ending(told: Told, ended_at: int, look: Look | None = None) -> Problem:
     still = ", ".join(dict.fromkeys(each.kind.name for each in others if not each.expected))
     return Problem(
         told.key,
-        sentence(text) + lasted + (still and f" Still open there: {still}."),
+        sentence(text) + lasted + (still and f" Remaining problems: {still}."),
         "",
         severity=told.severity,
         kind=kind,

@@ -1,4 +1,4 @@
-"""Explaining a task is costly, so each look explains only some, by turns of the stacks."""
+"""Explaining a task is expensive, so each check explains a limited number, round-robin by stack."""
 
 from collections.abc import Container, Mapping, Sequence
 from typing import NamedTuple
@@ -19,7 +19,7 @@ from manager.store.tables import stack_of
 
 PER_LOOK = 60
 EXPLAIN_AGAIN = 5 * SECOND
-"""Reasons say for how long something lasts."""
+"""How often an explanation is refreshed, because its text includes durations."""
 
 
 class _Explained(NamedTuple):

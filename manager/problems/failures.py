@@ -27,7 +27,7 @@ CONTROLLER_FAILS = Kind(
     "controller",
     Area.CLUSTER,
     Level.WARNING,
-    meaning="A part of the leader meets a bug in Shoal, and retries.",
+    meaning="A controller on the leading manager fails because of a bug in Shoal, and keeps retrying.",
     cure=REPORT_BUG,
     ended="The leader's {subject} controller works again.",
     explained=True,

@@ -11,15 +11,16 @@ from manager.floating.standing import ALONE, SILENT, UNSERVED, WAITS, Standing, 
 from manager.problems.snapshot import Detector, Snapshot
 
 _TO_SETTLE = 25 * SECOND
-"""An address has so long to find its holder and a standby, besides the timeout of its command."""
+"""How long an address may take to get a holder and a standby, in addition to its command's timeout."""
 FLOATING = Kind(
     "floating-address",
     "floating address",
     Area.CLUSTER,
     Level.WARNING,
-    meaning="A floating address has no standby, or a fault on a node. It is critical while no node serves "
-    "it. A move is planned work for 25 s and its command's timeout, a drained standby for 30 minutes.",
-    cure="Fix what the message names, or add an ingress node that can hold the address.",
+    meaning="A floating address has no standby node, or a node reports an error for it. The problem is "
+    "critical while no node serves the address. A move of the address is listed as planned work for 25 s "
+    "plus the timeout of its command. A drained standby node is planned work for 30 minutes.",
+    cure="Fix the cause given in the message, or add an ingress node that can hold the address.",
     ended="Floating address {subject} is served, and has a standby.",
     critical_from=1,
 )
@@ -31,7 +32,7 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
             problem = Problem(
                 f"floating/{address}",
                 text,
-                "Fix that, or add an ingress node that can hold the address.",
+                "Fix the cause, or add an ingress node that can hold the address.",
                 severity=int(not standing.holder),
                 plain=_without_output(snapshot, address, text),
                 kind=FLOATING,

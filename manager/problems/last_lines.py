@@ -12,7 +12,7 @@ from manager.rbac.task_secrets import Way, obstacles
 from manager.store import View
 
 TIMEOUT_SECONDS = 0.5
-"""For the nodes' answers; what comes later is not told."""
+"""How long to wait for the nodes' logs. Later answers are ignored."""
 ASK_AGAIN = 15 * SECOND
 """A node may not have been connected, as just after a change of leader."""
 _LINES = 5

@@ -30,63 +30,74 @@ _kind = partial(service_kind, area=Area.DATA, level=Level.CRITICAL)
 
 DATA_LEFT = _kind(
     "data-left-behind",
-    meaning="A task runs without its earlier data, which lies on another node. If that node was removed, "
-    "this shows for 5 minutes.",
-    cure="Move the task back with `shoal task move`, or remove the old volume. The data guard prevents this.",
-    ended="Service {subject} goes on without its earlier data, which was removed or given up.",
+    meaning="A task is running without its previous data, which is on another node. If that node was "
+    "removed, the problem is listed for 5 minutes.",
+    cure="Move the task back with `shoal task move`, or remove the old volume if you do not need its data. "
+    "Enable the data guard to prevent this.",
+    ended="Service {subject} continues without its previous data, which was removed or abandoned.",
     hold=0,
 )
 STARTED_EMPTY = _kind(
     "data-starts-empty",
     level=Level.WARNING,
-    meaning="A service's only task was replaced, and with it an anonymous volume, such as its image's "
-    "`VOLUME`. This shows for 5 minutes.",
-    cure=f"Mount a named volume there. If the data may go, add the label `{AFTER.label}=0`.",
-    ended="Service {subject} goes on without what its earlier task had in anonymous volumes.",
+    meaning="A service's only task was replaced, and the new task started with an empty anonymous volume, "
+    "for example for a `VOLUME` of the image. The problem is listed for 5 minutes.",
+    cure=f"Mount a named volume at that path. If the data is disposable, add the label `{AFTER.label}=0`.",
+    ended="Service {subject} continues without the data in its previous task's anonymous volumes.",
 )
 SHARED_BY_REPLICAS = _kind(
     "data-shared",
     level=Level.INFO,
-    meaning="A guarded service's replicas write one volume or folder, and no Compose file or label says so. "
-    "The node has recognised no database there.",
-    cure="Set `deploy.replicas` in the file, list the mount in `shoal.data.shared`, or keep one replica.",
-    ended="The replicas of service {subject} no longer share data without a declaration.",
+    meaning="Several replicas of a service with the data guard write to the same volume or folder, and no "
+    "Compose file or label declares that this is intended. The node has not detected a database in that "
+    "data.",
+    cure="If the sharing is intended, set `deploy.replicas` in the Compose file or list the mount in the "
+    "label `shoal.data.shared`. Otherwise run only one replica.",
+    ended="The replicas of service {subject} no longer share data, or the sharing is now declared.",
 )
 PREVENTS_FAILOVER = _kind(
     "data-prevents-failover",
     level=Level.INFO,
-    meaning="A guarded service has a replicated volume, but also local data, for whose node it would wait.",
-    cure=f"Give each of its volumes the driver `shoal`. If the local data may be lost, set `{AFTER.label}`.",
+    meaning="A service with the data guard has both a replicated volume and local data. If its node fails, "
+    "the service waits for that node instead of failing over.",
+    cure="Use the driver `shoal` for all of the service's volumes. If losing the local data is acceptable, "
+    f"set the label `{AFTER.label}`.",
     ended="Local data no longer keeps service {subject} from failing over.",
 )
 REPLACED_COPY = _kind(
     "data-copy-replaced",
     level=Level.WARNING,
-    meaning="A node that is up has a copy which a restore, an import or `shoal volume abandon` has replaced. "
-    "It may have writes that the service lacks. With an explicit failover delay, this alarms nobody.",
-    cure="Save it with `shoal volume export --node NODE`, then remove it with `shoal volume rm --node NODE`.",
-    ended="No node that is up has a replaced copy of the data of service {subject}.",
+    meaning="A running node still has an old copy of data that was replaced by a restore, an import or "
+    "`shoal volume abandon`. The old copy may contain writes that the service's current data lacks. If the "
+    "service sets a failover delay, no notification is sent.",
+    cure="Save the old copy with `shoal volume export --node NODE`, then remove it with `shoal volume rm "
+    "--node NODE`.",
+    ended="No running node has an old, replaced copy of the data of service {subject} any more.",
 )
 _KINDS = {
     DataFault.LEFT: DATA_LEFT,
     DataFault.WRITERS: _kind(
         "data-two-writers",
-        meaning="Two tasks write the same volume or folder, which can corrupt a database.",
-        cure="Stop one, or list the mount in `shoal.data.shared`. The data guard prevents this.",
-        ended="Service {subject} no longer writes its data beside another task. Check that data.",
+        meaning="Two tasks write to the same volume or folder, which can corrupt a database.",
+        cure="Stop one of the tasks, and enable the data guard to prevent this. If the sharing is "
+        "intended, list the mount in the label `shoal.data.shared`.",
+        ended="Service {subject} no longer writes to the same data as another task. Check the data for "
+        "corruption.",
     ),
     DataFault.DIVERGED: _kind(
         "data-diverged",
-        meaning="A task has used an older copy of its data, so two copies have writes of their own. No new "
-        "task starts on either.",
-        cure="Choose one with `shoal volume abandon --node OTHER --to CHOSEN NAME`, which deletes nothing.",
-        ended="Service {subject} goes on with one copy of its data.",
+        meaning="A task ran on an older copy of its data, so there are now two copies with different "
+        "writes. No new task starts on either copy.",
+        cure="Choose the copy to use with `shoal volume abandon --node OTHER --to CHOSEN NAME`. Neither "
+        "copy is deleted.",
+        ended="Service {subject} continues with one copy of its data.",
     ),
     DataFault.INNER: _kind(
         "data-misses-volume",
         level=Level.WARNING,
-        meaning="An image's `VOLUME` lies inside a mount, so its data does not get into that mount.",
-        cure="Mount the volume at the very path of the `VOLUME`.",
+        meaning="The image declares a `VOLUME` at a path inside one of the service's mounts. Data written "
+        "to that path is stored in an anonymous volume instead of the mount.",
+        cure="Mount the volume at the exact path of the image's `VOLUME`.",
         ended="Service {subject} writes into its mounts again.",
     ),
 }
@@ -106,7 +117,11 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
             yield from _replaced(snapshot, service)
         for fault, kind in _KINDS.items() if faults else ():
             if notes := [each for each in faults if each.fault is fault]:
-                more = f" The same holds {many(len(notes) - 1, 'more time')}." if notes[1:] else ""
+                more = (
+                    f" The service has {many(len(notes) - 1, 'more problem')} of this kind."
+                    if notes[1:]
+                    else ""
+                )
                 text = f"Service {service.spec.name}: {sentence(notes[0].why)}{more}"
                 problem = of_service(service, kind, fault, text, sentence(notes[0].advice))
                 yield problem._replace(causes=tuple(sorted({each.node_id for each in notes} - {""})))
@@ -121,16 +136,16 @@ def _replaced(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
     others = len({(copy.source, copy.node.id) for copy in copies}) - 1
     text = (
         f"Service {spec.name}: Node {first.node.display_name} still has the copy of {first.source} that was "
-        "replaced. It may have writes that the service now lacks."
+        "replaced. That copy may contain writes that the service's current data lacks."
     )
     if others:
-        text += f" The same holds {many(others, 'more time')}."
+        text += f" The service has {many(others, 'more problem')} of this kind."
     advice = replaced_copy_advice(view, first)
     if image := later_image_on(first.node, first.source, service):
         text += f" {image} last ran on that copy, so {spec.task_template.image} may refuse or damage it."
         advice += (
-            " If the service is to go on with those files, it needs that image: deploy it, or run "
-            f"`shoal service update --image {shlex.quote(image)} {spec.name}`."
+            " To use those files, the service requires that image: deploy it, or run `shoal service update "
+            f"--image {shlex.quote(image)} {spec.name}`."
         )
     problem = of_service(service, REPLACED_COPY, "replaced", text, advice)
     # A failover delay has accepted this loss beforehand.
@@ -143,7 +158,10 @@ def _shared(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
         if database_in([data], (task.status for task in tasks)):
             continue
         if not declares_sharing(released_steps(view, stack_of(service)).get((StepKind.SERVICE, spec.name))):
-            text = f"Service {spec.name}: {len(tasks)} replicas write {data}, and no file or label says so."
+            text = (
+                f"Service {spec.name}: {len(tasks)} replicas write to {data}, and no Compose file or label "
+                "declares that this is intended."
+            )
             advice = (
                 f"If the program allows several writers, {sharing_advice(spec, data)}. Otherwise run "
                 f"{one_replica_advice(spec)}."
@@ -153,7 +171,7 @@ def _shared(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
 
 
 def _started_empty(snapshot: Snapshot, standing: Standing) -> Iterator[Problem]:
-    """Several replicas, and the runs of a job, can't mean to keep data in anonymous volumes."""
+    """Report a lost anonymous volume. Jobs and services with several replicas keep no state in one."""
     service, view = standing.service, snapshot.view
     if standing.desired != 1 or standing.run is not None or AFTER.get(service.spec.labels) == 0:
         return
@@ -163,18 +181,22 @@ def _started_empty(snapshot: Snapshot, standing: Standing) -> Iterator[Problem]:
             continue
         if before := [each for each in siblings(view, task) if each.running_at and each.id != task.id]:
             text = (
-                f"Service {service.spec.name}: Task {place(task)} runs without the data that the task before "
-                f"it had in {', '.join(paths)}: each task gets an empty anonymous volume there."
+                f"Service {service.spec.name}: Task {place(task)} runs without the data that the previous "
+                f"task stored in {', '.join(paths)}, because each new task starts with an empty anonymous "
+                "volume there."
             )
             where = host(view, before[-1].node_id)
-            advice = f"`docker cp` on {where} may still get it from the ended container. {STARTED_EMPTY.cure}"
+            advice = (
+                f"You may be able to copy the data from the stopped container with `docker cp` on {where}. "
+                f"{STARTED_EMPTY.cure}"
+            )
             yield of_service(service, STARTED_EMPTY, "empty", text, advice)._replace(
                 since=task.running_at, causes=(task.id,) if task.restarts.count < 2 else ()
             )
 
 
 def _gone_with_node(snapshot: Snapshot, standing: Standing) -> Iterator[LeftData]:
-    """Nothing cures the first start after the removal of the data's node, so it shows only for a while."""
+    """Report a task whose data was on a removed node. Nothing resolves this, so it is listed briefly."""
     view = snapshot.view
     for task in () if is_guarded(standing.service.spec.labels) else standing.running:
         gone = next((each for each in task.data_history if view.get(Node, each) is None), "")
@@ -182,26 +204,27 @@ def _gone_with_node(snapshot: Snapshot, standing: Standing) -> Iterator[LeftData
             yield LeftData(
                 f"task {place(task)} runs on node {host(view, task.node_id)} without the data of its local "
                 "volumes: their node was removed",
-                "If it needs that data, use `shoal restore volume`, or let that machine join again.",
+                "If the task needs that data, run `shoal restore volume`, or join the removed machine to "
+                "the cluster again.",
                 node_id=gone,
             )
 
 
 def _outcome(snapshot: Snapshot, told: Told) -> str:
-    """The causes of data that was left are the nodes that have it."""
+    """Describe how a problem ended. For `DATA_LEFT`, the causes are the ids of the nodes with the data."""
     view, service = snapshot.view, snapshot.view.get(Service, told.subject_id)
     if service is None:
         return ""
     hosts = {task.node_id for task in view.tasks_of_service(service.id) if task.running}
     if not hosts:
-        return f"Service {told.subject} is stopped. Nothing was done about its data."
+        return f"Service {told.subject} is stopped. The problem with its data has not been fixed."
     nodes = [each for each in told.causes if each != told.kind] if told.kind == DATA_LEFT.name else []
     if nodes and hosts.issuperset(nodes):
         return (
-            f"Service {told.subject} runs on node {host(view, nodes[0])} again, which has its earlier data."
+            f"Service {told.subject} runs on node {host(view, nodes[0])} again, which has its previous data."
         )
     if any(view.get(Node, each) is None for each in nodes):
-        return f"Service {told.subject} goes on without its earlier data, whose node was removed."
+        return f"Service {told.subject} continues without its previous data, whose node was removed."
     return ""
 
 

@@ -22,8 +22,8 @@ NO_CONNECTION = Kind(
     "node",
     Area.QUORUM,
     Level.CRITICAL,
-    meaning="A worker reaches no manager. Its tasks go on.",
-    cure="See to the managers, and to the network between the worker and their port 2377/tcp.",
+    meaning="A worker cannot reach any manager. Its tasks keep running.",
+    cure="Check that the managers are running, and that the worker can reach them on port 2377/tcp.",
     ended="Node {subject} is connected to the managers again.",
 )
 """Only a worker's own overview has this kind. For the managers, that node is down."""
@@ -77,14 +77,16 @@ def _latest_loss_first(node: Node) -> tuple[bool, int]:
 
 def _outcome(snapshot: Snapshot, told: Told) -> str:
     node = snapshot.view.get(Node, told.subject_id)
-    return f"Node {told.subject} is no manager any more." if node and node.spec.role is Role.WORKER else ""
+    return f"Node {told.subject} is no longer a manager." if node and node.spec.role is Role.WORKER else ""
 
 
 def election_health(view: View, status: RaftStatus) -> ManagerHealth:
     """Return the part of a manager's health that is about elections."""
     silence, own, slowness = status.silence, host(view, status.node_id), ""
     if silence is not None and silence.frozen:
-        slowness = f"{own} was frozen for {span(silence.length)}, for lack of CPU or memory, or by its disk"
+        slowness = (
+            f"{own} was frozen for {span(silence.length)} because of a lack of CPU or memory, or a slow disk"
+        )
     elif silence is not None and silence.peer_id:
         slowness = (
             f"{own} heard nothing from {host(view, silence.peer_id)} for {span(silence.length)}, so one of "

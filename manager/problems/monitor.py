@@ -28,7 +28,7 @@ _LONG_WORD = re.compile(rf"\S{{{MAX_WORD + 1},}}")
 
 
 class Look(NamedTuple):
-    """A look has found these problems, the most urgent first and each with its effects right behind it."""
+    """The result of one check: the problems, most urgent first, each followed by its effects."""
 
     snapshot: Snapshot
     problems: Sequence[Problem]

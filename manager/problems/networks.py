@@ -18,9 +18,15 @@ from manager.problems.snapshot import Detector, Snapshot
 from manager.store import View
 from manager.store.tables import stack_of
 
-_ANEW = "Remove it and create it again, without `--subnet` or with one that is free there."
-_BRIDGE = "Create it again there with another `--subnet`; for the default bridge, set `bip` in daemon.json."
-_POOL = "If the pool has no other subnet, change it: `shoal swarm update --default-addr-pool POOL`."
+_ANEW = (
+    "Remove the network and create it again, either without `--subnet` or with a subnet that the node does "
+    "not use."
+)
+_BRIDGE = (
+    "Recreate the network on that node with a different `--subnet`. For the default bridge, set `bip` in "
+    "daemon.json."
+)
+_POOL = "If the address pool has no other subnet, change it: `shoal swarm update --default-addr-pool POOL`."
 
 OVERLAP = Kind(
     "network-overlap",
@@ -29,12 +35,12 @@ OVERLAP = Kind(
     Level.WARNING,
     meaning="A network's subnet overlaps addresses that a node uses outside the cluster.",
     cure=_ANEW,
-    ended="Network {subject} no longer overlaps what a node uses.",
+    ended="Network {subject} no longer overlaps addresses that a node uses.",
 )
 LOCAL_OVERLAP = OVERLAP._replace(
     name="local-network-overlap",
     noun="local network",
-    meaning="The subnet of a node's local network overlaps that node's name server.",
+    meaning="The subnet of a node's local network contains the address of that node's DNS server.",
     cure=_BRIDGE,
     ended="The local network on {subject} was removed, or no longer overlaps a name server.",
     admins_only=True,
@@ -45,9 +51,10 @@ NO_WALLS = Kind(
     "node",
     Area.CLUSTER,
     Level.WARNING,
-    meaning="A team's task runs on the default bridge of a node whose release does not isolate it there.",
-    cure="Upgrade the node, or give the team's services a network.",
-    ended="No team's task reaches its neighbours on node {subject} any more.",
+    meaning="A team's task runs on the default bridge of a node with an older version of Shoal, which does "
+    "not isolate the task from other containers on that bridge.",
+    cure="Upgrade the node, or attach the team's services to a network.",
+    ended="Teams' tasks can no longer reach other containers on the default bridge of node {subject}.",
     admins_only=True,
 )
 
@@ -70,7 +77,7 @@ def _without_walls(view: View, nodes: list[Node]) -> Iterator[Problem]:
             yield Problem(
                 f"network/{node.id}/walls",
                 f"The version of Shoal on node {name} lets teams' tasks reach all containers on its default "
-                f"bridge: those of service {names[0]}{more}.",
+                f"bridge. This applies to the tasks of service {names[0]}{more}.",
                 NO_WALLS.cure,
                 kind=NO_WALLS,
                 subject=name,

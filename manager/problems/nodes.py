@@ -25,64 +25,67 @@ from manager.problems.snapshot import Detector
 from manager.store import View
 
 FULL = 0.9
-"""Of a disk or of the memory: from here on it is told."""
+"""Disk or memory usage above this fraction is reported."""
 PLANNED_AWAY = 30 * 60 * SECOND
-"""A worker that is drained or has left may be down for so long as planned work."""
+"""How long a drained or departed worker may be down and still count as planned work."""
 _MAX_NAMED = 8
 _ANSWERS = ("", os.strerror(errno.ECONNREFUSED))
-"""What a node says that tried to connect to a lost one, if there is a machine."""
-_LOOK = "`journalctl -u shoald` there says why"
-_REFUSED = "remove that cause; `journalctl -u shoald` there shows the node's attempts"
+"""The results of a connection attempt that show that a down node's machine is reachable."""
+_LOOK = "run `journalctl -u shoald` on the node to see the cause"
+_REFUSED = "fix the cause; `journalctl -u shoald` on the node shows its connection attempts"
 
 node_kind = partial(Kind, noun="node", area=Area.NODES, level=Level.WARNING)
 NODE_DOWN = node_kind(
     "node-down",
     level=Level.CRITICAL,
-    meaning="The managers have lost a node. What it took along is part of this problem. A worker that "
-    "was emptied by a drain or has left counts as planned work for 30 minutes.",
-    cure="See to its power, its network and its shoald, or remove it with `shoal node rm`.",
+    meaning="The managers have lost contact with a node. The problems that this causes are listed under "
+    "this problem. A worker that was fully drained or has left the cluster is listed as planned work for "
+    "30 minutes.",
+    cure="Check the node's power, network and shoald, or remove the node with `shoal node rm`.",
     ended="Node {subject} is back.",
     hold=4 * SECOND,
     shown=5,
 )
 NO_VOTE = node_kind(
     "promotion-stuck",
-    meaning="A node was promoted, and the managers can't reach it.",
-    cure="Let the managers reach its port 2377/tcp, or demote it.",
+    meaning="A node was promoted to manager, but the other managers cannot reach it.",
+    cure="Allow the managers to reach the node on port 2377/tcp, or demote the node.",
     ended="Node {subject} no longer waits to become a manager.",
     hold=60 * SECOND,
 )
 DISK = node_kind(
     "node-disk-full",
-    meaning="Over 90% of a node's disk is in use. It is critical once the node takes no new tasks.",
-    cure="`docker system df --verbose` there shows what you could remove.",
+    meaning="Over 90% of a node's disk is in use. The problem is critical once the node stops accepting "
+    "new tasks.",
+    cure="Run `docker system df --verbose` on the node to see what you could remove.",
     ended="Node {subject} has room on its disk again.",
     critical_from=1,
 )
 MEMORY = node_kind(
     "node-memory-full",
     meaning="Over 90% of a node's memory is in use.",
-    cure="Set `--limit-memory` and `--reserve-memory` on its services, or add a node.",
+    cure="Set `--limit-memory` and `--reserve-memory` on the node's services, or add a node.",
     ended="Node {subject} has free memory again.",
 )
 FIREWALL = node_kind(
     "node-firewall",
     meaning="A node's firewall blocks its HTTP ingress.",
-    cure="Run the command that the message gives.",
+    cure="Run the firewall command from the message on the node.",
     ended="The firewall of node {subject} no longer blocks its ingress.",
 )
 CERTIFICATE = node_kind(
     "node-certificate",
-    meaning="A node can't renew its certificate. It is critical once that has expired or is refused.",
-    cure="`journalctl -u shoald` there says why.",
-    ended="Node {subject} has a good certificate again.",
+    meaning="A node cannot renew its certificate. The problem is critical once the certificate has expired "
+    "or is refused.",
+    cure="Run `journalctl -u shoald` on the node to see the cause.",
+    ended="Node {subject} has a valid certificate again.",
     critical_from=1,
 )
 PACKETS_LOST = node_kind(
     "node-loses-packets",
     level=Level.CRITICAL,
-    meaning="Two nodes that are up don't get each other's VXLAN or WireGuard packets.",
-    cure="Open the UDP ports that the message names between them.",
+    meaning="Two running nodes do not receive each other's VXLAN or WireGuard packets.",
+    cure="Open the UDP ports listed in the message between the two nodes.",
     ended="Node {subject} exchanges packets with the others again.",
     hold=30 * SECOND,
 )
@@ -90,7 +93,7 @@ UNAVAILABLE = node_kind(
     "node-drained",
     level=Level.INFO,
     meaning="A node is drained or paused.",
-    cure="`shoal node update --availability active NAME` changes that.",
+    cure="To let the node accept tasks again, run `shoal node update --availability active NAME`.",
     ended="Node {subject} takes new tasks again.",
     shown=5,
 )
@@ -126,33 +129,36 @@ def _cause_and_advice(view: View, node: Node, observed: Observed) -> tuple[str, 
     if node.id in observed.refused:
         return observed.refused[node.id], _REFUSED
     if node.id in observed.left or joined_anew(view, node):
-        return "it left the cluster", f"`shoal node rm {node.id}` takes it off the list"
+        return "it left the cluster", f"remove it from the node list with `shoal node rm {node.id}`"
     if node.status.stranded and (managers := manager_addresses(view)):
         return (
             "it has not connected since the only manager's address changed",
             f"run `shoal swarm join {managers[0].address}` on that node",
         )
-    look = "see to its power and its line, then to `systemctl status shoald` there"
+    look = "check the node's power and network, then run `systemctl status shoald` on it"
     if node.nat is not None and not node.nat.followed:
-        return f"nothing is heard of it, and behind its NAT ({node.nat.public}) others can't look", look
+        return (
+            "it does not respond, and other nodes cannot probe it because it is behind NAT "
+            f"({node.nat.public})"
+        ), look
     tried = observed.reached.get(node.id)
     if not tried:
-        return "nothing is heard of it", look
+        return "it does not respond", look
     near = _names(view, (id for id, reason in tried.items() if reason in _ANSWERS))
     far = _names(view, (id for id, reason in tried.items() if reason not in _ANSWERS))
     if not far:
         return (
             "the machine answers, but its shoald does not connect",
-            "`systemctl status shoald` and `journalctl -u shoald` there say why",
+            "run `systemctl status shoald` and `journalctl -u shoald` on the node to see the cause",
         )
     if not near:
         return (
-            f"no answer from there to {far}: the machine is off, or cut off from the network",
-            "see to its power, then to cable, switch and firewall",
+            f"it cannot be reached from {far}: the machine is off, or cut off from the network",
+            "check the node's power, then its cable, switch and firewall",
         )
     return (
-        f"the machine answers {near} and not {far}: the network between them is broken",
-        "see to cables, switches and firewalls",
+        f"the machine can be reached from {near} but not from {far}: the network between them is broken",
+        "check the cables, switches and firewalls between these nodes",
     )
 
 
@@ -175,16 +181,21 @@ def _promotion(view: View, node: Node) -> Iterator[Problem]:
         return
     name = node.display_name
     advice = (
-        f"the managers must reach it at {node.status.address}, by default at 2377/tcp, and {_LOOK} if not"
+        f"the managers must reach it at {node.status.address}, by default on port 2377/tcp. If they cannot, "
+        f"{_LOOK}"
     )
     if node.nat is not None and not node.nat.followed:
         advice = (
             f"it is behind NAT ({node.nat.public}), and the managers must reach it. Forward its ports and "
             "start its shoald with --advertise-addr"
         )
-    text = f"Node {name} was promoted, and is no manager yet: {advice}."
+    text = f"Node {name} was promoted, but is not a manager yet: {advice}."
     yield of_node(
-        node, NO_VOTE, "promotion", text, f"`shoal node demote {node_argument(view, node)}` undoes it."
+        node,
+        NO_VOTE,
+        "promotion",
+        text,
+        f"To undo the promotion, run `shoal node demote {node_argument(view, node)}`.",
     )
 
 
@@ -206,7 +217,10 @@ def node_problems(view: View, seen: View, observed: Observed, now: int) -> Itera
             yield from _room(seen, node, used)
         if (availability := node.spec.availability) is not Availability.ACTIVE:
             text = f"Node {node.display_name} takes no new tasks: its availability is {availability}."
-            advice = f"`shoal node update --availability active {node_argument(view, node)}` changes that."
+            advice = (
+                "To let the node accept tasks again, run `shoal node update --availability active "
+                f"{node_argument(view, node)}`."
+            )
             yield of_node(node, UNAVAILABLE, "availability", text, advice)._replace(expected=True)
 
 
@@ -216,7 +230,10 @@ def _lost(view: View, seen: View, node: Node, observed: Observed, now: int) -> P
     where = f" ({status.address}{', a manager' * manages})" if status.address else ""
     why, advice = _cause_and_advice(view, node, observed)
     if node.id not in observed.skews and _has_no_root(view, node, now):
-        why, advice = "it has no valid root CA", "do what `shoal cluster health` says about the root CA"
+        why, advice = (
+            "it has no valid root CA",
+            ("follow the advice about the root CA in `shoal cluster health`"),
+        )
     text = sentence(f"node {node.display_name}{where} is {status.state}: {why}")
     names = sorted(
         {task.service_name for task in seen.tasks_on_node(node.id) if _ran(task) and task.service_id}
@@ -270,7 +287,10 @@ def _certificate(node: Node, observed: Observed, now: int) -> Iterator[Problem]:
     elif refused or now >= certificate.overdue:
         left = certificate.expires - now
         when = f"expires in {span(left)}" if left > 0 else f"expired {span(-left)} ago"
-        text = f"node {name} could not renew its certificate, which {when}; without one it is lost"
+        text = (
+            f"node {name} could not renew its certificate, which {when}; the node cannot connect without a "
+            "valid certificate"
+        )
         text, advice = (f"{text}: {refused}", _REFUSED) if refused else (text, _LOOK)
         yield problem(sentence(text), sentence(advice), severity=int(left <= 0))
 
@@ -295,7 +315,7 @@ def _ingress_blocked(node: Node) -> Iterator[Problem]:
             FIREWALL,
             "firewall",
             sentence(f"on node {node.display_name}, {', and '.join(causes)}"),
-            sentence(f"run this there: {'; '.join(remedies)}"),
+            sentence(f"run this on the node: {'; '.join(remedies)}"),
         )
 
 
@@ -308,7 +328,7 @@ def _room(seen: View, node: Node, used: Used) -> Iterator[Problem]:
             "disk",
             f"Node {name}: {usage.disk / usage.disk_total:.0%} of its disk is in use, "
             f"{amount(usage.disk_total - usage.disk)} are free.",
-            "`docker system prune` there removes what is unused.",
+            "Run `docker system prune` on the node to remove unused data.",
         )
     if usage.memory_total and usage.memory / usage.memory_total > FULL:
         yield of_node(
@@ -326,7 +346,7 @@ def _most(seen: View, usage: NodeUsage) -> str:
     id, largest = max(usage.tasks.items(), key=lambda each: each[1].memory, default=("", None))
     task = seen.get(Task, id)
     return (
-        f"; {place(task)} has most, {amount(largest.memory)}"
+        f"; task {place(task)} uses the most ({amount(largest.memory)})"
         if task is not None and largest is not None
         else ""
     )

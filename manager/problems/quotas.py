@@ -12,7 +12,7 @@ OVER_QUOTA = Kind(
     Area.SERVICES,
     Level.WARNING,
     meaning="A stack uses more than its quota allows.",
-    cure="Use less, or have an admin raise it.",
+    cure="Reduce the stack's usage, or ask an admin to raise the quota.",
     ended="Stack {subject} is no longer over a quota.",
 )
 

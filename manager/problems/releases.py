@@ -33,7 +33,7 @@ from manager.store.tables import stack_of
 
 _GONE_WRONG = (DeploymentStatus.CRASHING, DeploymentStatus.FAILED, DeploymentStatus.ROLLED_BACK)
 _kind = partial(Kind, noun="stack", area=Area.SERVICES, explained=True)
-_WAY_BACK = "`shoal rollback --stack NAME` returns to the last good release."
+_WAY_BACK = "To roll back to the last good release, run `shoal rollback --stack NAME`."
 CRASHES = _kind(
     "release-crashes",
     level=Level.CRITICAL,
@@ -44,31 +44,34 @@ CRASHES = _kind(
 LEFT_DOWN = _kind(
     "release-failed",
     level=Level.CRITICAL,
-    meaning="A deployment has failed, and left a service down that takes traffic.",
+    meaning="A deployment failed, and a service with a route or a published port is down as a result.",
     cure=_WAY_BACK,
-    ended="No failed release keeps a service of stack {subject} down any more.",
+    ended="No service of stack {subject} is down because of a failed release any more.",
 )
 UNDONE = _kind(
     "deployment-failed",
     level=Level.WARNING,
-    meaning="A deployment has failed, and left nothing down or was rolled back. This shows for 5 minutes.",
-    cure="`shoal releases NUMBER` says why. Deploy a corrected release.",
-    ended="Stack {subject} goes on as its failed deployment has left it.",
+    meaning="A deployment failed, but it was rolled back or caused no outage. The problem is listed for 5 "
+    "minutes.",
+    cure="Run `shoal releases NUMBER` to see the cause, then deploy a corrected release.",
+    ended="Stack {subject} remains in the state in which the failed deployment left it.",
     hold=5 * SECOND,
 )
 ANSWERS_ERRORS = service_kind(
     "route-errors",
     level=Level.CRITICAL,
-    meaning="A service's tasks run, and its routes hang or mostly answer with a server error (5xx).",
-    cure=f"`shoal service logs NAME` may say why. {_WAY_BACK}",
-    ended="The routes of service {subject} no longer answer mostly with server errors, or hang.",
+    meaning="A service's tasks are running, but requests to its routes hang, or most of them return a "
+    "server error (5xx).",
+    cure=f"Check `shoal service logs NAME` for the cause. {_WAY_BACK}",
+    ended="Requests to service {subject} no longer hang or mostly return server errors.",
     hold=30 * SECOND,
     explained=False,
 )
 JOB_UNDONE = service_kind(
     "job-undone",
     level=Level.WARNING,
-    meaning="A restore has brought back data from before a job's last run, and has not run the job again.",
+    meaning="Data was restored from a backup that is older than a job's last run, and the job has not run "
+    "on the restored data.",
     cure="Deploy the stack, which runs the job.",
     ended="Job {subject} no longer waits to run on restored data.",
     hold=0,
@@ -98,8 +101,8 @@ def _of_undone_job(job: Service) -> Problem:
     name = job.spec.name
     text = f"Job {name} has not run on the data that was restored."
     advice = (
-        f"The next `shoal deploy` of stack {stack_of(job)} runs it. If the files no longer have it, remove "
-        f"it with `shoal service rm {name}`."
+        f"The next `shoal deploy` of stack {stack_of(job)} runs the job. If the Compose files no longer "
+        f"define the job, remove it with `shoal service rm {name}`."
     )
     return of_service(job, JOB_UNDONE, "undone", text, advice)
 
@@ -120,7 +123,7 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
         return None
     name = service.spec.name
     text = f"Service {name} {failure}."
-    advice = f"`shoal service logs {name}` may say why."
+    advice = f"`shoal service logs {name}` may show the cause."
     if is_deploying:
         text += f" Release {releases[0].number} of stack {stack} is being deployed."
         return of_service(service, ANSWERS_ERRORS, "answers", text, advice).planned()
@@ -199,7 +202,7 @@ def _of_release(snapshot: Snapshot, release: Deployment) -> Problem | None:
         undone += f" except for {', '.join(release.kept)}" if undone and release.kept else ""
         kind, text, services = UNDONE, f"{subject} has failed{undone}.", [each for _, each in steps]
         if not release.failing:  # otherwise the way out is long, and advice is cut to a limit
-            advice = f"`shoal releases --stack {release.stack} {release.number}` says why. {advice}"
+            advice = f"`shoal releases --stack {release.stack} {release.number}` shows the cause. {advice}"
     else:
         return None
     ids = tuple(each.id for each in services)
@@ -243,7 +246,7 @@ def _crashes(view: View, release: Deployment, service: Service, now: int) -> boo
 
 
 def _is_left_down(view: View, step: DeploymentStep, service: Service, now: int) -> bool:
-    """Return whether a service that takes traffic is as a failed step has written it, and takes none."""
+    """Return whether a service with routes or ports still has a failed step's spec, and no serving task."""
     failed = step.state is not StepState.UNDONE and step.since > 0
     if not (failed and takes_traffic(service.spec)):
         return False

@@ -33,7 +33,7 @@ from manager.store import View
 from manager.store.tables import stack_of
 
 SETBACK_SHOWN = 300 * SECOND
-"""What has happened and needs no cure, as an update that was rolled back, is a problem for so long."""
+"""How long a past event that needs no action, such as a rolled-back update, stays listed."""
 ALL_MISSING = 3
 _EXPLAIN = "`shoal service explain NAME`"
 
@@ -46,29 +46,32 @@ BY_CAUSE = {
         "data-missing",
         area=Area.DATA,
         level=Level.CRITICAL,
-        meaning="The data guard holds a task back, as its volume or folder is gone from its node.",
-        cure="Put the data back, or give it up with `shoal volume abandon`.",
+        meaning="The data guard prevents a task from starting because its volume or folder is missing from "
+        "its node.",
+        cure="Restore the data. To start the task without it, run `shoal volume abandon`.",
     ),
     Cause.SECOND_SERVER: _of_tasks(
         "data-second-server",
         area=Area.DATA,
-        meaning="The data guard holds a replica back, as another runs on the same database's files.",
-        cure="Run `shoal service scale NAME=1`, which keeps the server that runs.",
+        meaning="The data guard prevents a replica from starting because another replica is already using "
+        "the same database files.",
+        cure="Run `shoal service scale NAME=1`. The replica that is already running is kept.",
     ),
     Cause.OUT_OF_MEMORY: _of_failures(
         "service-out-of-memory",
         meaning="The kernel kills a service's tasks for lack of memory.",
-        cure="Raise `--limit-memory`, or find out why the program takes so much.",
+        cure="Raise `--limit-memory`, or find out why the program uses so much memory.",
     ),
     Cause.NO_IMAGE: _of_failures(
         "service-no-image",
-        meaning="A node can't get a service's image.",
-        cure="Check the image's name, the login, and that the node reaches the registry.",
+        meaning="A node cannot pull a service's image.",
+        cure="Check the image name and the registry credentials, and that the node can reach the registry.",
     ),
     Cause.REJECTED: _of_failures(
         "service-rejected",
-        meaning="A node can't create a task's container, as for a missing path or a port in use.",
-        cure="Give the node what the message names, or change the service.",
+        meaning="A node cannot create a task's container, for example because a path is missing or a port "
+        "is in use.",
+        cure="Fix the reported error on the node, or change the service.",
     ),
     Cause.UNHEALTHY: _of_failures(
         "service-unhealthy",
@@ -77,29 +80,30 @@ BY_CAUSE = {
     ),
     Cause.CRASHES: _of_failures(
         "service-crashes",
-        meaning="A task's program fails, or ends again and again.",
-        cure="`shoal service logs NAME` shows what it wrote.",
+        meaning="A task's program fails or exits repeatedly.",
+        cure="Check `shoal service logs NAME` for the cause.",
     ),
     Cause.STOPPED: _of_tasks(
         "service-stopped",
-        meaning="A task has ended, and the restart policy starts no other.",
-        cure="Run `shoal service update --force NAME`. Work that is meant to end belongs in a job.",
+        meaning="A task has exited, and the restart policy does not allow a replacement.",
+        cure="To start the service again, run `shoal service update --force NAME`. If the program is meant "
+        "to exit, run it as a job.",
     ),
     Cause.UNPLACED: _of_tasks(
         "service-unplaced",
-        meaning="No node takes a task.",
-        cure=f"{_EXPLAIN} gives each node's reason.",
+        meaning="A task cannot be scheduled on any node.",
+        cure=f"{_EXPLAIN} shows why each node is unsuitable.",
     ),
     Cause.NOT_READY: _of_tasks(
         "service-not-ready",
-        meaning="A task is not ready. That is planned work in its first 5 minutes, and while its data is "
-        "moved or restored.",
-        cure=f"{_EXPLAIN} says what it waits for.",
+        meaning="A task is not ready. This is listed as planned work during the task's first 5 minutes, "
+        "and while its data is being moved or restored.",
+        cure=f"{_EXPLAIN} shows what the task is waiting for.",
     ),
     Cause.NODE_DOWN: _of_tasks(
         "service-waits-for-node",
         meaning="A task waits for a node that is down.",
-        cure="Bring the node back. The message says how to go on without it.",
+        cure="Bring the node back online. The problem's advice explains how to continue without the node.",
     ),
 }
 NOT_READY = BY_CAUSE[Cause.STARTS] = BY_CAUSE[Cause.NOT_READY]
@@ -107,27 +111,27 @@ JOB_FAILED = service_kind(
     "job-failed",
     noun="job",
     meaning="A job's last run has failed.",
-    cure="Remove the cause. `shoal service update --force NAME` runs it again.",
+    cure="Fix the cause, then run the job again with `shoal service update --force NAME`.",
     ended="Job {subject} has run successfully.",
 )
-JOB_MISSED = JOB_FAILED._replace(name="job-missed", meaning="A job's schedule could not start a run.")
+JOB_MISSED = JOB_FAILED._replace(name="job-missed", meaning="A scheduled run of a job could not start.")
 UPDATE_PAUSED = service_kind(
     "update-paused",
-    meaning="An update or a rollback has stopped, because new tasks failed.",
+    meaning="An update or a rollback is paused because new tasks failed.",
     cure="Fix the service and update it again, or run `shoal service rollback NAME`.",
     ended="The update of service {subject} is no longer paused.",
 )
 UPDATE_UNDONE = service_kind(
     "update-rolled-back",
-    meaning="An update has failed, and was rolled back. This shows for 5 minutes.",
+    meaning="An update failed and was rolled back. The problem is listed for 5 minutes.",
     cure="Fix the cause, and update the service again.",
-    ended="Service {subject} goes on without the update that failed.",
+    ended="Service {subject} continues without the update that failed.",
     hold=0,
 )
 
 
 def severity(running: int, desired: int, *, closed: bool) -> int:
-    """Count what holds: tasks are missing, most are, all are, and requests don't reach it (`closed`)."""
+    """Add a point each if some, most or all tasks are missing, and if requests fail (`closed`)."""
     return sum((running < desired, 2 * running < desired, running == 0 < desired, closed))
 
 
@@ -138,7 +142,7 @@ def tasks_key(service_id: str) -> str:
 
 def see_explain(name: str) -> str:
     """Return the advice for a service's problem that has no other."""
-    return f"`shoal service explain {name}` says more."
+    return f"Run `shoal service explain {name}` for details."
 
 
 def of_service(service: Service, kind: Kind, which: str, text: str, advice: str) -> Problem:
@@ -170,7 +174,7 @@ def _of_unopened_port(snapshot: Snapshot, standing: Standing) -> Iterator[Proble
     recent = (task for task in standing.running if snapshot.now - task.running_at < SETBACK_SHOWN)
     if unopened := max((unopened_port(snapshot.view, task) for task in recent), default=""):
         name = standing.service.spec.name
-        text, advice = f"Service {name}: {unopened}.", f"`shoal service logs {name}` may say why."
+        text, advice = f"Service {name}: {unopened}.", f"`shoal service logs {name}` may show the cause."
         yield of_service(standing.service, NOT_READY, "port", text, advice)
 
 
@@ -210,7 +214,7 @@ def _of_missing_tasks(snapshot: Snapshot, standing: Standing) -> Problem | None:
     faults = standing.faults(view, now)
     waiting = " ".join(map(sentence, snapshot.board.reasons_for(service.id).values()))
     reason = snapshot.reasons.get(service.id, Reason(waiting, waiting, ""))
-    lead = f"Service {service.spec.name}: {len(standing.running)} of {standing.desired} run."
+    lead = f"Service {service.spec.name}: {len(standing.running)} of {standing.desired} running."
     kind = BY_CAUSE[faults[0].cause] if faults else NOT_READY
     unplanned = [each for each in faults if not _is_planned(snapshot, service, each)]
     own = [each for each in unplanned if not each.node_id]
@@ -287,7 +291,8 @@ def _of_update(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
     name = service.spec.name
     if update_paused(service):
         advice = _after_failed_way_back(snapshot.view, service) or (
-            f"Fix it and `shoal service update {name}`, which goes on, or `shoal service rollback {name}`."
+            f"Fix the cause and resume the update with `shoal service update {name}`, or run `shoal service "
+            f"rollback {name}`."
         )
         text = f"Service {name}: {sentence(status.message or 'its update is paused')}"
         yield of_service(service, UPDATE_PAUSED, "update", text, advice)._replace(
@@ -318,10 +323,10 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
         return ""
     name, desired = standing.service.spec.name, standing.desired
     if standing.run is not None:
-        return "" if standing.run.succeeded else f"Job {name} is no longer held up."
+        return "" if standing.run.succeeded else f"Job {name} is no longer blocked."
     if not desired:
-        return f"Service {name} is stopped: it wants no task."
-    return f"Service {name} runs again: {len(standing.running)} of {desired} run."
+        return f"Service {name} is stopped: its desired number of tasks is 0."
+    return f"Service {name} runs again: {len(standing.running)} of {desired} running."
 
 
 DETECTOR = Detector(

@@ -1,4 +1,4 @@
-"""Each stack has its own share of a list for each kind of problem. What exceeds it is summed up. Pure."""
+"""Limits how many problems of each kind are listed for each stack, and summarises the rest. Pure."""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Container, Iterable, Sequence
@@ -71,7 +71,7 @@ def _summary(group: _Group, parts: Sequence[Problem]) -> Problem:
         f"{SUMMARY}{kind.name}/{stack}{'/planned' * expected}",
         f"{many(len(parts), f'more {kind.noun}')}{whose} {'have' if parts[1:] else 'has'} the problem "
         f"{kind.name}: {names}{others}.",
-        "`shoal cluster health` lists all.",
+        "Run `shoal cluster health` for the full list.",
         parts=tuple(parts),
         expected=expected,
         severity=max(each.severity for each in parts),

@@ -26,7 +26,7 @@ START_GRACE = 300 * SECOND
 
 
 class Cause(IntEnum):
-    """A slot has no task that is well, for this cause. A service is reported with its first."""
+    """Why a slot has no healthy task. If several causes apply, a service is reported with the lowest."""
 
     DATA_MISSING = 1
     OUT_OF_MEMORY = 2
@@ -61,7 +61,7 @@ class Fault(NamedTuple):
 
 
 class Standing:
-    """A standing holds for one state, at any time."""
+    """A service's task counts and faults, computed once for a view and independent of the time."""
 
     def __init__(self, view: View, service: Service, taken: TakenPorts) -> None:
         self.service = service

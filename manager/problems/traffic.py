@@ -21,37 +21,37 @@ NO_INGRESS = Kind(
     "cluster",
     Area.CLUSTER,
     Level.CRITICAL,
-    meaning="Services have routes, and no node takes their HTTP or HTTPS requests.",
+    meaning="Services have routes, but no node accepts HTTP or HTTPS requests for them.",
     cure=ENABLE_INGRESS,
-    ended="No route lacks an ingress node any more.",
+    ended="Every route now has an ingress node.",
     hold=30 * SECOND,
 )
 INGRESS_FAILS = node_kind(
     "node-ingress-fails",
     level=Level.CRITICAL,
-    meaning="A node's HTTP ingress does not run.",
-    cure="Remove the cause that the message names; `shoal ingress status` shows each node.",
+    meaning="A node's HTTP ingress is not running.",
+    cure="Fix the reported error. `shoal ingress status` shows the state of the ingress on each node.",
     ended="The HTTP ingress of node {subject} no longer fails.",
 )
 PORT_TAKEN = service_kind(
     "port-taken",
-    meaning="Another program has a published port on a node.",
+    meaning="A service's published port is in use by another program on a node.",
     cure=TAKEN_PORT_ADVICE,
-    ended="No other program has a port of service {subject} any more.",
+    ended="The ports of service {subject} are no longer in use by another program.",
 )
 UNREACHED = service_kind(
     "route-fails",
     level=Level.CRITICAL,
-    meaning="A service's route gets errors, such as 503: its port is wrong, its password or certificate is "
-    "unfit, or no ingress serves it.",
+    meaning="Requests to a service's route fail, for example with 503. The route has a wrong port, an "
+    "invalid password or certificate secret, or no ingress that serves it.",
     cure="Correct the label or the secret that the message names.",
     ended="The routes of service {subject} no longer fail.",
 )
 NO_CERTIFICATE = service_kind(
     "certificate-missing",
     level=Level.CRITICAL,
-    meaning="A route has not got its first certificate by ACME.",
-    cure="Remove the cause that `shoal certificate ls` shows, then run `shoal certificate retry`.",
+    meaning="A route is still waiting for its first ACME certificate.",
+    cure="Fix the cause that `shoal certificate ls` shows, then run `shoal certificate retry`.",
     ended="Service {subject} no longer waits for a certificate.",
     hold=120 * SECOND,
 )
@@ -70,7 +70,7 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
         )
         yield Problem(
             _NO_INGRESS_KEY,
-            "No node takes the requests of some routes.",  # each service has its own problem, with its names
+            "Some routes are unreachable because no node accepts requests for them.",  # each service has its own problem, with its names
             fault.advice,
             kind=NO_INGRESS,
             subject="ingress",
@@ -82,7 +82,7 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
 
 def _of_service(snapshot: Snapshot, standing: Standing) -> Iterator[Problem]:
     service = standing.service
-    lead = f"Service {service.spec.name}: {len(standing.running)} of {standing.desired} run."
+    lead = f"Service {service.spec.name}: {len(standing.running)} of {standing.desired} running."
     if standing.closed_ports:
         text = f"{lead} {sentence(standing.closed_ports[0])}"
         yield of_service(service, PORT_TAKEN, "ports", text, closed_port_advice(snapshot.view, service))

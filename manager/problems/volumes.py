@@ -34,8 +34,8 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
         problem = _as_one(snapshot, alike)
         volume, services = volumes[problem.subject], users.get(problem.subject, [])
         advice = problem.advice or (
-            f"`shoal volume inspect {volume.id}` shows where its data and copies are: "
-            "see to those nodes, their disks and their links"
+            f"`shoal volume inspect {volume.id}` shows which nodes store the volume and its copies. Check "
+            "those nodes, their disks and their network connections"
         )
         is_filled = problem.kind is kinds.UNAVAILABLE and problem.expected
         if (is_filled or problem.kind is kinds.SET_ASIDE) and is_restored(view, volume.id):
@@ -59,7 +59,7 @@ def _as_one(snapshot: Snapshot, alike: Sequence[Problem]) -> Problem:
 
 
 def _hides(snapshot: Snapshot, told: Told) -> bool:
-    """An owner that is away reports nothing, and one lack of copies may have turned into another."""
+    """Return whether an unavailable owner, or another redundancy problem, may be masking a problem."""
     view, volume = snapshot.view, snapshot.view.get(ReplicatedVolume, told.subject_id)
     if volume is None or volume.removed:
         return False
@@ -86,15 +86,15 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
         last = volume.sync and volume.sync.verification
         if not last:
             return f"The copies of volume {name} that were to be verified have been replaced."
-        return f"The secondary's copy of volume {name} is made anew." if last.repaired else ""
+        return f"The copy of volume {name} on the secondary node is being rebuilt." if last.repaired else ""
     if told.kind in _OF_REDUNDANCY and volume.sync is not None:
         return kinds.RESYNC.ended.format(subject=name)
     if told.kind in _OF_REDUNDANCY:
         copies = [each for each in volume.copies if each.node_id in volume.receivers]
         ages = (f"on {host(view, each.node_id)} is {copy_age(each, snapshot.now)} old" for each in copies)
         if copies:
-            return f"The copy of volume {name} {', and that '.join(ages)}."
-        why = "one is being made" if volume.receivers else "no node is to keep one"
+            return f"The copy of volume {name} {', and the copy '.join(ages)}."
+        why = "a copy is being created" if volume.receivers else "no node is assigned to store a copy"
         return f"Volume {name} has no current copy: {why}."
     return ""
 

@@ -1,1 +1,1 @@
-"""Detectors for the accidents of a host: its clock, memory, identity, and crashes of Shoal itself."""
+"""Detectors for faults of a host: clock, memory, identity, and crashes of Shoal itself."""

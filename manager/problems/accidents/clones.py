@@ -12,9 +12,10 @@ from manager.store import View
 
 CLONED = node_kind(
     "node-cloned",
-    meaning="A second machine has a node's identity, as after a disk was cloned. It is refused.",
-    cure="To go on with the refused machine, switch the other off and run `shoal swarm reclaim` on it. "
-    "Otherwise run `shoal swarm leave` on it.",
+    meaning="Two machines use the same node identity, for example after a disk was cloned. The managers "
+    "refuse the second machine.",
+    cure="To keep the refused machine, shut down the other one and run `shoal swarm reclaim` on the "
+    "refused machine. Otherwise run `shoal swarm leave` on the refused machine.",
     ended="Node {subject} no longer has a clone.",
 )
 
@@ -26,7 +27,7 @@ def clone_problems(view: View, observed: Observed) -> Iterator[Problem]:
             holder, clones = node.status.address, " and at ".join(addresses)
             text = (
                 f"Node {node.display_name} ({holder}) shares its identity with a machine at {clones}, which "
-                "is refused and gets no tasks. Either may be the clone."
+                "is refused and runs no new tasks. Either machine may be the clone."
             )
             yield of_node(node, CLONED, "clone", text, clone_advice("on the refused machine", holder))
 

@@ -10,8 +10,8 @@ from manager.problems.snapshot import Detector, Snapshot
 
 SHOAL_CRASHES = node_kind(
     "shoal-crashes",
-    meaning="A node's shoald, manager or HAProxy has crashed or was killed three times within an hour. This "
-    "shows for 10 minutes after the last time.",
+    meaning="A node's shoald, manager or HAProxy process crashed or was killed three times within an hour. "
+    "The problem is listed for 10 minutes after the last crash.",
     cure=CRASH_ADVICE,
     ended="Shoal's processes on node {subject} no longer crash.",
     hold=0,  # a manager that keeps crashing may not last any longer

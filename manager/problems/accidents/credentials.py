@@ -1,4 +1,4 @@
-"""These problems announce the end of the root CA and of users' tokens. Pure."""
+"""Warns before the root CA or a user's token expires. Pure."""
 
 import shlex
 from collections.abc import Iterator
@@ -15,9 +15,9 @@ from manager.problems.snapshot import Detector, Snapshot
 _DAY = 24 * 3600 * SECOND
 ROOT_URGENT = 7 * _DAY
 TOKEN_NOTICE = 21 * _DAY
-"""A token's end is announced so long before, but only in the last quarter of its life."""
+"""How long before a token expires the warning starts, at most a quarter of the token's lifetime."""
 SHORT_LIVED = 28 * _DAY
-"""A token that was made for less than this is meant to end."""
+"""Tokens with a shorter lifetime are meant to expire, so they cause no warning."""
 EXPIRED_SHOWN = 7 * _DAY
 
 ROOT_EXPIRES = Kind(
@@ -25,10 +25,10 @@ ROOT_EXPIRES = Kind(
     "cluster",
     Area.QUORUM,
     Level.WARNING,
-    meaning=f"The root CA ends within {ROOT_NOTICE // _DAY} days, or is not valid now. It is critical from "
-    f"{ROOT_URGENT // _DAY} days before its end.",
-    cure="Run `docker swarm ca --rotate`, with `--ca-cert` and `--ca-key` for a root of your own.",
-    ended="The root CA is no longer near its end.",
+    meaning=f"The cluster's root CA certificate expires within {ROOT_NOTICE // _DAY} days, or is currently "
+    f"not valid. The problem becomes critical {ROOT_URGENT // _DAY} days before the certificate expires.",
+    cure="Run `docker swarm ca --rotate`. To use your own root CA, add `--ca-cert` and `--ca-key`.",
+    ended="The root CA is no longer about to expire.",
     critical_from=1,
 )
 TOKEN_EXPIRES = Kind(
@@ -36,10 +36,11 @@ TOKEN_EXPIRES = Kind(
     "user",
     Area.CLUSTER,
     Level.WARNING,
-    meaning=f"A token that was made for {SHORT_LIVED // _DAY} days or more is in the last quarter of its "
-    f"life and ends within {TOKEN_NOTICE // _DAY} days, or has ended in the last {EXPIRED_SHOWN // _DAY}. A "
-    "user who is restricted to stacks sees it for users of the same stacks.",
-    cure="An admin makes the next with `shoal user token NAME`, or removes the user.",
+    meaning=f"A user's token expires within {TOKEN_NOTICE // _DAY} days, or expired in the last "
+    f"{EXPIRED_SHOWN // _DAY} days. Only tokens issued for {SHORT_LIVED // _DAY} days or more are reported, "
+    "and not before the last quarter of their lifetime. Users who are restricted to stacks see this "
+    "problem only for users of the same stacks.",
+    cure="As an admin, issue a new token with `shoal user token NAME`, or remove the user.",
     ended="The token of user {subject} is no longer about to expire.",
 )
 
@@ -59,20 +60,25 @@ def _of_root(root: RootCA, now: int) -> Iterator[Problem]:
     end, next_root = end_of(root.certificate), signing(root).certificate
     if fault := root_fault(next_root, now):
         advice = (
-            "If `date -u` on the managers is wrong, set their clocks. Otherwise run "
-            "`docker swarm ca --rotate --detach` on the leader. If there is none, first run "
-            "`docker swarm init --force-new-cluster` on one manager."
+            "If `date -u` on the managers is wrong, set their clocks. Otherwise run `docker swarm ca "
+            "--rotate --detach` on the leader. If there is no leader, first run `docker swarm init "
+            "--force-new-cluster` on one manager."
         )
         yield problem(sentence(f"{fault}, so no node can connect"), advice, severity=2)
     elif fault := root_fault(root.certificate, now):
         advice = (
-            "On each node whose `docker info` shows an error, run the command that "
-            "`docker swarm join-token worker` prints now; it keeps its id. Remove the nodes that are gone."
+            "On each node whose `docker info` shows an error, run the command that `docker swarm "
+            "join-token worker` prints now. The node keeps its ID. Remove the nodes that no longer exist."
         )
         yield problem(sentence(f"{fault}, and some nodes don't have the new one yet"), advice, severity=2)
     elif (first := min(end, end_of(next_root))) - now < ROOT_NOTICE:
-        text = f"The root CA expires in {span(first - now)}, at {utc(first)}. Then no node can connect."
-        waiting = "Its rotation waits for nodes: bring back or remove those that `shoal node ls` shows down."
+        text = (
+            f"The root CA expires in {span(first - now)}, at {utc(first)}. After that, no node can connect."
+        )
+        waiting = (
+            "The CA rotation waits for nodes that are down. Find them with `shoal node ls`, and start or "
+            "remove them."
+        )
         advice = ROOT_EXPIRES.cure if first == end_of(next_root) else waiting
         yield problem(text, advice, severity=int(first - now < ROOT_URGENT))
 
@@ -84,7 +90,8 @@ def _of_token(user: User, now: int) -> Iterator[Problem]:
         yield Problem(
             f"token/{user.name}",
             f"The token of user {user.name} {when} at {utc(user.expires_at)}.",
-            f"An admin replaces it with `shoal user token {name}`, or runs `shoal user rm {name}`.",
+            f"As an admin, issue a new token with `shoal user token {name}`, or remove the user with `shoal "
+            f"user rm {name}`.",
             severity=int(left <= 0),
             kind=TOKEN_EXPIRES,
             subject=user.name,

@@ -9,7 +9,7 @@ from manager.problems.services import ALL_MISSING, tasks_key
 from manager.store import View
 
 MAX_GAP = 30 * SECOND
-"""A service that takes traffic may be without a ready task for so long."""
+"""How long a service with routes or ports may have no ready task before the cluster is degraded."""
 
 
 def keeps_site_down(view: View, problem: Problem, now: int) -> bool:

@@ -16,26 +16,27 @@ from manager.store.tables import stack_of
 _LATELY = f"in the last {OOM_KILLS_KEPT // (60 * SECOND)} minutes"
 _MAX_NAMED = 5
 _LARGE = 0.1
-"""A task with less than this share of its node's memory is no suspect."""
+"""A task that uses less than this share of its node's memory is not named as a likely cause."""
 AT_LIMIT = Kind(
     "service-killed-at-limit",
     noun="service",
     area=Area.SERVICES,
     level=Level.WARNING,
-    meaning=f"The kernel has killed a process of a service at its memory limit {_LATELY}.",
-    cure="Raise `--limit-memory`, or find out why the program takes so much.",
-    ended="Service {subject} no longer loses processes at its memory limit.",
+    meaning=f"The kernel killed a process of a service {_LATELY} because the task reached its memory limit.",
+    cure="Raise `--limit-memory`, or find out why the program uses so much memory.",
+    ended="Processes of service {subject} are no longer being killed at the memory limit.",
 )
 BY_NODE = AT_LIMIT._replace(
     name="service-killed-by-shortage",
-    meaning=f"The kernel has killed a process of a service {_LATELY}, as its node ran out of memory.",
-    cure="Set `--limit-memory` on the service that grows, or give the node more memory.",
-    ended="Service {subject} no longer loses processes to its node's lack of memory.",
+    meaning=f"The kernel killed a process of a service {_LATELY} because the node ran out of memory.",
+    cure="Set `--limit-memory` on the service that uses too much memory, or give the node more memory.",
+    ended="Processes of service {subject} are no longer being killed because their node is out of memory.",
 )
 CONTAINERS = node_kind(
     "node-killed-containers",
-    meaning=f"A node ran out of memory {_LATELY}, and the kernel killed a process of a plain container.",
-    cure="`docker stats --no-stream` there shows what takes the memory. Limit that, or add memory.",
+    meaning=f"A node ran out of memory {_LATELY}, and the kernel killed a process in a standalone container.",
+    cure="Run `docker stats --no-stream` on the node to see which containers use the memory. Limit their "
+    "memory, or add memory to the node.",
     ended="Node {subject} no longer kills containers for lack of memory.",
     admins_only=True,
 )
@@ -76,13 +77,22 @@ def _problem(at: Snapshot, service: Service, kills: Mapping[str, OomKill], by_no
     text = f"The kernel killed {processes} of service {name} on {_some([host(at.view, id) for id in kills])}"
     if not by_node:
         raised = f"`shoal service update --limit-memory {2 * limit >> 20}M {name}`"
-        advice = f"Give it more memory ({raised}), or find out why it takes so much.{_in_file(service)}"
-        return of_service(
-            service, AT_LIMIT, "oom-limit", f"{text}: it reached its limit of {amount(limit)}.", advice
+        advice = (
+            f"Raise the memory limit ({raised}), or find out why the program uses so much "
+            f"memory.{_in_file(service)}"
         )
-    own = f"was below its own limit of {amount(limit)}" if limit else "has no limit"
+        return of_service(
+            service,
+            AT_LIMIT,
+            "oom-limit",
+            f"{text}: the task reached its memory limit of {amount(limit)}.",
+            advice,
+        )
+    own = f"was below its own limit of {amount(limit)}" if limit else "has no memory limit"
     text += f": the node ran out of memory. The service {own}{_largest(at, next(iter(kills)))}."
-    advice = f"`shoal service stats` shows what takes the memory. {BY_NODE.cure}{_in_file(service)}"
+    advice = (
+        f"Run `shoal service stats` to see which services use the memory. {BY_NODE.cure}{_in_file(service)}"
+    )
     return of_service(service, BY_NODE, "oom-node", text, advice)
 
 
@@ -97,7 +107,11 @@ def _largest(at: Snapshot, node_id: str) -> str:
     usage = at.observed.used[node_id].usage
     tasks = {id: each for id, each in usage.tasks.items() if each.memory > _LARGE * usage.memory_total}
     task = at.seen.get(Task, max(tasks, key=lambda id: tasks[id].memory, default=""))
-    return f"; {place(task)} has most now, {amount(tasks[task.id].memory)}" if task is not None else ""
+    return (
+        f"; task {place(task)} now uses the most memory ({amount(tasks[task.id].memory)})"
+        if task is not None
+        else ""
+    )
 
 
 def _some(names: list[str]) -> str:

@@ -15,8 +15,8 @@ RESERVED_HOST = Kind(
     "route",
     Area.SERVICES,
     Level.WARNING,
-    meaning="A service routes `shoal.DOMAIN`, which is reserved for the web page. The route works, but if it "
-    "is a team's, the page has no trusted certificate.",
+    meaning="A service has a route for `shoal.DOMAIN`, the host name reserved for Shoal's web page. The "
+    "route works, but if it belongs to a team, the web page has no trusted certificate.",
     cure="Give the route another host name.",
     ended="Service {subject} no longer routes the web page's host name.",
 )
@@ -30,7 +30,7 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
                 f"reserved-host/{service.id}",
                 f"Service {service.spec.name} routes {host}, which is reserved for the cluster's web page "
                 "and its certificate.",
-                f"Put another host name into {' and '.join(labels)}, and deploy or update the service.",
+                f"Set a different host name in {' and '.join(labels)}, then deploy or update the service.",
                 kind=RESERVED_HOST,
                 subject=service.spec.name,
                 subject_id=service.id,

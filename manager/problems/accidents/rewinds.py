@@ -14,16 +14,17 @@ from manager.store.tables import stack_of
 
 REWIND_SHOWN = 3600 * SECOND
 _ADVICE = (
-    "If `shoal backup ls` shows a backup that is newer than the snapshot, run {restore} "
-    "before more is written. If you want the older data, do nothing: this warning ends after an hour."
+    "If `shoal backup ls` shows a backup that is newer than the snapshot, run {restore} before the service "
+    "writes more data. To keep the older data, do nothing: this warning ends after an hour."
 )
 REWOUND = service_kind(
     "data-rewound",
     area=Area.DATA,
-    meaning="A node has come back with older guarded data than it last reported, as after a restore from a "
-    "snapshot. The service runs on that data.",
+    meaning="A node reconnected with older data than it last reported, for example after it was restored "
+    "from a snapshot. A service with the data guard is now running on the older data.",
     cure=_ADVICE.format(restore="`shoal restore stack NAME`"),
-    ended="The warning about older data of service {subject} has ended. Only a restore brings writes back.",
+    ended="The warning that service {subject} runs on older data has ended. Only a restore can recover the "
+    "lost writes.",
     hold=0,
 )
 
@@ -43,8 +44,8 @@ def _of_node(view: View, node: Node, rewind: Rewind) -> Iterator[Problem]:
     for name, sources in by_service.items():
         if service := view.by_name(Service, name):
             text = (
-                f"Service {name} has lost writes: node {node.display_name} has come back with older data in "
-                f"{', '.join(sorted(sources))}, as after a restore from a snapshot."
+                f"Service {name} has lost writes: node {node.display_name} reconnected with older data in "
+                f"{', '.join(sorted(sources))}. The node may have been restored from a snapshot."
             )
             stack, volume = stack_of(service), min(sources)
             restore = f"`shoal restore stack {stack}`" if stack else f"`shoal restore volume {volume}`"

@@ -14,8 +14,8 @@ from manager.problems.snapshot import Detector, Snapshot
 
 CLOCK_SKEW = node_kind(
     "clock-skew",
-    meaning=f"A node's clock differs from the leader's by over {MAX_SKEW // SECOND} s. If most nodes agree "
-    "against the leader, the problem names the leader.",
+    meaning=f"A node's clock differs from the leader's by more than {MAX_SKEW // SECOND} s. If most nodes "
+    "agree with each other but not with the leader, the problem is reported for the leader.",
     cure=sentence(SET_CLOCK),
     ended="The clock of node {subject} no longer differs from the others.",
     shown=5,
