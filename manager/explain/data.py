@@ -38,8 +38,8 @@ from manager.store import View
 
 _PUT_BACK = "Put the data back or mount its disk."
 _WAYS_BACK: dict[Verdict | None, str] = {
-    Verdict.UNMOUNTED: "Mount the data's disk or a replacement. Use the other options only if the disk is lost.",
-    Verdict.OLDER: "Put back the copy that was used last: it may be on another disk, or hidden under this mount.",
+    Verdict.UNMOUNTED: "Mount the data disk or a replacement. The other options are only for a lost disk.",
+    Verdict.OLDER: "Put back the copy that was used last: it may be on another disk or under this mount.",
     Verdict.UNMARKED: "If you have the disk or folder that was used last, put it back.",
     Verdict.OTHER: "Replace this disk or folder with the one that belongs to the service.",
 }
@@ -202,7 +202,11 @@ def _successor_advice(view: View, task: Task, lost: Sequence[Location], now: int
     node = _successor(view, task, lost)
     replacements = replacement_advice(view, lost, node.description.hostname if node else "", now)
     if node is not None and (advice := constraint_advice(view, task, node)):
-        return ["Otherwise another node must first meet the constraints.", advice, *replacements]
+        return [
+            "To use another node instead, that node must first meet the constraints.",
+            advice,
+            *replacements,
+        ]
     return replacements
 
 

@@ -111,7 +111,7 @@ def _of_claims(view: View, node: Node, stacks: tuple[str, ...]) -> Iterator[Fate
         for claim in {each.source: each for each in departure.claims}.values():
             data = f"{DataKind.FOLDER if claim.is_folder else DataKind.VOLUME} {claim.source}"
             if departure.target is not None:
-                pause = f"; the last changes are copied with {tasks} stopped" if users else ""
+                pause = f"; {tasks} will be stopped while the last changes are copied" if users else ""
                 outcome, text = Outcome.MOVES, f"{data} moves to {departure.target.display_name}{pause}"
             else:
                 outcome = Outcome.WAITS if users else Outcome.STAYS

@@ -15,9 +15,9 @@ def job_reasons(view: View, service: Service, faults: Problems) -> list[str]:
     """Return a sentence for each of a job's problems, the failure first."""
     reasons = []
     if (failure := faults.failure) is not None:
-        reasons.append(f"its run of {_time(service, failure)} failed: {_cause(view, failure)}")
+        reasons.append(f"the run at {_time(service, failure)} failed: {_cause(view, failure)}")
     if (missed := faults.missed) is not None:
-        reasons.append(f"its run of {_time(service, missed)} was missed: {missed.cause}")
+        reasons.append(f"the run at {_time(service, missed)} was missed: {missed.cause}")
     return reasons
 
 

@@ -77,7 +77,7 @@ class Notices:
     def of(self, task: Task) -> str:
         """Return the notice for a task; "" for most."""
         if self._awaited(task):
-            return f"node {host(self._view, task.node_id)} is down: the task is waited for"
+            return f"node {host(self._view, task.node_id)} is down: the service waits for the node"
         if task.status.state is TaskState.READY and DEFAULTS in task.service_labels:
             return "" if task.status.error or task.restarts.streak else waits_for_stop(self._view, task)
         running = task.status.state == task.desired_state == TaskState.RUNNING

@@ -28,10 +28,10 @@ _BESIDE_EXIT_CODE: dict[str, str] = {
     TaskReason.DISK_FULL: "its node's disk was full",
 }
 _ADVICE: dict[str, str] = {
-    TaskReason.NO_IMAGE: "Check that the image exists, that the node has credentials to pull it (`shoal service update "
-    "--with-registry-auth`), and that the node can reach the registry.",
-    TaskReason.PORT_IN_USE: "Publish another port, or stop the program that uses this port on the node, unless that program is "
-    "shoald.",
+    TaskReason.NO_IMAGE: "Check that the image exists, that the node has credentials to pull it "
+    "(`shoal service update --with-registry-auth`), and that the node can reach the registry.",
+    TaskReason.PORT_IN_USE: "Publish another port, or stop the program that uses this port on the node, "
+    "unless that program is shoald.",
 }
 
 
@@ -78,7 +78,7 @@ def how_it_ended(view: View, task: Task) -> list[str]:
     reasons = []
     match status.state:
         case TaskState.COMPLETE:
-            reasons.append("its container ended by itself with exit code 0")
+            reasons.append("its container exited with code 0")
         case TaskState.FAILED:
             number = status.container.exit_code if status.container is not None else 0
             code = f" (exit code {number})" if number else ""

@@ -66,7 +66,7 @@ def explain_task(view: View, task: Task, now: int, nodes: Nodes | None = None) -
         streak = task.restarts.streak
         report.history.append(
             f"this replica was restarted {many(count, 'time')} with the current spec"
-            + (f", the last {streak} runs ended soon after they began" if streak > 1 else "")
+            + (f", and the last {streak} tasks exited soon after starting" if streak > 1 else "")
         )
     if task.placed_because and task.node_id and not task.lacks_data:
         report.placement.append(task.placed_because)
@@ -165,7 +165,7 @@ def _restarted(report: TaskExplanation, view: View, now: int) -> None:
     before, streak = ended_before(view, report.task, now), report.task.restarts.streak
     if before is None:
         return
-    often = f"{streak} runs in a row ended soon after they began"
+    often = f"{streak} tasks in a row exited soon after starting"
     report.why.append(
         f"{often if streak > 1 else 'the previous task ended'}: {how_it_ended(view, before)[0]}"
     )
@@ -242,7 +242,7 @@ def _starting(report: TaskExplanation, view: View) -> None:
         _lead_with(report, f"it is not ready: {task.status.error}")
     else:
         report.why.append(
-            "its container starts; it counts as running once its hooks and checks have succeeded"
+            "its container is starting; the task counts as running once its hooks and checks have succeeded"
         )
     report.next.append("once it is ready, it gets its share of connections")
     if task.status.reason == TaskReason.NOT_LISTENING:
@@ -311,7 +311,7 @@ def _if_it_fails(task: Task, now: int) -> str:
     verdict = judge(failed, now, NoChance())
     if not verdict.restart:
         return f"it is not replaced: {verdict.reason}"
-    return f"another one takes its place {f'after {span(verdict.delay)}' if verdict.delay else 'at once'}"
+    return f"a new task replaces it {f'after {span(verdict.delay)}' if verdict.delay else 'at once'}"
 
 
 # --- tasks that ended or should end -----------------------------------------------------------------------
@@ -320,7 +320,7 @@ def _if_it_fails(task: Task, now: int) -> str:
 def _ended(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | None) -> None:
     task, status = report.task, report.task.status
     if not status.state.terminal:
-        report.why.append(f"it should stop: {task.stopped_because or 'its service no longer wants it'}")
+        report.why.append(f"it is being stopped: {task.stopped_because or 'its service no longer needs it'}")
         node = view.get(Node, task.node_id) if task.node_id else None
         if node is not None and node.status.state != NodeState.READY:
             report.next.append(
@@ -346,7 +346,7 @@ def _successor(report: TaskExplanation, view: View, snapshot: ServiceSnapshot | 
         report.next.append("its service was removed, so the task is removed too")
         return
     if task.desired_state >= TaskState.REMOVE:
-        report.next.append("it is removed when it has stopped; nothing takes its place")
+        report.next.append("it is removed when it has stopped, and is not replaced")
         return
     newer = [other for other in siblings(view, task) if age(other) > age(task)]
     if newer:

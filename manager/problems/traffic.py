@@ -70,7 +70,8 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
         )
         yield Problem(
             _NO_INGRESS_KEY,
-            "Some routes are unreachable because no node accepts requests for them.",  # each service has its own problem, with its names
+            # Each service has its own problem, which lists its host names.
+            "Some routes are unreachable because no node accepts requests for them.",
             fault.advice,
             kind=NO_INGRESS,
             subject="ingress",

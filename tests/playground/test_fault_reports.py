@@ -25,24 +25,24 @@ MANAGER, FULL, EXPIRED, CUT_OFF = "host1", "host2", "host3", "host4"
 CAUSES = {
     "no memory left": (
         "Service hungry: ",
-        "it failed (exit code 137): out of memory, with a limit of 16 MiB. Give it more memory",
+        "it failed (exit code 137): out of memory, with a limit of 16 MiB. Raise the memory limit",
     ),
     "image missing": (
-        "Service missing: 0 of 1 run. ",
+        "Service missing: 0 of 1 running. ",
         "node host1 could not run it: No such image: registry:5000/none/such:1",
-        "See that the image exists",
+        "Check that the image exists",
     ),
     "port taken": (
-        f"Service taken: 1 of 1 run. Port 8081/tcp is not open on node {FULL}: python",
-        "Stop what has the port there",
+        f"Service taken: 1 of 1 running. Port 8081/tcp is not open on node {FULL}: python",
+        "Stop the program that uses the port on that node",
     ),
     "network partition": (
-        f"Node {CUT_OFF} (192.0.2.14) is down: no answer from there to {MANAGER} and {FULL}: the machine is "
-        "off, or cut off from the network.",
+        f"Node {CUT_OFF} (192.0.2.14) is down: it cannot be reached from {MANAGER} and {FULL}: "
+        "the machine is off, or cut off from the network.",
     ),
     "full disk": (
-        f"Node {FULL}: 100% of its disk is in use, 0 MiB are free. `docker system prune` there",
-        "Service unwritten: 0 of 1 run. ",
+        f"Node {FULL}: 100% of its disk is in use, 0 MiB are free. Run `docker system prune` on the node",
+        "Service unwritten: 0 of 1 running. ",
         f"node {FULL} could not run it: ",
         "No space left on device. Free some space",
     ),
@@ -52,7 +52,7 @@ CAUSES = {
     ),
     "crash loop": (
         "Service crash: ",
-        'runs in a row ended soon after they began: it failed (exit code 3); it wrote "no database".',
+        'tasks in a row exited soon after starting: it failed (exit code 3); it wrote "no database".',
     ),
 }
 SERVER = "import socket, time; s = socket.create_server(('', 8081)); time.sleep(1000)"
@@ -147,6 +147,6 @@ def test_a_worker_tells_what_is_wrong_with_it_and_where_its_managers_are(faulty:
         driver.get(f"http://127.0.0.1:{port}/ui/")
         eventually("the disk is told", lambda: "100% of its disk is in use" in problems(driver))
         assert "Its managers show the whole cluster: 192.0.2.11." in driver.find_element(By.ID, "main").text
-    eventually("its task is told", lambda: "Service unwritten: 0 of 1 run. " in top(FULL))
+    eventually("its task is told", lambda: "Service unwritten: 0 of 1 running. " in top(FULL))
     assert "Service crash" not in top(FULL)  # it is elsewhere
     eventually("its loneliness is told", lambda: "no connection to the managers: " in top(CUT_OFF))

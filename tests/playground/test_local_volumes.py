@@ -93,11 +93,11 @@ def test_the_same_container_goes_on_after_a_partition_and_a_task_without_data_is
         lambda: len(found := cluster.spread(cluster.tasks_in("web", "running"))) == 2 and host not in found,
     )
     assert (replicas(cluster, "db"), replicas(cluster, "pinned")) == ("0/1", "0/1")
-    assert f"node {host} is down: the task is waited for" in cluster.complaint("db")
+    assert f"node {host} is down: the service waits for the node" in cluster.complaint("db")
     eventually(
         "top tells", lambda: f"node {host} is down and has its data: the task waits" in problems(cluster)
     )
-    assert "it can run nowhere else" in shoal(cluster, "service", "explain", "pinned")
+    assert "the task cannot run on any other node" in shoal(cluster, "service", "explain", "pinned")
 
     time.sleep(max(0, heal_at - time.monotonic()))
     cluster.playground.heal()
@@ -268,7 +268,7 @@ def test_after_a_short_delay_the_task_starts_elsewhere_and_top_says_where_its_da
     cluster.playground.partition(host)
     elsewhere = cluster.replaced("db", task)
     assert cluster.host_of(elsewhere) != host
-    lies_there = f"without the data of its volume data, which lies on node {host}"
+    lies_there = f"without the data of its volume data, which is on node {host}"
     eventually("top tells", lambda: lies_there in problems(cluster))
     cluster.playground.heal()
     cluster.wait_ready(1)

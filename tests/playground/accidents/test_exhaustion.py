@@ -27,7 +27,7 @@ def test_a_killed_child_is_a_problem_until_the_limit_is_raised(archive: Path) ->
         assert own == first
         assert int(own) > int(Path("/proc/self/oom_score_adj").read_text())
         cluster.attempt("exec", container, "dd", "if=/dev/zero", "of=/dev/null", "bs=200M", "count=1")
-        said = "service web on host1: it reached its limit of 30 MiB"
+        said = "service web on host1: the task reached its memory limit of 30 MiB"
         eventually("the problem", lambda: said in str(health(cluster)))
         cluster.docker(
             *block("docs/how-to/accidents.md", "docker service update --limit-memory").text.split()[1:]

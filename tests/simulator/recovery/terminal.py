@@ -63,7 +63,7 @@ class Terminal:
 
     async def _volume_abandon(self, sources: tuple[str, ...], node: str = "", to: str = "") -> None:
         (volume,) = sources
-        holder = to or (node if "with what is there now" in self.advice else "")
+        holder = to or (node if "with whatever is there now" in self.advice else "")
         self._world.ledger.chosen = {rows_in(self._world.named(holder).folder(volume)) if holder else NO_ROWS}
         await self._call("POST", "/shoal/data/abandon", {"Sources": sources, "Node": node, "To": to})
 

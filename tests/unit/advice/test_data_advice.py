@@ -175,7 +175,7 @@ async def test_a_constraint_away_from_a_folder(shoal: Shell) -> None:
 
 def test_advice_is_not_repeated_with_another_age(monkeypatch) -> None:
     monkeypatch.setattr("shoal.commands.services.explain.problem_mark", lambda *_: "")
-    advice = "For the backup of {} ago, run `shoal restore volume data`."
+    advice = "To use the backup from {} ago, run `shoal restore volume data`."
     problem = {"Key": "", "Text": "", "Advice": advice.format("119 s")}
     report = {"ID": "db", "Advice": [advice.format("2 min")], "ProblemDetails": [problem]}
     assert _with_problems(report)["Advice"] == report["Advice"]

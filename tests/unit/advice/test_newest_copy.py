@@ -126,7 +126,7 @@ async def test_the_newest_copy_on_a_node_that_joined_after_the_backup(shoal: She
     await connect(shoal, "host3", marks, "forgotten")
     await connect(shoal, "host2", {})
     await succeeds(shoal, START)
-    assert "Let host3 join the cluster again" in (await shoal(EXPLAIN)).out
+    assert "If host3 still has the data, join it to the cluster again" in (await shoal(EXPLAIN)).out
     await shoal.live.api.put(Node(id="host3"))
     await connect(shoal, "host3", marks)
     assert nodes(shoal) == ["host3"]
@@ -139,7 +139,7 @@ async def test_copies_that_have_diverged(shoal: Shell, kept: str) -> None:
     await connect(shoal, "host1", marks := claimed_marks(shoal))
     await connect(shoal, "host2", later(marks))
     advice = " ".join((await shoal(EXPLAIN)).out.split())
-    choice = advice.split(f"To go on with the copy on {kept}")[1].split("`.")[0]
+    choice = advice.split(f"To use the copy on {kept}")[1].split("`.")[0]
     for command in advised_commands(f"{choice}`"):
         await succeeds(shoal, command.removeprefix("shoal "))
     assert nodes(shoal) == [kept]

@@ -192,7 +192,7 @@ async def test_an_outage_is_told_after_a_small_fault_but_not_each_time_it_flaps(
     assert await running(2, 30) == ["began"]
     assert await running(0, 10) + await running(2, 30) == []
     assert await running(0, 30) == ["worse"]
-    assert "\nWorse: Service web: 0 of 3 run." in told.texts[-1]
+    assert "\nWorse: Service web: 0 of 3 running." in told.texts[-1]
     again = [await running(2, 60) + await running(0, 60) for _ in range(8)]
     assert again == [["worse"]] * 4 + [[]] * 4
     successor = Notifier(told.store, told.clock, SimpleNamespace(observed=Observed, logs=no_logs), Board())
@@ -337,7 +337,7 @@ async def test_a_flood_of_one_stack_holds_up_neither_a_lost_node_nor_another_cra
     await change(told, Node, "lost", status=NodeStatus(state=NodeState.DOWN))
     heard = (await told.after(15))[0]
     assert {"began node/lost", f"began service/{crash}", f"began service/{own}"} <= set(heard)
-    assert "Service b_web: 0 of 1 run. Task b_web.1: it failed: no database" in "".join(told.texts)
+    assert "Service b_web: 0 of 1 running. Task b_web.1: it failed: no database" in "".join(told.texts)
     assert len(heard + (await told.after(120))[0]) == 3 + SHARE + 1
     assert "450 more services of stack ann have the problem service-unplaced" in "".join(told.texts)
 
@@ -356,7 +356,7 @@ async def test_a_new_cause_is_a_new_message_and_an_end_says_how_it_ended(api, to
     await next_task(told, id, TaskStatus(state=TaskState.RUNNING))
     assert (await told.after(20))[0] == [f"ended service/{id}"]
     assert (
-        "Resolved: Service web runs again: 1 of 1 run. The problem service-out-of-memory lasted "
+        "Resolved: Service web runs again: 1 of 1 running. The problem service-out-of-memory lasted "
         in told.texts[-1]
     )
 
@@ -410,7 +410,7 @@ async def test_a_lost_node_gets_worse_only_by_an_outage_that_comes_long_after(ap
     assert (await told.after(300))[0] == []
     await failing(api, told, "shop", ["late"], state=TaskState.RUNNING)
     assert (await told.after(300))[0] == ["worse node/n"]
-    assert "Effect: Service late: 0 of 1 run." in told.texts[-1]
+    assert "Effect: Service late: 0 of 1 running." in told.texts[-1]
 
 
 async def test_a_long_wait_is_a_problem_until_a_test_gets_through(api, told):

@@ -24,7 +24,7 @@ from tests.unit.api.running_tasks import running
 
 HOUR = 3600 * SECOND
 STACK = "com.docker.stack.namespace"
-SEE_TO_IT = "See to its power and its line, then to `systemctl status shoald` there."
+SEE_TO_IT = "Check the node's power and network, then run `systemctl status shoald` on it."
 
 
 class Seconds:
@@ -141,7 +141,7 @@ async def test_what_is_wrong_is_told_with_its_cause(api: Api) -> None:
     await running(api, "big", 1, node="", state=TaskState.PENDING)
     found = await api.ok("GET", "/shoal/overview")
     (problem,) = [words for words in found["Problems"] if "big" in words]
-    assert problem.startswith("Service big: 0 of 1 run. Task big.1: no node takes it")
+    assert problem.startswith("Service big: 0 of 1 running. Task big.1: no node can run the task")
     assert found["Services"][0]["Why"]
 
 
@@ -158,14 +158,14 @@ async def test_a_lost_node_and_a_full_disk(api: Api) -> None:
     usages.answered("n1", NodeUsage(at=1, disk=95 * mib, disk_total=100 * mib, **memory))
     api.manager.known = Observed(used=dict(usages.look({})))
     problems = (await api.ok("GET", "/shoal/overview"))["Problems"]
-    assert f"Node host2 is down: nothing is heard of it. {SEE_TO_IT}" in problems
+    assert f"Node host2 is down: it does not respond. {SEE_TO_IT}" in problems
     assert (
-        "Node host1: 95% of its disk is in use, 5 MiB are free. `docker system prune` there removes what is "
-        "unused." in problems
+        "Node host1: 95% of its disk is in use, 5 MiB are free. Run `docker system prune` on the node to "
+        "remove unused data." in problems
     )
     assert (
-        "Node host1: 94% of its memory is in use, 6 MiB are free; web.1 has most, 80 MiB. "
-        "Set `--limit-memory` and `--reserve-memory` on its services, or add a node." in problems
+        "Node host1: 94% of its memory is in use, 6 MiB are free; task web.1 uses the most (80 MiB). "
+        "Set `--limit-memory` and `--reserve-memory` on the node's services, or add a node." in problems
     )
     clock.now_ = 60
     assert usages.look({}) == {}  # what was counted a minute ago says nothing of now
@@ -176,12 +176,12 @@ async def test_a_lost_node_and_a_full_disk(api: Api) -> None:
     [
         (
             {"n1": "no answer within 3 s", "n3": "No route to host"},
-            "no answer from there to host1 and host3:",
+            "it cannot be reached from host1 and host3:",
         ),
         ({"n1": "Connection refused", "n3": ""}, "the machine answers, but its shoald does not connect"),
         (
             {"n1": "No route to host", "n3": ""},
-            "the machine answers host3 and not host1: the network between",
+            "the machine can be reached from host3 but not from host1: the network between",
         ),
     ],
 )
@@ -207,7 +207,8 @@ async def test_a_node_that_left_is_no_riddle(api: Api) -> None:
     api.manager.known = Observed(left={"n1"}, reached={"n1": {"n3": ""}, "n2": {"n3": ""}})
     problems = (await api.ok("GET", "/shoal/overview"))["Problems"]
     for number in (1, 2):  # the machine of the second has joined again
-        gone = f"Node host{number} (10.0.0.2) is down: it left the cluster. `shoal node rm n{number}`"
+        gone = f"Node host{number} (10.0.0.2) is down: it left the cluster. "
+        gone += f"Remove it from the node list with `shoal node rm n{number}`"
         assert any(each.startswith(gone) for each in problems)
 
 
@@ -227,7 +228,7 @@ async def test_many_lost_nodes_share_a_sentence(api: Api) -> None:
     for number in range(1, 9):
         await api.node(f"n{number}", f"host{number}", status=NodeStatus(state=NodeState.DOWN))
     problems = (await api.ok("GET", "/shoal/overview"))["Problems"]
-    assert problems[4].startswith("Node host5 is down: nothing is heard of it.")
+    assert problems[4].startswith("Node host5 is down: it does not respond.")
     assert problems[5].startswith("3 more nodes have the problem node-down: host6, host7, host8.")
 
 
@@ -257,7 +258,9 @@ async def test_a_promoted_node_without_a_vote_is_a_problem_and_no_manager(
     await api.node("n1", "host1", role=Role.MANAGER, spec=NodeSpec(role=Role.MANAGER), nat=nat)
     found = await api.ok("GET", "/shoal/overview")
     assert sorted(row["Role"] for row in found["Nodes"]) == ["manager", "worker"]
-    (problem,) = (each for each in found["Problems"] if "host1 was promoted, and is no manager yet" in each)
+    (problem,) = (
+        each for each in found["Problems"] if "host1 was promoted, but is not a manager yet" in each
+    )
     assert ("behind NAT (192.0.2.13)" in problem) == (nat is not None)
 
 
@@ -279,7 +282,7 @@ async def test_a_certificate_that_is_not_renewed_is_told_before_it_ends(api: Api
     (late,) = [words for words in problems if "host2" in words]
     assert late.startswith("Node host2 could not renew its certificate, which expires in 2 days")
     (refused,) = [words for words in problems if "host3" in words]
-    assert "without one it is lost: no external CA answers. Remove that cause;" in refused
+    assert "without a valid certificate: no external CA answers. Fix the cause;" in refused
 
 
 async def test_a_crash_loop_is_told_between_two_crashes_too(api: Api) -> None:
@@ -296,8 +299,9 @@ async def test_a_crash_loop_is_told_between_two_crashes_too(api: Api) -> None:
     for _ in range(2):
         found = await api.ok("GET", "/shoal/overview")
         assert found["Problems"][-1] == (
-            "Service web: 1 of 1 run. Task web.1: 3 runs in a row ended soon after they began: it failed "
-            '(exit code 3); it wrote "no <b>database". `shoal service logs web1` shows what it wrote.'
+            "Service web: 1 of 1 running. Task web.1: 3 tasks in a row exited soon after starting: it failed "
+            '(exit code 3); it wrote "no <b>database". `shoal service logs web1` '
+            "shows the task's output."
         )
     assert len(api.manager.log_requests) == 1  # an ended run writes nothing more
 

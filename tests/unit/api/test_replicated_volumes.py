@@ -128,7 +128,7 @@ async def test_ten_acknowledged_failovers_are_kept(api: Api) -> None:
     ("path", "well"),
     [
         ("/shoal/overview", ""),
-        ("/shoal/services/shop_db/explain", "as its spec asks"),
+        ("/shoal/services/shop_db/explain", "matches its spec"),
         ("/shoal/tasks/t/explain", "as it should"),
         ("/shoal/cluster/health", "healthy"),
     ],

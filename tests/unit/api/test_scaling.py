@@ -76,7 +76,8 @@ async def test_a_plan_and_an_explanation_know_whose_decision_it_is(api: Api) -> 
     api.manager.board.reasons["autoscaler"][id] = "its tasks use 90% of their CPUs, and 70% are aimed at"
     told = await api.ok("GET", "/shoal/services/web/explain")
     assert told["Next"] == [
-        "It gets 2 to 9 tasks, as its load asks: its tasks use 90% of their CPUs, and 70% are aimed at."
+        "It is scaled between 2 and 9 tasks, depending on its load: "
+        "its tasks use 90% of their CPUs, and 70% are aimed at."
     ]
     overview = await api.ok("GET", "/shoal/overview")
     assert overview["Services"][0]["Load"].startswith("Its tasks use 90%")

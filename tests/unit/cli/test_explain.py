@@ -9,10 +9,10 @@ TASK = {
     "ID": "t1",
     "Name": "web.1",
     "Summary": "Task web.1 is pending for 3 min.",
-    "Why": ["No node takes it, of 1 node that there is.", "Node a: its availability is drain."],
+    "Why": ["No node can run the task (1 node checked).", "Node a: its availability is drain."],
     "Placement": [],
-    "History": ["Why it was made: the service had 0 of its 1 replicas."],
-    "Next": ["It is tried again as soon as a node changes or a task ends."],
+    "History": ["Why it was created: the service had 0 of its 1 replicas."],
+    "Next": ["Scheduling is retried as soon as a node changes or a task ends."],
     "Advice": ["Bring nodes back."],
     "Nodes": [],
 }
@@ -34,10 +34,10 @@ def test_a_service(engine: FakeEngine, run: Run) -> None:
         "  do:     Bring nodes back.\n"
         "\n"
         "Task web.1 is pending for 3 min. (t1)\n"
-        "  why:    No node takes it, of 1 node that there is.\n"
+        "  why:    No node can run the task (1 node checked).\n"
         "          Node a: its availability is drain.\n"
-        "  before: Why it was made: the service had 0 of its 1 replicas.\n"
-        "  next:   It is tried again as soon as a node changes or a task ends.\n"
+        "  before: Why it was created: the service had 0 of its 1 replicas.\n"
+        "  next:   Scheduling is retried as soon as a node changes or a task ends.\n"
     )
 
 
@@ -63,7 +63,10 @@ def test_a_task_is_moved(engine: FakeEngine, run: Run) -> None:
 def test_a_problem_adds_only_the_sentences_that_are_new(engine: FakeEngine, run: Run) -> None:
     problem = {"Kind": "service-unplaced", "Severity": "critical", "Since": 0, "Advice": "Bring nodes back."}
     problem["Text"] = "It is down. Node a: its availability is drain."
-    summary = problem | {"Key": "service/w", "Text": "Service web: 0 of 1 run. Task web.1: no node takes it."}
+    summary = problem | {
+        "Key": "service/w",
+        "Text": "Service web: 0 of 1 running. Task web.1: no node can run the task.",
+    }
     rows = [problem | {"Key": "other"}, summary]
     engine.on("GET", "/shoal/services/web/explain", SERVICE | {"ID": "w", "ProblemDetails": rows})
     out = run("service", "explain", "web").out

@@ -111,7 +111,7 @@ async def test_a_task_waits_for_its_data_until_a_person_gives_it_up(world, mount
     assert not world.faults
 
     answer = await world.api.ok("POST", "/shoal/data/abandon", {"Sources": [source]})
-    assert ("is not emptied" if source[0] == "/" else "gets it empty") in answer["Abandoned"][0].pop(
+    assert ("existing contents" if source[0] == "/" else "an empty volume") in answer["Abandoned"][0].pop(
         "Outcome"
     )
     assert answer == {"Abandoned": [{"Source": source, "Node": node}]}

@@ -159,7 +159,7 @@ async def test_rejected_successors_are_a_problem_and_no_restarts() -> None:
         await live.run(30)
         assert nodes(live, "web") == ["host1"]
         explanation = await explained(live, "web")
-        assert "has rejected its successor: no such image" in explanation
+        assert "rejected the replacement task: no such image" in explanation
         assert "service-no-image" in explanation
         live.amend = lambda _, status: status
         held: set[bool] = set()
@@ -209,7 +209,7 @@ async def test_a_drain_says_when_it_only_assumes_that_a_set_up_is_over(served, h
     async with on_host1(stateful("db", "shop_data"), *[server] * has_server) as live:
         await report_first_start(live, served)
         forecast = str(await live.api.ok("GET", "/shoal/nodes/host1/drain"))
-        assert ("the drain interrupts that" in forecast) is is_told
+        assert ("the drain interrupts it" in forecast) is is_told
         await make(live, "host1", Availability.DRAIN)
         await live.run(20)
         assert nodes(live, "db") == ["host2"]

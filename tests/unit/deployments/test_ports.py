@@ -202,7 +202,7 @@ async def test_a_task_that_is_not_ready_is_explained_by_its_obstacle_alone(live:
     await live.run(5)
     explanation = str(await live.api.ok("GET", "/shoal/services/shop_web/explain"))
     assert "it is not ready: port 80" in explanation
-    assert "its container starts" not in explanation
+    assert "its container is starting" not in explanation
 
 
 async def test_the_served_ports_outlast_the_last_task(live: Live) -> None:

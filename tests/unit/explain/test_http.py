@@ -57,10 +57,10 @@ def test_each_name_must_have_a_certificate() -> None:
     assert why(story) == ["there is no certificate for two.example yet: two.example is not known"]
     story = routed("bought")
     take(story, https_port=443)
-    assert why(story) == ["there is no secret bought with its certificate"]
+    assert why(story) == ["the certificate secret bought does not exist"]
     story.world.put(Secret(id="s", spec=SecretSpec(name="bought", data="c2VjcmV0")))
     (words,) = why(story)
-    assert words.startswith("secret bought is no certificate for it: it holds no certificate")
+    assert words.startswith("secret bought does not contain a usable certificate: it holds no certificate")
 
 
 def test_a_wrong_port_is_named() -> None:
@@ -68,9 +68,9 @@ def test_a_wrong_port_is_named() -> None:
     (service,) = story.world.view.all(Service)
     assert mistaken(story.world.view, service) == ([], [])
     take(story, http_port=80, http_refused=((service.id, 80), ("other", 81)))
-    assert why(story) == ["HTTP requests at node b get no connection to port 80 of its tasks"]
+    assert why(story) == ["the HTTP ingress on node b cannot connect to port 80 of the service's tasks"]
     told = explain_service(story.world.view, service, story.world.now)
-    assert not any("as its spec asks" in words for words in told.next)
+    assert not any("matches its spec" in words for words in told.next)
 
 
 def test_container_labels_are_named() -> None:

@@ -44,13 +44,13 @@ def test_a_taken_port_is_told_of() -> None:
     story = published()
     assert told(story) == ([], {""})
     take(story, TakenPort(protocol="tcp", port=8080, holder="nginx (process 12)"))
-    words = "port 8080/tcp is not open on node b: nginx (process 12) has it"
+    words = "port 8080/tcp is not open on node b: nginx (process 12) is using it"
     assert told(story) == ([words], {words})
     take(story, TakenPort(protocol="udp", port=8080, holder="nginx (process 12)"))
     assert told(story) == ([], {""})
     take(story, TakenPort(protocol="tcp", port=8080, holder="stub (process 1)", address="127.0.0.53"))
     assert told(story) == (
-        ["port 8080/tcp is not open on node b at 127.0.0.53: stub (process 1) has it"],
+        ["port 8080/tcp is not open on node b at 127.0.0.53: stub (process 1) is using it"],
         {""},
     )
 
@@ -100,7 +100,7 @@ def test_a_port_that_is_refused_at_a_floating_address_is_told_of(
     world.put(replace(cluster, floating_addresses=(FloatingAddress(address="192.0.2.250", holder=holder),)))
     words = (
         "port 8080/tcp is refused at floating address 192.0.2.250: its holder, node c, "
-        f"runs no task of the service, and {cause} leads to no other node"
+        f"runs no task of the service, and {cause} does not forward connections to other nodes"
     )
     assert [each for each in told(story)[0] if "floating" in each] == ([words] if cause else [])
 

@@ -108,7 +108,7 @@ async def test_data_that_was_left_behind_is_a_problem_until_it_is_cured(cluster:
     for _ in range(7):  # longer than the history of tasks
         await cluster.end(cluster.running()[0])
         await cluster.wait(1)
-    problem = "task db.1 runs on node b without the data of its volume data, which lies on node a"
+    problem = "task db.1 runs on node b without the data of its volume data, which is on node a"
     told = explain_service(cluster.view, cluster.db, cluster.clock.now())
     assert told.why[0] == problem
     assert list(data_warnings(cluster.view, [cluster.db])) == [f"{problem}. {told.advice[0]}"]

@@ -210,7 +210,7 @@ async def test_an_awaited_task_does_not_count_as_running_and_says_why(cluster: C
     assert not standing(view, service, "service_started").met
     assert "its node is down" in _refusal(view, service, cluster.tasks[0], cluster.node("b"))
     shown = Notices(view).told(cluster.tasks[0]).status
-    assert (shown.message, shown.error) == (AWAITED, "node a is down: the task is waited for")
+    assert (shown.message, shown.error) == (AWAITED, "node a is down: the service waits for the node")
     listed = [{"Slot": 1, "Status": {"State": "running", "Message": shown.message}}]
     for condition in ("service_started", "service_healthy"):
         assert not progress(condition, {"Spec": {"Mode": {"Replicated": {}}}}, listed).met

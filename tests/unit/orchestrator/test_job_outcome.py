@@ -121,7 +121,7 @@ async def test_a_failure_stays_until_a_run_succeeds(mode: ServiceMode, policy: R
     for minutes in (12, 19, 20, 29):
         site.at(minutes)
         told = await site.problem()
-        assert told.startswith("Job dump: Its run of 2026-03-02 09:10 UTC failed: ")
+        assert told.startswith("Job dump: The run at 2026-03-02 09:10 UTC failed: ")
         assert 'non-zero exit (3); it wrote "disk is full"' in told
         assert site.metrics() == FAILED
     assert "09:10 UTC failed" in explain_service(site.view, site.job, site.now).why[0]
@@ -242,7 +242,7 @@ async def test_an_update_that_completed_is_not_the_cause_of_a_problem() -> None:
     site.end(TaskState.FAILED)
     site.end(TaskState.FAILED)
     told = await site.problem()
-    assert told.startswith("Service dump: 1 of 1 run. Task dump.1: 2 runs in a row ended soon")
+    assert told.startswith("Service dump: 1 of 1 running. Task dump.1: 2 tasks in a row exited soon")
 
 
 @pytest.mark.parametrize("cron", ["", "@daily"])

@@ -146,6 +146,4 @@ async def test_a_routed_port_that_gets_no_connection_is_a_problem() -> None:
         (node,) = world.view.all(Node)
         description = replace(node.description, http_port=80, http_refused=refused)
         world.put(replace(node, description=description))
-        assert ["get no connection to port 80" in each.text for each in await problems(world)] == [
-            True
-        ] * count
+        assert ["cannot connect to port 80" in each.text for each in await problems(world)] == [True] * count

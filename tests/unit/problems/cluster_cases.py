@@ -117,7 +117,7 @@ async def _(scene):
     claims["n2"] = IDLE
 
 
-@case("no-ingress", "No route lacks")
+@case("no-ingress", "Every route now has")
 async def _(scene):
     await scene.respecify(ROUTE)
     yield

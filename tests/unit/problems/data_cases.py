@@ -158,7 +158,7 @@ async def _(scene):
     await scene.status()
 
 
-@case("data-left-behind", "without its earlier data")
+@case("data-left-behind", "without its previous data")
 async def _(scene):
     await scene.respecify({}, LOCAL)
     await scene.describe("n2", local_volumes={"files": 1})
@@ -180,7 +180,7 @@ async def _(scene):
     await scene.describe("n1", data_marks={})
 
 
-@case("data-rewound", "Only a restore brings writes back")
+@case("data-rewound", "Only a restore can recover the lost writes")
 async def _(scene):
     mark = DataMark(identity="a", generation=1)
     await scene.api.put(
@@ -246,7 +246,7 @@ async def _(scene):
     await scene.status()
 
 
-@case("data-starts-empty", "goes on without", 295)
+@case("data-starts-empty", "continues without", 295)
 async def _(scene):
     await scene.status(container=ContainerStatus(anonymous_volumes=("/var/lib/db",)))
     await scene.change(Task, "t1", running_at=scene.now)
@@ -296,7 +296,7 @@ async def _(scene):
     await run(scene, CHECK)
 
 
-@case("backup-late", "no longer held up")
+@case("backup-late", "no longer delayed")
 async def _(scene):
     await scene.set(backups=Backups(since=scene.now - 2 * DAY))
     yield

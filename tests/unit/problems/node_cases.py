@@ -62,8 +62,8 @@ def killed(kind, ended, **kill):
         scene.observations["used"] = {"n2": Used(NodeUsage(at=0), 0, {}, 0)}
 
 
-killed("service-killed-at-limit", "web no longer loses processes", service_id="web")
-killed("service-killed-by-shortage", "web no longer loses processes", service_id="web", by_node=True)
+killed("service-killed-at-limit", "web are no longer being killed", service_id="web")
+killed("service-killed-by-shortage", "web are no longer being killed", service_id="web", by_node=True)
 killed("node-killed-containers", "host2 no longer kills", container="tool", by_node=True)
 
 
@@ -77,7 +77,7 @@ async def _(scene):
     use(50)
 
 
-@case("node-certificate", "host2 has a good certificate")
+@case("node-certificate", "host2 has a valid certificate")
 async def _(scene):
     scene.observations["certificates"] = {"n2": Certificate(scene.now + DAY, scene.now - DAY)}
     yield
@@ -91,7 +91,7 @@ async def _(scene):
     scene.observations["skews"] = {}
 
 
-@case("root-ca-expires", "no longer near its end")
+@case("root-ca-expires", "no longer about to expire")
 async def _(scene):
     before = scene.cluster.root_ca
     await scene.set(root_ca=replace(before, certificate=short_root(scene.now, scene.now + 40 * DAY)[0]))

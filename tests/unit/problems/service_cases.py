@@ -25,7 +25,7 @@ SHOWN = SETBACK_SHOWN // SECOND - STEP
 def reported(kind, state, **status):
     """Add the case in which web's task has this status for a while."""
 
-    @case(kind, "web runs again: 1 of 1 run")
+    @case(kind, "web runs again: 1 of 1 running")
     async def _(scene):
         await scene.status(state, **status)
         yield
@@ -115,7 +115,7 @@ async def release(scene, number, status, state=StepState.APPLIED):
     )
 
 
-@case("deployment-failed", "as its failed deployment has left it", SHOWN)
+@case("deployment-failed", "in which the failed deployment left it", SHOWN)
 async def _(scene):
     await release(scene, 1, DeploymentStatus.ROLLED_BACK, StepState.UNDONE)
     yield
@@ -144,7 +144,7 @@ async def _(scene):
     await release(scene, 2, DeploymentStatus.DEPLOYED)
 
 
-@case("route-errors", "no longer answer mostly")
+@case("route-errors", "no longer hang or mostly")
 async def _(scene):
     await release(scene, 1, DeploymentStatus.DEPLOYED)
     await release(scene, 2, DeploymentStatus.DEPLOYED)
@@ -163,7 +163,7 @@ async def _(scene):
     await scene.change(Service, "web", job_status=JobStatus())
 
 
-@case("port-taken", "No other program")
+@case("port-taken", "no longer in use by another program")
 async def _(scene):
     await scene.change(Service, "web", endpoint=Endpoint(ports=(PORT,)))
     await scene.describe("n2", taken_ports=(TakenPort(protocol="tcp", port=8080, holder="nginx"),))
@@ -201,7 +201,7 @@ async def _(scene):
     await store_certificate(scene, "acme.shop.example", 1)
 
 
-@case("https-certificate", "is good now, and expires in")
+@case("https-certificate", "is now valid, and expires in")
 async def _(scene):
     await store_certificate(scene, "bought", 80)
     await serve_https(scene, "bought")

@@ -280,7 +280,7 @@ async def test_an_end_names_what_is_still_open(scene):
     await scene.after(60)
     await scene.status()
     (ended,) = await scene.after(30)
-    assert ended.entry["text"].endswith("Still open there: update-paused.")
+    assert ended.entry["text"].endswith("Remaining problems: update-paused.")
 
 
 async def test_a_cancelled_backup_does_not_hide_the_failure_before_it(scene):
@@ -288,7 +288,7 @@ async def test_a_cancelled_backup_does_not_hide_the_failure_before_it(scene):
     for _ in range(2):
         await run(scene, error=CANCELLED)
         (problem,) = (await scene.api.ok("GET", "/shoal/cluster/health"))["ProblemDetails"]
-        assert problem["Text"].endswith("The one before had failed.")
+        assert problem["Text"].endswith("The previous backup had failed.")
     await run(scene, warnings=tuple("abcde"))
     (problem,) = (await scene.api.ok("GET", "/shoal/cluster/health"))["ProblemDetails"]
     assert problem["Text"].endswith("a; b; c; and 2 more.")

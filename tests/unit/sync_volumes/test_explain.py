@@ -30,4 +30,4 @@ async def test_a_copy_and_a_handover_are_told():
 
 
 async def test_a_volume_that_is_ready_is_not_blamed():
-    assert "gets it ready" in await why(await Managers().begin(), "a", TaskState.PREPARING)
+    assert "is preparing the task" in await why(await Managers().begin(), "a", TaskState.PREPARING)
