@@ -167,7 +167,7 @@ def mistaken(view: View, service: Service) -> tuple[list[str], list[str]]:
         nodes = sorted(node.display_name for node in view.nodes_with(refused_key(service.id, port)))
         if nodes:
             why.append(
-                f"the HTTP ingress on node {nodes[0]} cannot connect to port {port} of the service's tasks"
+                f"HTTP requests at node {nodes[0]} cannot connect to port {port} of the service's tasks"
             )
             advice.append(
                 f"Set {label} to the port at which the program listens, on all addresses (0.0.0.0)."

@@ -97,7 +97,8 @@ def test_the_same_container_goes_on_after_a_partition_and_a_task_without_data_is
     eventually(
         "top tells", lambda: f"node {host} is down and has its data: the task waits" in problems(cluster)
     )
-    assert "the task cannot run on any other node" in shoal(cluster, "service", "explain", "pinned")
+    explanation = " ".join(shoal(cluster, "service", "explain", "pinned").split())
+    assert "the task cannot run on any other node" in explanation
 
     time.sleep(max(0, heal_at - time.monotonic()))
     cluster.playground.heal()

@@ -278,7 +278,8 @@ async def test_volumes_over_their_size_are_a_problem_and_get_no_company(api: Api
         ReplicatedVolume(id="blog_data", size=99 * MIB),
         Volume(id="v", spec=VolumeSpec(name="shop_big", labels={STACK: "shop"}), info=info),
     )
-    problem = "Stack shop is over its quota: volume size 12MiB of 10MiB. Reduce the stack's usage, or ask an admin to raise the quota."
+    problem = "Stack shop is over its quota: volume size 12MiB of 10MiB. "
+    problem += "Reduce the stack's usage, or ask an admin to raise the quota."
     assert problem in (await api.ok("GET", "/shoal/overview", **ANN))["Problems"]
     assert problem not in (await api.ok("GET", "/shoal/overview", **BOB))["Problems"]
     assert "volume shop_more is new, 0B of 10MiB left" in await refusal(

@@ -45,7 +45,7 @@ def test_a_task(engine: FakeEngine, run: Run) -> None:
     engine.on("GET", "/shoal/tasks/web.1/explain", TASK)
     done = run("task", "explain", "web.1")
     assert done.status == 0
-    assert done.out.startswith("Task web.1 is pending for 3 min. (t1)\n  why:    No node takes it")
+    assert done.out.startswith("Task web.1 is pending for 3 min. (t1)\n  why:    No node can run the task")
     assert "  do:     Bring nodes back.\n" in done.out
 
 

@@ -91,7 +91,8 @@ async def test_without_the_guard_a_second_writer_gets_a_warning_and_is_a_problem
     assert "two tasks of db write volume data" in await create(world, "db", Template=on("host1"), **first)
     assert "beside" not in await create(world, "apart", Template=on("host2"))
     assert "beside service db" in await create(world, "pg", Template=on("host1"))
-    assert "pg.1 writes volume data on node host1 beside task db.1" in await explained(world, "pg")
+    warning = "pg.1 writes to volume data on node host1 at the same time as task db.1"
+    assert warning in await explained(world, "pg")
     assert not list(world.live.view.all(DataClaim))
 
 

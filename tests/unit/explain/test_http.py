@@ -68,7 +68,7 @@ def test_a_wrong_port_is_named() -> None:
     (service,) = story.world.view.all(Service)
     assert mistaken(story.world.view, service) == ([], [])
     take(story, http_port=80, http_refused=((service.id, 80), ("other", 81)))
-    assert why(story) == ["the HTTP ingress on node b cannot connect to port 80 of the service's tasks"]
+    assert why(story) == ["HTTP requests at node b cannot connect to port 80 of the service's tasks"]
     told = explain_service(story.world.view, service, story.world.now)
     assert not any("matches its spec" in words for words in told.next)
 

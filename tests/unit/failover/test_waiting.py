@@ -216,7 +216,7 @@ async def test_an_awaited_task_does_not_count_as_running_and_says_why(cluster: C
         assert not progress(condition, {"Spec": {"Mode": {"Replicated": {}}}}, listed).met
     told = explain_service(view, service, cluster.node("a").status.down_at + 20 * SECOND)
     assert told.summary == "service db: 0 of 1 replicas run"
-    waits = "node a is down and has its data: the task waits for it about 40 s more"
+    waits = "node a is down and has its data: the task waits for the node for about 40 s more"
     assert told.tasks[0].why == [f"{waits}, and then starts elsewhere without that data"]
 
 

@@ -83,7 +83,7 @@ async def _(scene):
     await scene.describe("n2", subnets=(NAME_SERVER,))
 
 
-@case("team-not-isolated", "on node host1")
+@case("team-not-isolated", "bridge of node host1")
 async def _(scene):
     await scene.api.ok("POST", "/shoal/users/create", {"Name": "bob", "Role": "deployer", "Stacks": ["shop"]})
     engine = scene.get(Node, "n1").description.engine

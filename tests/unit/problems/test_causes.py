@@ -270,7 +270,7 @@ async def test_the_advice_for_a_pinned_task_names_its_node(scene):
     await scene.status(TaskState.PENDING, error="no suitable node")
     await scene.change(Task, "t1", node_id="")
     (began,) = await scene.after(60)
-    assert "that there are; node host2: its availability is drain" in began.entry["text"]
+    assert "nodes checked); node host2: its availability is drain" in began.entry["text"]
     assert "--availability active" in began.entry["advice"]
 
 
