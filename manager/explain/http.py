@@ -151,11 +151,11 @@ def _wrong(view: View, name: str, hosts: tuple[str, ...]) -> list[str]:
     """Return what is wrong with the certificate that a user has stored in a secret."""
     secret = view.by_name(Secret, name)
     if secret is None:
-        return [f"the certificate secret {name} does not exist"]
+        return [f"there is no secret {name} with its certificate"]
     try:
         certificate = certificate_of(payload_bytes(secret.spec.data))
     except (InvalidArgument, ValueError) as error:
-        return [f"secret {name} does not contain a usable certificate: {error}"]
+        return [f"secret {name} is no certificate for it: {error}"]
     others = [host for host in hosts if not covers(certificate, host)]
     return [f"the certificate in secret {name} is not for {host}" for host in others[:1]]
 

@@ -57,10 +57,10 @@ def test_each_name_must_have_a_certificate() -> None:
     assert why(story) == ["there is no certificate for two.example yet: two.example is not known"]
     story = routed("bought")
     take(story, https_port=443)
-    assert why(story) == ["the certificate secret bought does not exist"]
+    assert why(story) == ["there is no secret bought with its certificate"]
     story.world.put(Secret(id="s", spec=SecretSpec(name="bought", data="c2VjcmV0")))
     (words,) = why(story)
-    assert words.startswith("secret bought does not contain a usable certificate: it holds no certificate")
+    assert words.startswith("secret bought is no certificate for it: it holds no certificate")
 
 
 def test_a_wrong_port_is_named() -> None:
