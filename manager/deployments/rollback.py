@@ -43,7 +43,7 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
     steps = view.steps_of(release.id)
     if not steps:
         raise FailedPrecondition(
-            f"release {release.number} is too old to roll back to. Deploy its files again instead"
+            f"release {release.number} is too old to roll back to. Deploy that release's files again"
         )
     later = [
         (each, step) for each in releases if each.number > release.number for step in view.steps_of(each.id)

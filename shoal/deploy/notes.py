@@ -27,7 +27,7 @@ def sift(
     shown = notes if show_all else [each for each in relevant if digests.get(each) not in told]
     lines = [f"Note: {each}" for each in shown]
     if (hidden := len(relevant) - len(shown)) > 0:
-        lines.append(f"{hidden} unchanged note{'s' * (hidden > 1)} hidden: see {ALL_NOTES}")
+        lines.append(f"{hidden} unchanged note{'s' * (hidden > 1)} not shown: see {ALL_NOTES}")
     return Sifted(lines, sorted(set(digests.values())))
 
 

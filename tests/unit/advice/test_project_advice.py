@@ -128,7 +128,7 @@ async def test_a_volume_with_other_options(shoal: Shell, why: str) -> None:
     write(DB)
     if "host2" in why:
         await fill(shoal, "host2", "shop_data")
-    elif "release" in why:
+    elif "version" in why:
         edit("data: {}", f"data: {DEVICE.replace('/a', '/b')}")
         await deployed(shoal)
         await describe(
@@ -162,7 +162,7 @@ async def test_a_release_whose_parts_are_gone(shoal: Shell, gone: type) -> None:
     ids = [each.id for each in shoal.live.view.all(gone)]
     await deployed(shoal, "web: {image: v2:1}")
     await shoal.live.store.update(lambda tx: [tx.delete(gone, id) for id in ids])
-    assert "Deploy its files again" in (await refused(shoal, "rollback --yes --release 1")).err
+    assert "Deploy that release's files again" in (await refused(shoal, "rollback --yes --release 1")).err
     write(*first)
     assert await deployed(shoal) == RUNS
 

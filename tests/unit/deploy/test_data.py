@@ -43,7 +43,7 @@ def engine(fake: FakeEngine, tmp_path: Path) -> Engine:
 def test_a_new_service_away_from_its_data_needs_consent(engine: Engine) -> None:
     plan = PLAN | {"UnreachedVolumes": [{"Name": "s_db", "Message": "s_db lacks data"}]}
     check_plan(engine, plan, {}, allow_empty=True)
-    with pytest.raises(Conflict, match=r"of s_db\n.*--allow-empty-volumes"):
+    with pytest.raises(Conflict, match=r"s_db .*\n.*--allow-empty-volumes"):
         check_plan(engine, plan, {}, allow_empty=False)
 
 
@@ -123,7 +123,7 @@ def test_a_run_shows_its_plan_with_the_image_s_volume_and_then_refuses(
     choices = Choices(yes=True, take_over=True, resolve="never", timeout=1, **off)
     fake.on("POST", "/shoal/stacks/s/lease", {"Granted": True, "Held": True})
     shown: list[str] = []
-    with pytest.raises(Conflict, match=r"of s_db\n.*--allow-empty-volumes"):
+    with pytest.raises(Conflict, match=r"s_db .*\n.*--allow-empty-volumes"):
         Run(engine, load_project(tmp_path, name="s", environ={}), choices, Result(), shown.append).deploy()
     assert shown[-2].startswith(
         "  Note: the image of db declares a volume at /data, which becomes a named volume"

@@ -36,7 +36,7 @@ async def test_a_note_is_not_repeated_from_another_line_or_checkout(shoal, tmp_p
     monkeypatch.chdir(tmp_path_factory.mktemp("clone"))
     second = await told(shoal, f"\n\n{NAMED}", "--take-over", IMAGE="v2")
     assert NOTE not in second
-    assert "hidden: see --all-notes" in second
+    assert "not shown: see --all-notes" in second
     assert NOTE in str((await shoal.deploy("--dry-run", IMAGE="v2"))["Notes"])
     assert NOTE in await told(shoal, NAMED, "--dry-run --all-notes", IMAGE="v2")
 

@@ -155,7 +155,7 @@ async def test_a_migration_whose_node_is_lost_is_not_run_beside_itself(live: Liv
     await change_node(live, *live.silent, status=NodeStatus(state=NodeState.DOWN))
     for ended in (await live.ended(release), await live.deploy(*wanted)):
         assert ended["Status"] == "failed"
-        assert "may still be running on node" in ended["Message"]
+        assert "may still run there" in ended["Message"]
     assert live.starts["migrate", "long"] == 1
 
 
