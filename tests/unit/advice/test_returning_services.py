@@ -49,7 +49,7 @@ async def test_docker_gets_back_the_options_that_fit(shoal: Shell) -> None:
     await succeeds(shoal, "service rm shop_db")
     sent = db(labels={"shoal.scale.max": "2", "shoal.scale.connections": "5"})
     _, answer = await docker(shoal.live, sent["Spec"])
-    assert "does not get shoal.scale.min back" in str(answer)
+    assert "without its previous setting shoal.scale.min" in str(answer)
     assert shoal.live.service("db").spec.labels["shoal.backup.dump"] == "dump"
 
 
@@ -133,7 +133,10 @@ async def test_all_contested_volumes_are_named(shoal: Shell) -> None:
     await deployed(shoal, f"{DB}, {RENAMED.replace('db', 'kv')}")
     line = "service create -d --no-resolve-image --mount src=shop_data,dst=/x --mount src=shop_new,dst=/y"
     refusal = await refused(shoal, f"{line} v1:1")
-    assert "shop_data beside service shop_db, and volume shop_new beside service shop_kv" in refusal.err
+    assert (
+        "shop_data at the same time as service shop_db, and volume shop_new at the same time as service shop_kv"
+        in refusal.err
+    )
     await succeeds(shoal, f"{line} --label {refusal.err.split()[-1]} v1:1")
 
 

@@ -109,7 +109,7 @@ async def test_shared_uploads_show_until_the_file_declares_them(world, node, dec
     await world.deploy("shop", {"db": DB}, DATA)
     assert await update(world, 2) == ""
     assert {k: v["Severity"] for k, v in (await problems(world)).items()} == {"data-shared": "info"}
-    assert "will all write volume shop_data" in await planned(world)
+    assert "will all write to volume shop_data" in await planned(world)
     assert "will all write" not in await planned(world, deploy=declaration)
     assert await world.deploy("shop", {"db": DB | {"deploy": declaration}}, DATA) == "deployed"
     await world.live.run(8)

@@ -322,7 +322,7 @@ async def test_a_volume_never_takes_the_place_of_another_replicas() -> None:
         await live.deploy(stateful("db", "shop_data", replicas=1, Template=apart))
         await make(live, "host1", Availability.DRAIN)
         await live.run(10)
-        assert "another volume shop_data is in use on 1 node" in waiting(live)
+        assert "another volume named shop_data is in use on 1 node" in waiting(live)
 
 
 async def test_a_report_of_an_earlier_attempt_changes_nothing() -> None:

@@ -95,7 +95,7 @@ def test_a_node_that_has_described_the_newest_data_is_awaited_when_it_goes_down(
     managers.tx.update(replace(managers.tx.get(Node, "b"), status=NodeStatus(state=NodeState.DOWN)))
     managers.connect("a", State("present", 5))
     assert managers.volume is None
-    assert "Bring b back" in rediscovery.obstacle(managers.tx, "data").wait
+    assert "Start b again" in rediscovery.obstacle(managers.tx, "data").wait
 
 
 def test_the_name_of_a_removed_volume_is_free_at_once() -> None:
