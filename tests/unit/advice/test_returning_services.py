@@ -134,8 +134,8 @@ async def test_all_contested_volumes_are_named(shoal: Shell) -> None:
     line = "service create -d --no-resolve-image --mount src=shop_data,dst=/x --mount src=shop_new,dst=/y"
     refusal = await refused(shoal, f"{line} v1:1")
     assert (
-        "shop_data at the same time as service shop_db, and volume shop_new at the same time as service shop_kv"
-        in refusal.err
+        "shop_data at the same time as service shop_db, and volume shop_new at the same time as "
+        "service shop_kv" in refusal.err
     )
     await succeeds(shoal, f"{line} --label {refusal.err.split()[-1]} v1:1")
 
@@ -172,9 +172,12 @@ async def test_a_replica_s_volume_has_one_writer_under_its_expanded_name(shoal: 
     await deployed(shoal, "db: {image: v1:1, volumes: [/d], deploy: {replicas: 2}}")
     line = "service create -d --no-resolve-image --mount dst=/x,src=shop_db.d."
     refusal = await refused(shoal, f"{line}2 v1:1")
-    assert "shop_db.d.2 beside service shop_db" in refusal.err
+    assert "shop_db.d.2 at the same time as service shop_db" in refusal.err
     await succeeds(shoal, f"{line}2 --label {refusal.err.split()[-1]} v1:1", f"{line}3 --name third v1:1")
-    assert "shop_db.d.3 beside service third" in (await refused(shoal, "service scale -d shop_db=3")).err
+    assert (
+        "shop_db.d.3 at the same time as service third"
+        in (await refused(shoal, "service scale -d shop_db=3")).err
+    )
 
 
 @pytest.mark.parametrize("word", ["--password=plain:hush", "--password=rotated", "--key=hush", ""])
