@@ -136,7 +136,7 @@ async def test_a_further_port_replaces_no_task_and_is_not_vouched_for(live: Live
     await live.deploy(web())
     await live.deploy(web("v1", 80, 90))
     assert live.starts["web", "v1"] == 1
-    assert "not known whether port 90 listens" in (await warnings(live))[0]
+    assert "not known whether port 90 is open" in (await warnings(live))[0]
 
 
 @pytest.mark.parametrize(
