@@ -167,7 +167,7 @@ async def test_a_network_of_somebody_else(shoal: Shell) -> None:
     await shoal("network create -d overlay shop_n")
     write("web: {image: v1:1, networks: [n]}", "networks: {n: {internal: true}}")
     advice = (await refused(shoal, code=2)).err
-    write("web: {image: v1:1, networks: [n]}", f"networks: {{n: {advice.split('`')[1]}}}")
+    write("web: {image: v1:1, networks: [n]}", f"networks: {{n: {advice.split('`')[-2]}}}")
     assert await deployed(shoal) == {"web": V1}
 
 

@@ -295,7 +295,7 @@ async def test_down_in_a_clone_loses_nothing(shoal: Shell, live: Live, services:
     os.chdir("../laptop")
     assert (await shoal.deploy())["Status"] == "unchanged"
     await shoal("compose down")
-    assert "does not keep .env" in (await shoal("compose down -v -y")).err
+    assert "will not keep .env" in (await shoal("compose down -v -y")).err
     assert not live.view.count(Secret) + live.view.count(Config)
 
 

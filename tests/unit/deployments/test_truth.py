@@ -137,7 +137,7 @@ async def test_a_plan_has_no_line_that_the_user_has_not_caused(live: Live) -> No
 async def test_a_renamed_database_needs_prune(live: Live, defaults: str, told: str) -> None:
     db, pg = service("db", Container=DATA), service("pg", Container=DATA)
     await live.deploy(db, Defaults=defaults)
-    assert "beside shop_db" in str((await preview(live, pg))[told])
+    assert "at the same time as service shop_db" in str((await preview(live, pg))[told])
     for plan in (
         await preview(live, pg, Prune=True),
         await preview(live, pg, db),
