@@ -68,5 +68,5 @@ async def test_the_advice_names_why_an_enabled_ingress_does_not_serve(live: Live
     await report(live, http_trouble="there is no program haproxy")
     await live.deploy(service("web", Spec=ROUTED))
     (warning,) = (await live.api.ok("GET", "/shoal/stacks/shop/addresses"))["Warnings"]
-    assert "on node host1: there is no program haproxy" in warning
+    assert "On node host1: there is no program haproxy" in warning
     assert "ingress enable" not in warning

@@ -174,8 +174,8 @@ async def test_job_tokens_do_not_push_the_lasting_login_out(
     for number in range(1, MAX_LOGINS + 2):
         registry.accounts = {"owner", f"job{number}"} if expire else None
         warning = await update(live, login(f"job{number}"))
-        assert ("refresh-auth shop_" in warning) == ("no room" in warning)
-        assert ("no room" in warning) == (not expire and number + 2 > MAX_LOGINS)
+        assert ("refresh-auth shop_" in warning) == ("too many logins" in warning)
+        assert ("too many logins" in warning) == (not expire and number + 2 > MAX_LOGINS)
         assert "owner" in tried_by_node(live.service("web"))[1:]
     assert len(tried_by_node(live.service("web"))) == (5 if expire else MAX_LOGINS)
 
