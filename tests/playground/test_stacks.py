@@ -188,7 +188,7 @@ def test_both_commands_make_the_same_stack_and_an_unchanged_one_restarts_nothing
     told = shoal(
         cluster, "stack", "deploy", "--prune", "--resolve-image=never", str(files / "changed.yml"), "s"
     ).splitlines()
-    assert "service s_once: removed, the file no longer has it" in told
+    assert "service s_once: removed, no longer in the Compose file" in told
     assert {"service s_everywhere: unchanged", "service s_web: updated"} <= set(told)
     cluster.docker("stack", "rm", "s")
     assert cluster.docker("network", "ls", "-q", "--filter", "label=com.docker.stack.namespace=s") == ""
@@ -303,7 +303,7 @@ def test_order_secrets_and_plans(cluster: Cluster, files: Path) -> None:
     # Plans of single services: nothing changes.
     settled(cluster, "o_web")
     before = state(cluster)
-    assert "fit nowhere" in shoal(
+    assert "not fit on any node" in shoal(
         cluster, "plan", "service", "update", "o_web", "--constraint-add", "node.role==none"
     )
     assert "3 tasks would start" in shoal(cluster, "plan", "service", "scale", "o_web=5")

@@ -88,7 +88,7 @@ async def _check_missing(
     question = image.name, next(each.registry_auth for each in wanted.services if each.spec.name == name)
     if (await ask(request, [question]))[question].denied:
         raise NotFound(
-            f"image {image.name} does not exist, says its registry ({printable(error)}). Nothing was "
+            f"image {image.name} does not exist in its registry ({printable(error)}). Nothing was "
             "changed: correct the name, or push the image. If it was loaded on the nodes, write "
             "`pull_policy: never`"
         )

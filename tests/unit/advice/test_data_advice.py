@@ -33,7 +33,7 @@ async def test_other_losses_are_named_together(shoal: Shell) -> None:
     )
     write("db: {image: v1:1, volumes: ['data:/d', '/d/in', 'new:/m']}, cache: {image: v3:1, volumes: [/k]}")
     refusal = await refused(shoal, f"{DEPLOY} --prune")
-    for loss in ("/d/in hides", "would have it at /m", "folder /srv/db", "data of service shop_kv"):
+    for loss in ("/d/in would hide", "would mount it at /m", "folder /srv/db", "data of service shop_kv"):
         assert loss in refusal.err
     await shoal.follow(refusal)
     assert await running(shoal) == RUNS | {"cache": {"v3:1"}}
@@ -158,7 +158,7 @@ async def test_losses_by_files_and_anonymous_volumes(shoal: Shell) -> None:
     await deployed(shoal, f"db: {{{db}}}")
     write(f"db: {{{db}, configs: [{{source: c, target: /d/c}}]}}", "configs: {c: {content: x}}")
     refusal = await refused(shoal)
-    for loss in ("have written to /d/c", "what its tasks have in /a"):
+    for loss in ("has written to /d/c", "would lose the data in /a"):
         assert loss in refusal.err
     await shoal.follow(refusal)
     assert await running(shoal) == RUNS
@@ -185,7 +185,7 @@ async def test_a_folder_that_was_copied_to_another_path(shoal: Shell) -> None:
     await deployed(shoal, DB.replace("data:", "/srv/db:"))
     write(DB.replace("data:", "/mnt/large/db:"))
     refusal = await refused(shoal)
-    assert "to /mnt/large/db on that node. If you have copied it, allow" in refusal.err
+    assert "to /mnt/large/db on that node. If you have already copied the data, allow" in refusal.err
     await shoal.follow(refusal)
     assert await running(shoal) == RUNS
 

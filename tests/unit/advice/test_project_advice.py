@@ -63,7 +63,7 @@ async def test_a_rejection_hides_no_loss_of_data(shoal: Shell, defaults: str, re
     await deployed(shoal)
     await fill(shoal, "host1", "shop_data")
     write(f"web: {{image: v1:1, {rejected}}}, db: {{image: v1:1, depends_on: [web]}}", more)
-    assert "shop_db would start without the data" in (await refused(shoal, code=2)).err
+    assert "shop_db would start without its data" in (await refused(shoal, code=2)).err
 
 
 async def test_a_rollback_to_a_version_asks_the_nodes(shoal: Shell) -> None:

@@ -179,7 +179,7 @@ async def test_a_plan_warns_of_the_data_that_a_removed_stack_left(api: Api) -> N
     await host(api, 1, "s_old", "s_slot-1", "other_db", "s_x_db")
     slots = mount("s_slot-{{.Task.Slot}}", "", "/e")
     (existing,) = await warnings(db(LOCAL, slots))
-    assert existing.startswith("stack s is new, but s_db goes on with existing data: volume s_old on host1")
+    assert existing.startswith("stack s is new, but s_db will use existing data: volume s_old on host1")
     changed = db(mount("s_new", ""), slots)
     existing, told = await warnings(changed)
     assert "existing data: volume s_slot-1 on host1" in existing

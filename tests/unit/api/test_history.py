@@ -84,7 +84,7 @@ async def test_each_version_has_its_state(history: Api) -> None:
     assert [await image(history, at=version) for version in (first, second)] == ["nginx:1.27", "nginx:2"]
     for version in (first - 1, last):
         status, said = await history("GET", f"/shoal/history/state?at={version}&service=web")
-        assert (status, said["message"]) == (404, f"there was no service web at version {version}")
+        assert (status, said["message"]) == (404, f"there was no service web at revision {version}")
     listed = await history.ok("GET", "/shoal/history?service=web")
     assert [(each["Version"], each["Action"]) for each in listed] == [
         (first, "create"),
@@ -452,7 +452,7 @@ async def test_an_explanation_names_the_last_change(history: Api) -> None:
     changed = await update(history, "web", "nginx:broken")
     told = await history.ok("GET", "/shoal/services/web/explain")
     assert "ago: TaskTemplate.ContainerSpec.Image: nginx:1.27 → nginx:broken. " in told["Why"][-1]
-    assert told["Why"][-1].endswith(f"`shoal rollback web --to {changed - 1}` takes that back.")
+    assert told["Why"][-1].endswith(f"`shoal rollback web --to {changed - 1}` undoes that change.")
     await back(history, changed - 1)
     assert await image(history) == "nginx:1.27"
 

@@ -236,7 +236,7 @@ async def test_a_plan_says_what_is_left_and_its_check_refuses(api: Api) -> None:
     assert fits["Quotas"][0]["Left"] == {"Tasks": 2, "Ports": 1}
     assert (
         fits["Sentences"][-1]
-        == "Stack shop would have left of its quota: tasks 2 of 5, published ports 1 of 1."
+        == "Remaining quota of stack shop after this change: tasks 2 of 5, published ports 1 of 1."
     )
     large = {"Services": [service("shop_db", 2), service("shop_cache", 2)]}
     said = (await api.ok("POST", "/shoal/plan", large))["Sentences"][-1]

@@ -44,7 +44,7 @@ async def test_a_new_version_of_the_file_does_not_undo_what_the_load_did(api: Ap
     assert await write(api, Mode=mode(None)) == []
     assert (await read(api))[1] == 7
     (warning,) = await write(api, Mode=mode(3))
-    assert warning.startswith("service web keeps 7 replicas, not 3: its load decides.")
+    assert warning.startswith("service web keeps 7 replicas, not 3, because it is autoscaled.")
     assert (await read(api))[1] == 7
     assert await write(api, Mode=mode(3), Labels=LABELS | {"shoal.scale.max": "5"})
     assert (await read(api))[1] == 5

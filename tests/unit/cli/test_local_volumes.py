@@ -174,6 +174,9 @@ def test_volumes_asks_first_and_says_what_the_managers_have_done(shop: FakeEngin
     assert sent.pop("") == ["shop_csi", "db"]
     assert [name for names in sent.values() for name in names] == ["shop_data", "shop_far", "shop_idle"]
     assert done.err.count("volume shop_shared on host2 stays") == 1
-    assert "node host3 deletes its volumes and logs of stack shop later, as it is down" in done.err
-    assert "volume shop_stuck on host2 is left for now, and its node tries again: its disk fails" in done.err
+    assert "node host3 will delete its volumes and logs of stack shop later, because it is down" in done.err
+    assert (
+        "volume shop_stuck on host2 could not be deleted yet, and its node will try again: its disk fails"
+        in done.err
+    )
     assert deleted(shop) == []

@@ -24,7 +24,9 @@ async def test_a_renamed_writer_starts_on_the_same_node_after_the_old_one_has_en
     assert await world.deploy("shop", db(mount), DATA) == "deployed"
     node = world.node_of("shop_db")
     await create(world, "load", "x", Template=on(node), Mode={"Replicated": {"Replicas": 3}})
-    assert f"{source} beside shop_db" in await world.deploy("shop", db(mount, "pg"), DATA)
+    assert f"{source} at the same time as service shop_db" in await world.deploy(
+        "shop", db(mount, "pg"), DATA
+    )
     assert await world.deploy("shop", db(mount, "pg"), DATA, prune=True) == "deployed"
     assert (world.node_of("shop_pg"), world.faults) == (node, [])
 
@@ -34,7 +36,7 @@ async def test_a_service_that_is_made_anew_by_hand_waits_for_the_old_one(world):
     await world.api.ok("DELETE", "/services/db")
     await world.api.ok("POST", "/services/create", spec("pg", labels=GUARD))
     await world.live.run(1)
-    assert "task db.1 has yet to stop writing its volume data" in world.tasks("pg")[0].status.error
+    assert "task db.1 has not yet stopped writing to volume data" in world.tasks("pg")[0].status.error
     await world.live.run(5)
     assert world.node_of("pg")
     assert not world.faults
@@ -43,7 +45,7 @@ async def test_a_service_that_is_made_anew_by_hand_waits_for_the_old_one(world):
 async def test_another_stack_gets_a_volume_only_as_external(world):
     await world.deploy("shop", db(), {"data": {"name": "pgdata"}})
     refusal = await world.deploy("staging", db(), {"data": {"name": "pgdata"}})
-    assert "would write volume pgdata beside service shop_db" in refusal
+    assert "would write to volume pgdata at the same time as service shop_db" in refusal
     assert "`external: true`" in refusal
     external = {"data": {"name": "pgdata", "external": True}}
     assert await world.deploy("staging", db(), external) == "deployed"
@@ -69,7 +71,7 @@ async def test_services_of_one_file_share_their_data(world, mount, source):
 async def test_start_first_is_refused_with_data_of_one_writer(world, mount, source):
     first = {"update_config": {"order": "start-first"}}
     refusal = await world.deploy("shop", db(mount, deploy=first), DATA)
-    assert f"{source} at once. Use stop-first" in refusal
+    assert f"{source} at the same time. Use stop-first" in refusal
     assert await world.deploy("shop", db(mount, deploy=first | {"replicas": 2}), DATA) == "deployed"
 
 
@@ -88,9 +90,9 @@ async def test_sockets_devices_and_what_is_only_read_hold_no_task(world, mount):
 
 async def test_without_the_guard_a_second_writer_gets_a_warning_and_is_a_problem(world):
     first = {"UpdateConfig": {"Order": "start-first"}}
-    assert "two tasks of db write volume data" in await create(world, "db", Template=on("host1"), **first)
-    assert "beside" not in await create(world, "apart", Template=on("host2"))
-    assert "beside service db" in await create(world, "pg", Template=on("host1"))
+    assert "two tasks of db write to volume data" in await create(world, "db", Template=on("host1"), **first)
+    assert "at the same time" not in await create(world, "apart", Template=on("host2"))
+    assert "at the same time as service db" in await create(world, "pg", Template=on("host1"))
     warning = "pg.1 writes to volume data on node host1 at the same time as task db.1"
     assert warning in await explained(world, "pg")
     assert not list(world.live.view.all(DataClaim))
@@ -267,7 +269,7 @@ async def test_a_partner_in_common_lets_no_two_writers_meet(world):
     assert await world.deploy("shop", db(name="kv") | db(name="tool"), DATA, prune=True) == "deployed"
     await world.live.post({"Spec": spec_json(before)}, Backup="b1")
     await world.live.run(10)
-    assert "task shop_kv.1 writes its volume shop_data" in world.tasks("shop_db")[0].status.error
+    assert "task shop_kv.1 is writing to volume shop_data" in world.tasks("shop_db")[0].status.error
     assert "Remove one of the services" in await explained(world, "shop_db")
     assert not world.faults
 
@@ -275,4 +277,4 @@ async def test_a_partner_in_common_lets_no_two_writers_meet(world):
 async def test_a_second_replica_on_one_volume_gets_a_warning(world):
     await world.deploy("shop", db(), DATA)
     _, release = await world.post("shop", db(deploy={"replicas": 2}), DATA)
-    assert "the replicas of shop_db will all write volume shop_data" in " ".join(release["Warnings"])
+    assert "the replicas of shop_db will all write to volume shop_data" in " ".join(release["Warnings"])

@@ -50,7 +50,7 @@ async def test_going_back_ends_the_wait_for_an_upgrade(command: str) -> None:
             await live.clock.advance(10 * SECOND)
             await live.run(0)
         await live.run(2)
-        assert "ends the wait" in await explained(live, "db")
+        assert "To stop waiting" in await explained(live, "db")
         await (live.api.ok("POST", f"{PATH}/2/cancel") if command == "cancel" else live.roll_back())
         await live.run(15)
         assert nodes(live, "db") == ["host2"]
@@ -73,7 +73,9 @@ async def test_a_drain_waits_whatever_started_the_task_until_the_advice_is_follo
         await live.run(5)
         await make(live, "host1", Availability.DRAIN)
         await live.run(15)
-        assert "`shoal service update --force --detach shop_db` ends the wait" in await explained(live, "db")
+        assert "interrupt the task, run `shoal service update --force --detach shop_db`" in await explained(
+            live, "db"
+        )
         shown = await live.api.ok("GET", "/services/shop_db")
         shown["Spec"]["TaskTemplate"]["ForceUpdate"] = 1
         await live.api.ok(
@@ -142,7 +144,7 @@ async def test_a_running_job_may_finish(hangs: bool) -> None:
         await make(live, "host1", Availability.DRAIN)
         await live.run(8)
         assert nodes(live, "web") == ["host1"]
-        assert "waits for task shop_report.1 to finish its run" in await explained(live, "web")
+        assert "waits for task shop_report.1 to finish its job" in await explained(live, "web")
         if hangs:
             live.amend = lambda task, status: task.status if status.state is TaskState.COMPLETE else status
             await live.clock.advance(JOB_TIMEOUT)
@@ -186,7 +188,7 @@ async def test_a_drain_waits_for_the_first_port_of_a_running_task(end: str) -> N
         await make(live, "host1", Availability.DRAIN)
         await live.run(20)
         assert nodes(live, "db") == ["host1"]
-        assert "ends the wait" in await explained(live, "db")
+        assert "To stop waiting" in await explained(live, "db")
         if end == "listens":
             await report_first_start(live, Served(ports=(80,)))
         else:

@@ -144,14 +144,14 @@ def test_the_worst_end_of_a_service_gives_the_exit_code() -> None:
         assert status.exit_code == code
         assert each.awaited.done
     assert status is Status.FAILED
-    assert "`shoal release promote web`" in words
+    assert "`shoal canary promote web`" in words
 
 
 def test_the_wait_for_a_timed_canary_says_when_the_old_version_does_not_run() -> None:
     labels = {"shoal.release.canary": "1", "shoal.release.after": "5m"}
     assert "follow after 5m0s" in standing("updating", 1, labels, old=1).convergence.trial
     alone = standing("updating", 1, labels).convergence.trial
-    assert alone.startswith("no task of the last good version of web runs: `shoal release promote web`")
+    assert alone.startswith("no task of the last good revision of web runs: `shoal canary promote web`")
 
 
 def test_a_timeout_is_a_duration_or_seconds() -> None:

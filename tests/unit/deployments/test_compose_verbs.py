@@ -210,7 +210,7 @@ async def test_a_deployment_starts_what_is_stopped_unless_it_fails(shoal: Shell,
     await live.run(5)
     assert running(live) == {}
     assert "which is stopped or not deployed" in (await shoal(f"{UP} --no-deps web")).err
-    assert "~ service shop_db (is stopped, and starts)" in await ok(shoal, f"{UP} web")
+    assert "~ service shop_db (is stopped, and will be started)" in await ok(shoal, f"{UP} web")
     assert running(live) == {"web": 2, "db": 1}
     await shoal.deploy()
     assert (running(live), starts(live)["migrate"]) == (ALL, 1)
@@ -247,10 +247,10 @@ async def test_no_deps_leaves_the_migration_out(shoal: Shell, live: Live) -> Non
     [
         ("stop wbe", 1, "no such service: wbe (stack shop has agent, db, migrate, web)"),
         ("scale web=5 agent=2", 2, "is global"),
-        ("scale web=5 migrate=2", 2, "is a job, which would run again"),
+        ("scale web=5 migrate=2", 2, "is a job, and scaling would run it again"),
         ("scale web", 2, "write SERVICE=REPLICAS"),
         ("up -d --scale migrate=2", 2, "is global or a job"),
-        ("up -d --scale wbe=2", 2, "is none of"),
+        ("up -d --scale wbe=2", 2, "there is no service"),
         ("down -v db", 2, "--volumes is for the whole project"),
         ("down -t 0", 2, "stop_grace_period"),
         ("down --dry-run", 2, "--dry-run is not supported"),
@@ -323,7 +323,7 @@ async def test_another_project_of_the_same_name_is_left_alone(shoal: Shell, live
     ):
         ended = await shoal(line)
         assert ended.code == 1, line
-        assert "seems to be another project" in ended.err, line
+        assert "seems to belong to another project" in ended.err, line
     assert running(live) == ALL
     await ok(shoal, "compose -p shop stop")
     assert running(live) == {}

@@ -88,7 +88,7 @@ async def test_a_route_to_a_wrong_port_is_rolled_back(live: Live) -> None:
 async def test_a_port_that_moves_to_another_service_must_answer_there(live: Live, exists: bool) -> None:
     await live.deploy(web(), *[service("app", "deaf", port=9000)] * exists)
     wanted = service("web"), web("deaf", name="app")
-    assert "an outage of 8080/tcp" in "".join((await preview(live, *wanted))["Lines"])
+    assert "8080/tcp will be unavailable" in "".join((await preview(live, *wanted))["Lines"])
     assert (await live.deploy(*wanted))["Status"] == "rolled-back"
     assert [port.published_port for port in live.service("web").spec.ports] == [8080]
 
@@ -96,7 +96,7 @@ async def test_a_port_that_moves_to_another_service_must_answer_there(live: Live
 async def test_a_bad_rename_goes_back_at_its_first_crash_and_the_old_service_stays(live: Live) -> None:
     await live.deploy(web())
     lines = (await preview(live, web("crash", name="app"), Prune=True))["Lines"]
-    assert "an outage of 8080/tcp" in lines[0]
+    assert "8080/tcp will be unavailable" in lines[0]
     release = await live.post(web("crash", name="app"), Prune=True)
     while not (task := (await live.api.ok("GET", f"{PATH}/2"))["Steps"][-1].get("Task")):
         await live.run(0)

@@ -285,7 +285,7 @@ async def test_a_mistyped_tag_stops_a_client_without_a_login(
     await update(live, login("owner"))
     registry.accounts = {"owner"}
     Path("compose.yml").write_text(Path("compose.yml").read_text().replace(APP, f"{APP}x"))
-    assert "does not exist, says its registry" in (await shoal("deploy -y")).err
+    assert "does not exist in its registry" in (await shoal("deploy -y")).err
     registry.push(f"{APP}x")
     assert (await shoal("deploy -y")).code == 0
 

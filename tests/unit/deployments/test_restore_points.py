@@ -125,16 +125,16 @@ async def test_cancelling_the_release_ends_only_its_own_backup(shop: Live) -> No
     ("record", "more", "said"),
     [
         (Backups(), {}, "is taken first"),
-        (Backups(), {"mount": VOLUME | DEVICE}, "no restore point for volume"),
+        (Backups(), {"mount": VOLUME | DEVICE}, "No backup is taken of volume"),
         (Backups(), {"Spec": {"Labels": {"shoal.data.shared": "/data"}}}, "is taken first"),
         (None, {}, "backups are not set up"),
         (Backups(paused=True), {}, "backups are paused"),
         (
             Backups(),
             {"mount": VOLUME | {"Type": "bind", "Source": "/srv"}},
-            "no restore point for folder /srv",
+            "No backup is taken of folder /srv",
         ),
-        (Backups(), {"Spec": {"Labels": {"shoal.backup.exclude": "/data"}}}, "no restore point for volume"),
+        (Backups(), {"Spec": {"Labels": {"shoal.backup.exclude": "/data"}}}, "No backup is taken of volume"),
     ],
 )
 async def test_the_plan_says_whether_there_is_one(live: Live, record: Backups, more: Json, said: str) -> None:
@@ -151,7 +151,7 @@ async def test_a_renamed_service_gets_its_restore_point_and_warning(live: Live) 
     await live.deploy(db("db:8"))
     plan = await preview(live, service("pg", "db:7", Container={"Mounts": [VOLUME]}), Prune=True)
     assert "is taken first" in plan["Lines"][-1]
-    assert "shop_pg gets an older image" in str(plan["Warnings"])
+    assert "shop_pg is downgraded to an older image" in str(plan["Warnings"])
 
 
 async def test_a_stopped_service_shows_its_new_image_and_gets_its_restore_point(shop: Live) -> None:
@@ -175,7 +175,7 @@ async def test_a_version_that_refuses_the_data_is_not_advised(shop: Live, image:
     advice = " ".join((await shop.roll_back())["WayOut"])
     assert "shoal rollback" not in advice
     assert f"--backup {id}`" in advice
-    assert advice.endswith("It does not bring back some writes.")
+    assert advice.endswith("The backup does not include some writes.")
     found = await problems(shop)
     assert found["release/shop"].advice.endswith(advice)
     assert not any("service rollback" in each.advice for each in found.values())
@@ -187,7 +187,7 @@ async def test_a_failed_rollback_says_what_it_took_back_and_is_not_advised_later
     upgraded = db("v2"), service("pg", "pg2", Container=other), service("web", "crash", DependsOn="db")
     await live.deploy(*upgraded)
     live.amend = refuse_old_version
-    assert "Gone back to release 1, and left there: shop_pg" in (await live.roll_back())["Message"]
+    assert "rolled back to release 1 and stay on it: shop_pg" in (await live.roll_back())["Message"]
     assert "shoal rollback" not in str((await live.deploy(*upgraded))["WayOut"])
 
 
@@ -200,7 +200,7 @@ async def test_the_image_on_the_data_is_remembered_after_the_stacks_removal(shop
     await shop.store.update(lambda tx: tx.update(holding))
     await remove(shop)
     for harmless in (db("v1"), db("v2", VOLUME | {"Source": "shop_other"})):
-        assert "restore point" not in str(await preview(shop, harmless))
+        assert "No backup is taken" not in str(await preview(shop, harmless))
     release = await shop.post(db("v2"))
     id = await end_run(shop, STORED)
     assert (await shop.ended(release))["Status"] == "deployed"
@@ -211,7 +211,7 @@ async def test_the_image_on_the_data_is_remembered_after_the_stacks_removal(shop
     assert may_upgrade_while_listening(shop.view, step)
 
     await remove(shop)
-    assert "gets an older image" in str((await preview(shop, db("v1")))["Warnings"])
+    assert "is downgraded to an older image" in str((await preview(shop, db("v1")))["Warnings"])
     shop.amend = refuse_old_version
     assert "since the stack was last removed" in (await shop.deploy(db("v1"), NoBackup=True))["WayOut"][0]
 

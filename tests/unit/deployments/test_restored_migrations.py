@@ -104,7 +104,7 @@ async def test_only_data_that_lacks_a_run_gets_it(live: Live) -> None:
         assert len(await migrations.plan_lines(Proxy(live), plan)) == count, plan
 
 
-@pytest.mark.parametrize("reason", ["was taken back", "db is stopped", "stack is stopped"])
+@pytest.mark.parametrize("reason", ["was rolled back", "db is stopped", "stack is stopped"])
 async def test_a_migration_that_must_not_run_is_left_to_the_next_deployment(live: Live, reason: str) -> None:
     await live.deploy(*shop("v1"))
     plan = backed_up(live)
@@ -169,7 +169,11 @@ async def test_a_rollback_warns_only_of_a_release_that_is_newer_than_the_data(li
     await restore(live, state)
     await live.ended({"Number": 4})
     warnings = [rollback(live.view, "shop", WantedRelease(release=n)).warnings for n in (1, 2, 3)]
-    assert ["undone the work of job shop_schema" in str(each) for each in warnings] == [False, False, True]
+    assert ["undone the changes that job shop_schema made" in str(each) for each in warnings] == [
+        False,
+        False,
+        True,
+    ]
 
     restored, *earlier = msgspec.convert(await live.api.ok("GET", PATH), Releases).releases
     taken_back = replace(earlier[0], number=5, status="rolled-back")

@@ -175,7 +175,7 @@ async def test_a_deployment_from_before_a_recovery_runs_no_migration(live: Live)
     await live.elect()
     ended = await live.ended(release)
     assert ended["Status"] == "failed"
-    assert "cluster was recovered" in ended["Message"]
+    assert "used to recover the cluster" in ended["Message"]
     assert (live.starts["migrate", "v2"], live.images()) == (0, {"web": {"v1"}})
     assert (await live.deploy(migration("v2"), service("web", "v2", **AFTER_MIGRATION)))[
         "Status"

@@ -69,11 +69,11 @@ def mirrored(kind, ended, **fault):
     recorded(kind, ended, {"sync": IN_SYNC}, sync=replace(IN_SYNC, **fault))
 
 
-recorded("volume-newer-data", "has taken over, or was set aside", ahead={"n3": 7})
+recorded("volume-newer-data", "is now in use, or was set aside", ahead={"n3": 7})
 recorded("volume-owner", "no longer reports an error", errors={"n1": "its disk has failed"})
 recorded("volume-copy-failing", "The copy of volume db on host2 is", errors={"n2": "no room"})
 recorded("volume-copy-missing", "The copy of volume db on host2 is", copies=())
-recorded("volume-nearly-full", "has room again", {"capacity": GIB}, size=GIB)
+recorded("volume-nearly-full", "has free space again", {"capacity": GIB}, size=GIB)
 recorded(
     "volume-set-aside", "restored or deleted", set_aside=(SetAside(id="a", node_id="n3", reason="found"),)
 )
