@@ -206,6 +206,7 @@ _ADVICE = {
     "volumes": "Check the volume with `docker volume inspect NAME`. Nodes need the volume's driver, and the "
     "volume's scope and sharing mode limit how many tasks can use it at a time.",
     "network-policy": "Upgrade Shoal on the nodes: older versions would not enforce the label shoal.allow.",
+    "DRBD": "Run `shoal doctor` on the nodes to see what they lack for sync volumes.",
     "version": "Upgrade Shoal on the nodes.",
     "disk": "Free disk space on the nodes. Run `docker system df --verbose` on a node to see what uses the "
     "space.",
