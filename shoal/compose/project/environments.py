@@ -35,6 +35,12 @@ class _Declared(TypedDict, total=False):
     file: Annotated[str, reading.text]
 
 
+def _mentions(text: str, name: str) -> bool:
+    """Tell whether a text contains a name, with its whole number: `pr-12` does not mention `pr-1`."""
+    end_of_number = r"(?!\d)" if name[-1:].isdigit() else ""
+    return re.search(re.escape(name) + end_of_number, text) is not None
+
+
 @dataclass(frozen=True)
 class Environment:
     """An environment is one of the places where a project runs."""
@@ -65,7 +71,11 @@ class Environment:
 
     def owns(self, name: str) -> bool:
         """Tell whether something of this name is this environment's, and no other's."""
-        return self.is_production or self.stack in name or self.name in name
+        if self.is_production or _mentions(name, self.stack):
+            return True
+        if self.name in self.project:  # production's `devblog_db` does not belong to the environment `dev`
+            name = name.replace(self.project, "/", 1)
+        return _mentions(name, self.name)
 
     def check_file(self, path: Path) -> None:
         """Raise InvalidArgument if a file is named as another environment's, or is a link to one."""

@@ -13,6 +13,7 @@ from cluster.rbac import UserRole
 from manager.stacks.records import all_stacks
 from manager.variables import MAX_BYTES, MAX_VARIABLES
 from shoal.cli.main import main
+from shoal.compose.project.environments import Environment
 from shoal.deploy.context import Listing
 from tests.unit.api.users import ANN, as_
 from tests.unit.deployments.command_line import Shell
@@ -172,6 +173,23 @@ async def test_only_production_takes_over_the_projects_own_stack(shoal, live):
 async def test_a_file_of_another_environment_is_refused(shoal, more):
     write(**{"compose.staging.yaml": more, ".env.production": "DB=live"})
     assert "these are the values of" in await refused(shoal, f"{DEPLOY} -e staging")
+
+
+@pytest.mark.parametrize(
+    ("environment", "name", "owned"),
+    [
+        ("dev", "devblog_db", False),
+        ("dev", "/srv/devblog/files", False),
+        ("dev", "/srv/devblog/dev", True),
+        ("dev", "devblog-dev_db", True),
+        ("dev", "devdb", True),
+        ("pr-1", "/srv/pr-1/files", True),
+        ("pr-1", "/srv/pr-12/files", False),
+        ("pr-1", "devblog-pr-12_db", False),
+    ],
+)
+def test_an_environment_owns_only_what_is_named_after_it(environment, name, owned):
+    assert Environment(environment, "devblog", f"devblog-{environment}").owns(name) is owned
 
 
 async def test_staging_does_not_share_productions_volume(shoal, live):
