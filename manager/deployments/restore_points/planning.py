@@ -1,17 +1,18 @@
 """The plan says whether a release gets a restore point, and which data has none. Pure."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from cluster.extensions.backup import DUMP
-from cluster.objects import Deployment, DeploymentStep, Service
+from cluster.objects import Deployment, DeploymentStep, Node, Service
 from cluster.objects.backup import Backups
 from cluster.objects.deployment import RestorePoint
 from cluster.spec import Mount, ServiceMode
 from cluster.volumes.backup import VolumeSource
-from cluster.volumes.task_data import DataKind, data_of_spec
+from cluster.volumes.local_options import is_bind
+from cluster.volumes.task_data import DataKind, data_of_spec, is_system_path
 from manager.data.upgrades import data_of_step, global_image_volumes, has_new_image, is_built
 from manager.deployments.releases import history
 from manager.deployments.restore_points.reporting import restore_advice
@@ -97,17 +98,28 @@ def _written_volumes(view: View, services: Sequence[Service]) -> list[VolumeSour
         written |= {each.name for each in volumes if service.spec.name in each.services} - only_read
         written |= global_image_volumes(view, service.spec)
     mounts = (pair for each in services for pair in volume_names(each.id, each.spec).items())
-    devices = {name for name, mount in mounts if _mounts_device(mount)}
+    options = {name: _driver_options(mount) for name, mount in mounts}
     return [
-        replace(each, left_out="its node leaves it out") if each.name in devices else each
+        replace(each, left_out="its node leaves it out")
+        if _is_skipped_device(view, each, options.get(each.name, {}))
+        else each
         for each in volumes
         if each.name in written and not each.left_behind
     ]
 
 
-def _mounts_device(mount: Mount) -> bool:
+def _driver_options(mount: Mount) -> Mapping[str, str]:
     driver = mount.volume_options.driver_config if mount.volume_options else None
-    return driver is not None and bool((driver.options or {}).get("device"))
+    return (driver.options if driver else None) or {}
+
+
+def _is_skipped_device(view: View, volume: VolumeSource, options: Mapping[str, str]) -> bool:
+    """A node backs up a volume's `device` only if the data guard has marked it, and it is no system path."""
+    if not (device := options.get("device")):
+        return False
+    node = view.get(Node, volume.node_id)
+    is_marked = node is not None and volume.name in (node.description.data_marks or ())
+    return not is_marked or (is_bind(options) and is_system_path(device))
 
 
 def _never_covered(service: Service) -> Iterator[str]:

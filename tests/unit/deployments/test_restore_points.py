@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from cluster.objects import ContainerStatus, DeploymentStep, Node, Task, TaskStatus
 from cluster.objects.backup import BackupRun, Backups
+from cluster.objects.data_claim import DataMark
 from cluster.states import TaskState
 from manager.backup.schedule import BROKEN_OFF
 from manager.data.upgrades import may_upgrade_while_listening
@@ -144,6 +145,16 @@ async def test_the_plan_says_whether_there_is_one(live: Live, record: Backups, m
     assert "backup" not in str(
         (await preview(live, db("v1", Recreate=True, **more), service("web", "v2")))["Lines"]
     )
+
+
+async def test_a_guarded_volume_on_its_own_disk_gets_a_restore_point(live: Live) -> None:
+    await set_backups(live, Backups())
+    await live.deploy(db("v1", VOLUME | DEVICE))
+    (task,) = live.view.all(Task)
+    node = live.view.get(Node, task.node_id)
+    marked = replace(node.description, local_volumes=("shop_data",), data_marks={"shop_data": DataMark()})
+    await live.store.update(lambda tx: tx.update(replace(node, description=marked)))
+    assert "is taken first" in (await preview(live, db("v2", VOLUME | DEVICE)))["Lines"][-1]
 
 
 async def test_a_renamed_service_gets_its_restore_point_and_warning(live: Live) -> None:
