@@ -65,8 +65,8 @@ class ShoalError(Exception):
         to_allow = [f"{text} [{flag}]" if is_mixed else text for text, flag in self.obstacles if flag]
         ending = "Nothing was changed"
         if self.overrides:
-            first = "correct what has no flag, and " if to_correct else ""
-            ending += f". To go on all the same, {first}say {' '.join(self.overrides)}"
+            first = "correct the errors that show no [flag], and " if to_correct else ""
+            ending += f". To continue anyway, {first}add {' '.join(self.overrides)}"
         self.args = ("\n".join([*to_correct, *to_allow, ending]),)
         return self
 

@@ -22,7 +22,7 @@ from manager.store import View
 
 T = TypeVar("T")
 
-MAX_TEXT, MAX_ADVICE, MAX_WORD, MAX_CAUSES = 700, 500, 200, 10
+MAX_TEXT, MAX_ADVICE, MAX_WORD, MAX_CAUSES = 700, 700, 200, 10
 PROBLEMS = "problems"
 _LONG_WORD = re.compile(rf"\S{{{MAX_WORD + 1},}}")
 

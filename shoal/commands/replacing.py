@@ -20,4 +20,4 @@ def confirm_replacing(session: Session, path: str, consequence: str, *, yes: boo
     """Ask before a request to `path`, unless its environment forbids it anyway. Raises Abort, Conflict."""
     if will_ask(yes=yes):
         session.engine.check_write(path, {}, None)
-        click.confirm(f"{consequence} Go on?", abort=True, err=True)
+        click.confirm(f"{consequence} Continue?", abort=True, err=True)

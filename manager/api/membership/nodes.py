@@ -138,7 +138,7 @@ async def delete_node(request: web.Request) -> web.Response:
         if (lost := " ".join(filter(None, (claimed_data(tx, node), loss(tx, node.id))))) and not force:
             raise InvalidArgument(
                 f"{lost} To keep the data, bring the node back and run `shoal node update --availability "
-                f"drain {node.id}`. `shoal node rm --force {node.id}` removes the node all the same."
+                f"drain {node.id}`. `shoal node rm --force {node.id}` removes the node anyway."
             )
         warnings = [each for each in (lost, dropped_deletions(tx, node)) if each]
         cluster = cluster_of(tx)

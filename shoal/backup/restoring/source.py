@@ -109,7 +109,7 @@ class Source:
         chosen = manifests[0]
         self._newer_points = points[: points.index(chosen)] if chosen in points else points
         self._passed_points = await self._points_with_failed_parts(manifests, concerns, stack, volume)
-        self._report(f"restoring from backup {chosen.id}, {_age(chosen)}")
+        self._report(f"using backup {chosen.id}, {_age(chosen)}")
         state = await self.state(chosen) if stack else None
 
         def matters(missing: Missing) -> bool:

@@ -261,7 +261,7 @@ def _planned(session: Session, path: str, common: Json, own: Json, consequence: 
             if error.status != BadRequest.status:
                 raise
             eprint(f"cannot show the plan before restoring: {error}")  # 0.3.0 has no dry run
-        click.confirm(f"{consequence} Go on?", abort=True, err=True)
+        click.confirm(f"{consequence} Continue?", abort=True, err=True)
     _restore(session, path, common, own)
 
 

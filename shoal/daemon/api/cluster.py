@@ -43,7 +43,7 @@ def routes(
     async def leave(request: web.Request) -> web.Response:
         force, lost = flag(request, "force"), await loss()
         if lost and not force and not proxy.attached:
-            raise Unavailable(f"{lost} Use `--force` to leave all the same.")
+            raise Unavailable(f"{lost} Use `--force` to leave anyway.")
         try:
             warnings = await node.leave(force)
         except ShoalError as error:  # a manager's own reason comes first

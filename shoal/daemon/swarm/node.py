@@ -368,7 +368,7 @@ class SwarmNode:
             answer = await self._member.proxy.call("POST", f"/internal/leave?force={int(force)}")
         except Unavailable as error:
             if not force:
-                raise Unavailable(f"{error}; or use --force to leave all the same") from error
+                raise Unavailable(f"{error}; or use --force to leave anyway") from error
             log.warning("left without telling the other managers", extra={"reason": str(error)})
         else:
             if answer.get("Warning"):

@@ -35,8 +35,7 @@ _WAY_BACK = (
     "never does. Run it when all managers are upgraded and all is well: some new features wait for it."
 )
 _GOING_BACK = (
-    "This goes back to Shoal {}, without the fixes and guards that docs/reference/release-notes.md lists for "
-    "later versions."
+    "This goes back to Shoal {}, without the fixes and guards that CHANGELOG.md lists for later versions."
 )
 _UNPROTECTED = "--allow-unprotected"
 

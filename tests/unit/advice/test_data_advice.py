@@ -191,5 +191,5 @@ async def test_a_folder_that_was_copied_to_another_path(shoal: Shell) -> None:
 
 
 def test_long_advice_loses_whole_sentences() -> None:
-    ways = [f"Run `shoal volume export {letter * 180}`." for letter in "abc"]
+    ways = [f"Run `shoal volume export {letter * (MAX_ADVICE // 3)}`." for letter in "abc"]
     assert whole_sentences(" ".join(ways), MAX_ADVICE) == " ".join(ways[:2])

@@ -54,7 +54,7 @@ async def test_one_refusal_names_everything(shoal: Shell) -> None:
 )
 def test_the_command_is_repeated_unless_it_may_have_a_secret(typed: list[str], advised: str) -> None:
     text = with_command(Conflict("no").unless("--go"), typed)
-    assert text.endswith(f"`{advised}`" if advised else "say --go")
+    assert text.endswith(f"`{advised}`" if advised else "add --go")
 
 
 @pytest.mark.parametrize(

@@ -63,7 +63,7 @@ def test_each_host_gets_its_node() -> None:
     [
         ([A], {"x": "c"}, "ac", InvalidArgument, "x=c has no effect: the hostname before = must be a"),
         ([], {"a": "c"}, "ac", InvalidArgument, "no local volume"),
-        ([A], {"": "c"}, "ac", InvalidArgument, "say --node=a=c"),
+        ([A], {"": "c"}, "ac", InvalidArgument, "add --node=a=c"),
         ([A], {"a": "x"}, "ac", NotFound, "hostname x"),
         ([A], {}, "c", Conflict, "was on a, which is unavailable"),
         (

@@ -109,7 +109,7 @@ def test_a_terminal_is_asked_before_live_data_is_replaced(
         for stream in ("stdin", "stderr"):
             monkeypatch.setattr(f"sys.{stream}.isatty", lambda: terminal)
         said = run("restore", *line.split(), *more).err
-        return "Go on?" in said, "the request arrived" in said
+        return "Continue?" in said, "the request arrived" in said
 
     assert asked_and_sent("\n") == (True, False)
     assert asked_and_sent("y\n") == (True, True)

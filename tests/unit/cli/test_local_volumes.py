@@ -159,7 +159,7 @@ def test_volumes_asks_first_and_says_what_the_managers_have_done(shop: FakeEngin
     preview = {"Stack": "shop", "Objects": plan, "TakesOnlyVolumes": True}
     shop.on("POST", path, lambda call: preview if call.query else ended)
     asked = run("stack", "rm", "--volumes", "shop").err
-    assert "say --yes" in asked
+    assert "add --yes" in asked
     assert [line for line in asked.splitlines() if "will be deleted" in line] == [
         "volume shop_data on host2 will be deleted, with its data",
         "volume shop_far on host3 will be deleted, with its data, if the stack created it (node down)",

@@ -256,7 +256,7 @@ async def test_the_preview_s_file_does_not_make_production_expire(typed: Shell) 
     await typed(DEPLOY)
     refused = await typed(f"{DEPLOY} -f compose.yaml -f compose.pr.yaml")
     assert refused.code == 1
-    assert "say --allow-expiry" in refused.err
+    assert "add --allow-expiry" in refused.err
     assert "except for its volumes" in (await typed(f"{DEPLOY} --expires 7d --allow-expiry")).out
     assert "Stack shop no longer expires." in (await typed(DEPLOY)).out
     assert (await typed("stack rm shop")).out.startswith("service shop_web: removed\n")

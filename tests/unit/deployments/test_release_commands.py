@@ -69,7 +69,7 @@ async def test_a_bare_rollback_shows_its_plan_asks_and_is_listed(live: Live, sho
     assert "Not undone: the data in volumes stays" in out
     status, _, err = await shoal("rollback")
     assert status == 2
-    assert "say --yes" in err
+    assert "add --yes" in err
     assert live.view.count(Deployment) == 2
 
     status, out, _ = await shoal("rollback --yes", ticking=True)
