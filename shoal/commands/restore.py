@@ -17,8 +17,9 @@ from shoal.commands.volumes import volume
 def restore() -> None:
     """Restore a volume, a stack, the managers or the whole cluster.
 
-    `volume`, `stack` and `cluster` read a scheduled backup. `managers` reads a file of `shoal cluster
-    backup`, which has no volumes. `set-aside` reads no backup: its data is still on a node.
+    The subcommands `volume`, `stack` and `cluster` restore from a scheduled backup. `managers` restores the
+    cluster's state, without volumes, from a file created by `shoal cluster backup`. `set-aside` needs no
+    backup: it restores a volume's previous data, which a node kept after an import or a failover.
     """
 
 

@@ -105,9 +105,10 @@ def quota() -> None:
 @_flag("--default-pids", "Limit of processes of a task that names none")
 @pass_session
 def set_quota(session: Session, /, stack: str, **flags: int | None) -> None:
-    """Set a stack's quota. What you leave out stays as it is, and `none` lifts it or gives the default.
+    """Set a stack's quota.
 
-    With a pattern such as 'shop-pr-*', all its stacks have this one quota together.
+    Limits that you omit are unchanged. The value `none` removes a limit, or resets it if it has a default. If
+    STACK is a pattern such as 'shop-pr-*', all matching stacks share one quota.
     """
     given = {name: amount for name, amount in flags.items() if amount is not None}
     if not given:

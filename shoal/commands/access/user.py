@@ -116,7 +116,7 @@ def create(
 ) -> None:
     """Add a user, who is a viewer of all stacks unless you say otherwise, and print the user's token.
 
-    `*` stands for every client certificate that names no other user.
+    The user named `*` applies to all client certificates that match no other user.
     """
     wanted: Json = {
         "Name": name,

@@ -38,8 +38,8 @@ def cluster() -> None:
 def health(session: Session, form: str, managers: bool = False) -> int:
     """Show the state of every manager, and all problems; works without a quorum, too.
 
-    Ends with 0 when all is well, 3 when something needs attention (degraded), 4 when the cluster accepts no
-    changes or would not after one more failure (danger).
+    The exit code is 0 if the cluster is healthy, and 3 if it has a problem (degraded). It is 4 if the cluster
+    cannot accept changes, or would be unable to after one more failure (danger).
     """
     report = session.engine.get("/shoal/cluster/health", managers=managers or None)
     if not managers and "ProblemDetails" not in report:
@@ -139,8 +139,9 @@ def backup(session: Session, file: str, passphrase_file: Path | None, unlock_key
 
     To back up volumes too, use `shoal backup now` instead.
 
-    FILE holds services, secrets and the CA's key, but no volumes; `shoal restore managers` reads it. It is
-    taken from a confirmed state, on any manager, while the cluster works, and checked as it is written.
+    FILE contains the services, the secrets and the key of the cluster's certificate authority, but no
+    volumes. You can create it on any manager while the cluster is running, and it is verified as it is
+    written. To restore it, use `shoal restore managers`.
     """
     if verify:
         with _opened(file) as source:
@@ -218,9 +219,9 @@ def restore(
 ) -> None:
     """Restore the managers' state, without volumes, from a FILE of `shoal cluster backup`.
 
-    With - it reads standard input. This node becomes the cluster's only manager. The old managers are
-    replaced, as by --force-new-cluster: stop them first. Their nodes stay known as workers, and workers that
-    still run come back by themselves when they can reach an address they know.
+    Stop the old managers first. As with --force-new-cluster, this node becomes the only manager, and the old
+    managers are listed as workers. Running workers reconnect automatically if they can reach this node at a
+    manager address that they already know. If FILE is -, the command reads standard input.
     """
     if os.path.isdir(file) or (":" in file and not os.path.exists(file)):
         raise InvalidArgument(f"{file} is no file: `shoal restore cluster` reads a repository of backups")

@@ -38,8 +38,9 @@ def add(
 ) -> None:
     """Install Shoal on machines over ssh, and join them to the cluster.
 
-    USER is root, or may use sudo. If this client uses no cluster yet, the first machine creates one, and
-    later commands go there. Machines that are already in the cluster stay as they are.
+    USER must be root, or be allowed to use sudo. If your client is not connected to a cluster yet, a new
+    cluster is created on the first machine, and later `shoal` commands use that cluster. Machines that are
+    already in the cluster are not changed.
 
     A new cluster uses a private network that all the machines share. If nodes use public addresses, the
     command says what travels unencrypted, and how to encrypt it.

@@ -169,8 +169,11 @@ def join(
 ) -> None:
     """Join the cluster that the manager at ADDRESS belongs to.
 
-    A node that was off until its certificate expired comes back in the same way, as the node it was. So does
-    a worker whose only manager has a new ADDRESS, and it needs no token.
+    If a node's certificate expired while the node was off, run this command on it with a join token. The node
+    rejoins the cluster and keeps its ID.
+
+    If the cluster's only manager has a new address, run this command on each worker with the new ADDRESS. The
+    workers need no token for this, and keep their IDs.
     """
     lacks_token = token is None and file is None and not session.engine.get("/info")["Swarm"].get("NodeID")
     if lacks_token or (token is not None and file is not None):
@@ -206,7 +209,7 @@ def leave(session: Session, force: bool) -> None:
 @swarm.command()
 @pass_session
 def reclaim(session: Session) -> None:
-    """Let this refused clone replace an original that is gone."""
+    """Let this machine, a clone of a node, replace the original machine after it is gone."""
     node_id = session.engine.post("/shoal/cluster/reclaim")["NodeID"]
     print_line(f"This machine is now node {node_id}.")
 

@@ -32,8 +32,8 @@ _ISSUE_SECONDS = 45
 def web(context: click.Context, port: int | None, names: tuple[str, ...]) -> None:
     """Switch the web page on, and print a link that logs in.
 
-    The node then serves the page and the API by TLS, to holders of a token. The link has your rights and
-    works once; run the command again for another.
+    The node serves the web page and the API over TLS, and both require authentication. The login link works
+    once and gives the browser your permissions. Run the command again for a new link.
     """
     if context.invoked_subcommand is not None:
         if port or names:
@@ -90,7 +90,7 @@ def off(session: Session) -> None:
 @web.command()
 @pass_session
 def certificate(session: Session) -> None:
-    """Print the port's certificate, which CI trusts as its ca.pem."""
+    """Print the web page's TLS certificate, for CI jobs to use as ca.pem."""
     if not (pem := session.engine.get(_WEB)["Certificate"]):
         raise NotFound("the web port is off: `shoal web` switches it on")
     print_line(*pem.splitlines())

@@ -47,7 +47,7 @@ def dial_stdio(session: Session) -> None:
 
 @system.command()
 def digest() -> None:
-    """Print a digest of this installation's code, by which `shoal node add` knows its own."""
+    """Print a digest of the installed code. `shoal node add` uses it to compare installations."""
     from shoal.tools.provision import wheel
 
     print_line(wheel.digest(wheel.code()))

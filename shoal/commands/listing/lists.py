@@ -87,7 +87,7 @@ def list_node_tasks(session: Session, /, names: tuple[str, ...], **options: Any)
 @format_option
 @pass_session
 def list_stacks(session: Session, form: str) -> None:
-    """List stacks, and when those expire that do."""
+    """List stacks, with their expiry times."""
     counts = {stack.name: len(stack.services) for stack in session.client.stacks()}
     expiring = expiries(session.engine)  # a removed stack's volumes may yet expire
     rows, objects = [], []

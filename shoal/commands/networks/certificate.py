@@ -21,7 +21,7 @@ def certificate() -> None:
 @format_option
 @pass_session
 def list_certificates(session: Session, form: str) -> None:
-    """List host names, each with its certificate's issuer and end, and its last failure."""
+    """List host names, each with its certificate's issuer, expiry time and last error."""
     certificates = session.engine.get("/shoal/certificates")
     show_list(form, _COLUMNS, [_row(each) for each in certificates], certificates)
 

@@ -85,7 +85,10 @@ def update(session: Session, /, detach: bool, **flags: Any) -> None:
 @_detach
 @pass_session
 def disable(session: Session, detach: bool) -> None:
-    """Close the ports of the ingress, and keep its settings. Nodes with ports of their own go on."""
+    """Close the ports of the ingress, and keep its settings.
+
+    Nodes that set http-port or https-port in daemon.json keep serving on those ports.
+    """
     _change(session, {"Enabled": False}, detach=detach)
 
 

@@ -21,7 +21,7 @@ _COLUMNS = Columns.of("Address Holder Standbys MovedBy")
 
 @click.group(cls=Group)
 def address() -> None:
-    """Manage floating addresses, which one healthy ingress node holds."""
+    """Manage floating addresses: IP addresses that move to another node when their node fails."""
 
 
 @address.command(name="add")
@@ -52,7 +52,7 @@ def add(
 @format_option
 @pass_session
 def list_addresses(session: Session, form: str) -> None:
-    """List floating addresses, with their holders and problems."""
+    """List floating addresses, with their current nodes and problems."""
     addresses = session.engine.get(_PATH)
     show_list(form, _COLUMNS, [_row(each) for each in addresses], addresses)
     for each in addresses:

@@ -24,8 +24,9 @@ _place = options(environment_option, here.stack_option)
 def env() -> None:
     """Keep the values of a project's variables in the cluster.
 
-    They fill ${…} in the Compose files, and are part of `env_file: .env`. They win over files and the
-    shell, and outlive the stack. Services get them with the next deployment.
+    Variables stored with `shoal env set` are substituted for ${…} in the Compose files, and passed to
+    services that have `env_file: .env`. They override env files and shell variables, and take effect at the
+    next deployment. Removing the stack does not delete them, except in a preview environment.
     """
 
 
@@ -37,8 +38,8 @@ def env() -> None:
 def set_values(session: Session, pairs: tuple[str, ...], files: tuple[str, ...]) -> None:
     """Set variables. A NAME alone asks for its value, or reads it from standard input.
 
-    That keeps the value out of the shell's history. A single line loses its line end; a value of several
-    lines, such as a key, keeps it.
+    To keep a value out of your shell history, give only NAME and enter the value on standard input. The
+    trailing newline is removed from a single-line value, but not from a multi-line value such as a key.
     """
     stack = here.stack_name(session, patterns=True)
     asked = [each for each in pairs if "=" not in each]

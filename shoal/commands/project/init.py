@@ -25,8 +25,8 @@ from shoal.deploy.implied import implied_file
 def init(session: Session, port: int | None) -> None:
     """Write a Compose file for the Dockerfile in this folder.
 
-    It is the file by which `shoal deploy` deploys a Dockerfile alone. A missing .dockerignore is written too.
-    No file is overwritten.
+    The Compose file contains the settings that `shoal deploy` uses for a folder with only a Dockerfile. The
+    command also creates .dockerignore if it is missing. It never overwrites a file.
     """
     first = discover(Path.cwd(), (), (), os.environ, Remarks()).files[0]
     if not is_dockerfile(first):

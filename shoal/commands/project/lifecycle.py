@@ -46,9 +46,10 @@ _wait_timeout = wait_option("--wait-timeout", "How long to wait until the servic
 @no_stop_timeout
 @pass_session
 def stop(session: Session, names: tuple[str, ...]) -> None:
-    """Stop services, each before those that it depends on.
+    """Stop services. Each service stops before its dependencies.
 
-    They keep their settings, replicas and volumes. Neither a schedule nor the load starts a task.
+    Stopped services keep their settings, replica counts and volumes. Cron schedules and autoscaling do not
+    start them.
     """
     deployed = Deployed.of(session)
     for group in deployed.stop_groups(deployed.chosen(names)):
@@ -67,7 +68,7 @@ def stop(session: Session, names: tuple[str, ...]) -> None:
 def start(session: Session, names: tuple[str, ...], wait_timeout: float) -> None:
     """Start stopped services and those that they depend on, as they were deployed.
 
-    A job or migration that has ended does not run again: `shoal compose restart NAME` does that.
+    Finished jobs and migrations do not run again. To rerun one, use `shoal compose restart NAME`.
     """
     deployed = Deployed.of(session)
     chosen = _existing(deployed, names)
@@ -92,7 +93,8 @@ def start(session: Session, names: tuple[str, ...], wait_timeout: float) -> None
 def restart(session: Session, names: tuple[str, ...], no_deps: bool, wait_timeout: float) -> None:
     """Replace the tasks of services by a rolling update, with the settings that are deployed.
 
-    A job or migration runs again only if it is named. For changes of the files, use `shoal compose up`.
+    A service that runs to completion, such as a job or a database migration, runs again only if you name it.
+    To apply changes in the Compose files, use `shoal deploy`.
     """
     deployed = Deployed.of(session)
     chosen = deployed.chosen(names)
@@ -157,8 +159,9 @@ def scale(session: Session, targets: tuple[str, ...], no_deps: bool, wait_timeou
 def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> None:
     """Remove the project's stack, or these services and the services that depend on them.
 
-    Volumes are kept and listed. The cluster also keeps deployed files and variables that are not in Git,
-    except in a preview environment.
+    The command keeps the volumes, and lists them. It also keeps the deployed secrets, configs and variables
+    if they are not all in Git, because the cluster may have the only copy. It does not keep these files and
+    variables for a preview environment, such as that of a pull request.
     """
     if names and volumes:
         raise InvalidArgument(

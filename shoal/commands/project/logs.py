@@ -21,8 +21,8 @@ from shoal.commands.stack_logs import Wanted, show_logs, stack_log_options
 def logs(session: Session, /, services: tuple[str, ...], **options: Any) -> None:
     """Show the logs of the project's services on all nodes, in order of time.
 
-    They include ended and removed tasks. --tail counts for each replica. -f also follows new tasks and new
-    services.
+    The logs include tasks that have exited or were removed. --tail applies to each replica separately. With
+    -f, the command also follows tasks and services that start later.
     """
 
     @cache

@@ -17,7 +17,8 @@ from shoal.deploy.addresses import maintenance_text
 def maintenance() -> None:
     """Show visitors a maintenance page, or end that.
 
-    The stack's HTTP routes answer 503, while its services run on and can be deployed.
+    During maintenance, visitors of the stack's websites receive HTTP status 503. The services keep running,
+    and you can still deploy.
     """
 
 

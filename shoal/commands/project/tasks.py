@@ -157,7 +157,7 @@ def run(
 ) -> int:
     """Run COMMAND once in a new container of SERVICE as it is deployed, and exit with its exit code.
 
-    The services that it depends on must run. The container is removed afterwards.
+    The dependencies of SERVICE must already be running. The container is removed afterwards.
     """
     if tty and no_tty:
         raise InvalidArgument("--tty cannot be used with --no-tty")

@@ -71,8 +71,8 @@ def up(
 ) -> int:
     """Build and deploy the project as `shoal deploy` does, and then follow its logs.
 
-    Stopped services start. Ctrl-C ends only this command: it stops no service. At a terminal the plan is
-    confirmed first.
+    In a terminal, the command shows the planned changes and asks for confirmation. It also starts stopped
+    services. Ctrl-C exits the command, and leaves the services running.
     """
     if (detached or wait) and (attach or attach_dependencies):
         raise InvalidArgument("--detach and --wait follow no logs: leave out --attach")

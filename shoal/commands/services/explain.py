@@ -73,7 +73,8 @@ def explain(session: Session, name: str, as_json: bool) -> None:
 def move(session: Session, name: str, node: str) -> None:
     """Move TASK to NODE, and print the id of the task that takes its place there.
 
-    The old one stops when the new one runs. `docker service ps` shows how far it is, and why it failed.
+    The old task stops once the new task is running. `docker service ps` shows the progress of the move, or
+    the reason if it fails.
     """
 
     def move_task(each: str) -> Json:

@@ -30,8 +30,8 @@ _COLUMNS = Columns.of("Name State Since Canary Promoted LastGood OnTrial Changes
 def canary() -> None:
     """List, promote and abort canaries.
 
-    A canary runs a new revision of a service in a few tasks, while the other tasks keep the last good
-    revision.
+    A canary runs a service's new image or settings in a few tasks, while the other tasks keep running the
+    last revision that was deployed successfully.
     """
 
 

@@ -188,7 +188,7 @@ def rollback(session: Session, name: str, detach: bool, quiet: bool) -> None:
 def forget_auth(session: Session, names: tuple[str, ...]) -> None:
     """Remove all registry logins of SERVICE, with their fallbacks.
 
-    Its tasks go on as they are; tasks to come pull without a login.
+    Running tasks are not affected. New tasks pull their image without a login.
     """
     for name in names:
         session.engine.request("DELETE", f"/shoal/services/{named_service(session, name)['ID']}/logins")
@@ -201,7 +201,7 @@ def forget_auth(session: Session, names: tuple[str, ...]) -> None:
 def refresh_auth(session: Session, names: tuple[str, ...]) -> None:
     """Update the registry login that SERVICE pulls its image with.
 
-    Its tasks go on as they are; tasks to come pull with it, if the registry accepts it.
+    Running tasks are not affected. New tasks use the new login if the registry accepts it.
     """
     refused = []
     for name in names:

@@ -41,8 +41,9 @@ def service_stats(
 ) -> None:
     """Show the live resource usage of services on all nodes; with SERVICE, of each running task.
 
-    CPU is in percent of one CPU. NET I/O and BLOCK I/O are bytes a second: received and sent, read and
-    written. The limit of a task that has none is its node's memory; its service then has none.
+    100% CPU means one core. NET I/O (received and sent) and BLOCK I/O (read and written) are in bytes per
+    second. A task without a memory limit shows its node's total memory as the limit, and its service shows no
+    limit.
     """
     columns = TASKS if names else SERVICES
     names = tuple(resolved(session, name, partial(_known, session)) for name in names)

@@ -123,8 +123,9 @@ def deploy(
 ) -> int:
     """Build and deploy the Compose project in this folder, and wait until it runs.
 
-    With SERVICE, only the named services are deployed, with their migrations and missing dependencies. If you
-    interrupt the command, the deployment continues in the cluster; use `shoal cancel` to stop it.
+    With SERVICE, the command deploys only the named services, the migration jobs that they depend on, and any
+    dependencies that do not exist yet. If you interrupt the command, the deployment continues in the cluster;
+    use `shoal cancel` to stop it.
 
     The exit code is 1 after a failure, 2 for an error in the command or the files, 3 after a rollback, and 4
     when a canary is waiting to be promoted.

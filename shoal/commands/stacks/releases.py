@@ -101,9 +101,11 @@ def _print_details(release: Release) -> None:
 def cancel(session: Session, stack: str | None, detach: bool, yes: bool) -> int:
     """Cancel the deployment of a stack, and wait until it has ended.
 
-    A stack with the safe defaults is rolled back. Any other stack keeps the changes made so far. A running
-    migration is allowed to finish. A service with data that is already working on a new image keeps that
-    image.
+    A stack with automatic rollback (the default for stacks created by `shoal deploy`) is rolled back. Any
+    other stack keeps the changes made so far. A running migration is allowed to finish.
+
+    If a service that stores data, such as a database, is already healthy on a new image, it keeps that image.
+    The previous image may be unable to read the upgraded data.
 
     The exit code is 1 if no deployment is in progress, or if the rollback fails.
     """

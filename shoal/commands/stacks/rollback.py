@@ -68,10 +68,12 @@ def rollback(
     releases`. A rollback runs no migrations and does not change the data in volumes. The exit codes are those
     of `shoal deploy`.
 
-    To undo changes that are not releases, such as those to a service without a stack, use --to. It reverts
-    SERVICE, a --stack or --all to an earlier version or time (see `shoal history --help`). Services are
-    updated in the usual way, and removed services are recreated. A migration runs only if it changes, and
-    running services do not wait for it.
+    To undo changes made outside a deployment, for example with `shoal service update`, use --to with a time
+    or a version from `shoal history`. Name a SERVICE, or use --stack or --all. Existing services receive a
+    normal update, and removed services are recreated.
+
+    If --to changes the image or settings of a database migration service, that migration runs again. Services
+    that are already running do not wait for it to finish.
     """
     if to is None:
         if service is not None or everything:

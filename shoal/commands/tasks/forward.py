@@ -185,8 +185,9 @@ def _listen(wanted: Forward) -> socket.socket:
 def forward(session: Session, forwards: tuple[str, ...]) -> None:
     """Forward a local TCP port to a port of a task, until Ctrl-C.
 
-    The local port is on 127.0.0.1 unless you give an address; 0 takes a free one. SERVICE may also be
-    SERVICE.SLOT or a task. When the task is replaced, new connections go to the new one.
+    The command listens on 127.0.0.1 unless you specify an address. Local port 0 selects a free port. SERVICE
+    can also be one replica, such as web.2, or a task ID. If the task is replaced, new connections go to its
+    replacement.
     """
     failures: SimpleQueue[ShoalError] = SimpleQueue()
     with ExitStack() as stack:

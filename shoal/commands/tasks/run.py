@@ -52,7 +52,8 @@ def run(
 ) -> int:
     """Run a one-off COMMAND in a new container with the image, settings, secrets and networks of SERVICE.
 
-    It runs once, gets none of the service's traffic, and is removed afterwards. Its exit code passes.
+    The container runs once, receives none of the service's traffic, and is removed afterwards. `shoal run`
+    exits with the exit code of COMMAND.
     """
     check_no_environment(env, lambda: in_project(session, service))
     name, dot, slot = service.rpartition(".")

@@ -23,8 +23,8 @@ from shoal.cli.session import Session, pass_session
 def abandon(session: Session, sources: tuple[str, ...], node: str, to: str) -> None:
     """Abandon local data, so that the tasks that wait for it start without it.
 
-    Nothing is deleted or emptied. A task that mounts a host folder or a device sees whatever files are there
-    on the node where it starts.
+    Abandoning data only stops tasks from waiting for it; nothing is deleted. A task that mounts a host folder
+    or a device sees whatever files are at that path on the node where it starts.
     """
     answer = session.engine.post("/shoal/data/abandon", {"Sources": sources, "Node": node, "To": to})
     for each in answer["Abandoned"]:

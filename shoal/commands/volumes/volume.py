@@ -84,9 +84,9 @@ def _local_node(session: Session, name: str, node: str | None) -> str | None:
 def list_volumes(session: Session, form: str, quiet: bool, everything: bool = False) -> None:
     """List the volumes of all nodes, with size, writers and last backup.
 
-    Replicated volumes are listed first, with the age of each copy. Local volumes follow, with the
-    bind-mounted folders that the data guard tracks. --quiet and --format list only replicated volumes, unless
-    --all is given.
+    Replicated volumes are listed first, with the age of each copy. They are followed by local volumes, and by
+    bind-mounted folders whose data ties a service to a node. --quiet and --format list only replicated
+    volumes, unless --all is given.
     """
     volumes = [volume.json for volume in session.client.volumes()]
     rows = [_row(each) for each in volumes]
@@ -165,8 +165,8 @@ def _copy(copy: Json) -> str:
 def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool, node: str = "") -> None:
     """Show details of volumes: copies, failovers, set-aside data and problems.
 
-    You can also give the path of a bind-mounted folder that the data guard tracks. A local volume or a folder
-    is shown once for each node that has it.
+    If Shoal keeps a service on the node that has its bind-mounted folder, you can inspect that folder by its
+    path. A local volume or a folder is shown once for each node that has it.
     """
     volumes = [each for name in names for each in _inspected(session, name, _node(session, node))]
     show_objects(form, [_readable(each) for each in volumes] if pretty else volumes, pretty=pretty)
@@ -269,9 +269,11 @@ def import_(
 def convert(session: Session, name: str, node: str, opt: tuple[str, ...]) -> None:
     """Convert the local volume VOLUME to a replicated volume, keeping its data.
 
-    If VOLUME is already replicated and is stored in a plain folder, its data is moved into a disk image. With
-    the option replication, a replicated volume is converted to sync or async replication, and a copy of its
-    data is set aside.
+    The command also converts volumes that are already replicated. A replicated volume that is stored in a
+    plain folder is moved into a disk image.
+
+    To switch a replicated volume between synchronous and asynchronous replication, pass `-o replication=sync`
+    or `-o replication=async`. Shoal keeps the original data as a separate copy.
     """
     options = {}
     for given in opt:

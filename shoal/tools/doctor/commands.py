@@ -38,8 +38,8 @@ def _show(level: Level, what: str, cost: str, remedy: str) -> None:
 def doctor(session: Session, form: str, verbose: bool, whole: bool) -> int:
     """Check what this machine lacks to run Shoal, and say how to get it.
 
-    Exits with 1 when something that Shoal requires is missing; with --cluster, when a node is not reached or
-    lacks such a thing.
+    The exit code is 1 if this machine does not meet a requirement of Shoal. With --cluster, it is 1 if any
+    node is unreachable or does not meet a requirement.
     """
     if whole:
         return _of_cluster(session, form, verbose=verbose)

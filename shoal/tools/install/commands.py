@@ -34,10 +34,12 @@ _SMALL_TOOLS = ("nft", "docker-init")
 def install(yes: bool, keep_libraries: bool = False) -> None:
     """Install Shoal on this machine as a service, or upgrade it.
 
-    Copies this installation to /opt/shoal, writes the systemd unit, and starts the daemon, now and with the
-    machine. Run it again from a newer installation to upgrade: settings, data and running containers stay.
-    If this environment has other versions of libraries than Shoal was tested with, the service gets the
-    tested ones from Python's package index.
+    The command copies Shoal to /opt/shoal, creates a systemd unit, starts the daemon, and enables it at boot.
+    To upgrade, run the command from a newer version of Shoal. Settings, data and running containers are
+    preserved.
+
+    If the libraries in your Python environment are not the versions that Shoal was tested with, the command
+    downloads the tested versions for the daemon from the Python package index.
     """
     _check_root("install")
     service.check_systemd()

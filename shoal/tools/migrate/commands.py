@@ -79,9 +79,9 @@ def read(
     unlock_key_file: str | None,
     secrets: Path | None,
 ) -> None:
-    """Write all that a swarm has into a folder, to read, edit and keep in Git.
+    """Export a Docker swarm's objects to a folder that you can edit and keep in Git.
 
-    Nothing changes in the swarm. The values of secrets are not among it.
+    The swarm is not modified. Docker's API does not return the values of secrets.
     """
     if from_folder is None:
         if secrets or unlock_key_file:
@@ -131,10 +131,10 @@ def write(
     start: bool,
     plan: bool,
 ) -> int:
-    """Create in this cluster the objects of FOLDER that it lacks.
+    """Create the objects that `shoal migrate read` exported to FOLDER.
 
-    What is there stays as it is; where it differs, that is shown. The command may be run again. It ends with
-    1 when something could not be made.
+    Objects that already exist in the cluster are not modified, so it is safe to run the command again. The
+    command shows how they differ from FOLDER. The exit code is 1 if an object could not be created.
     """
     wanted, present = files.load(folder), portable(answers(session.engine))
     values = secret_values.from_files(given, secrets, wanted.secrets)
@@ -184,7 +184,7 @@ def _report(planned: list[Step], refused: list[str], started: bool) -> int:
 def diff(session: Session, folder: Path | None, source: str | None, from_certs: Path | None) -> int:
     """Compare every field of the old swarm, or of FOLDER, with this cluster.
 
-    Ends with 1 when there is a difference without a known reason.
+    The exit code is 1 if there is an unexpected difference.
     """
     old = files.load(folder) if folder else portable(answers(_engine(source, from_certs)))
     new = portable(answers(session.engine))
@@ -222,8 +222,9 @@ def move(
 ) -> None:
     """Cut SERVICES over, one after the other, while both clusters serve.
 
-    Each is started here; once healthy, it is scaled to 0 in the old swarm. Services that share a network
-    change over together. The first that stays unhealthy ends the command; the old swarm still runs it.
+    The command starts each service in Shoal, waits until it is healthy, and then scales it to 0 in the old
+    swarm. Services that share a network are moved together. If a service does not become healthy, the command
+    stops, and that service keeps running in the old swarm.
     """
     engine = _engine(source, from_certs)
     ends = (session.engine, engine) if back else (engine, session.engine)
@@ -262,8 +263,8 @@ def move(
 def stop(services: tuple[str, ...], source: str | None, from_certs: Path | None) -> None:
     """Stop SERVICES in the old swarm, to copy their data.
 
-    `shoal migrate move --data-copied` starts them here with the replicas that they had there, and with
-    --back there again.
+    After you have copied the data, run `shoal migrate move --data-copied` to start the services in Shoal with
+    their previous replica counts. To start them in the old swarm again instead, add --back.
     """
     engine = _engine(source, from_certs)
     for name in _chosen(portable(answers(engine)), services, everything=False):

@@ -171,7 +171,7 @@ def execute(directory: Path | None, host: str, command: tuple[str, ...]) -> NoRe
 @_directory
 @click.argument("hosts", metavar="HOST...", nargs=-1, required=True)
 def kill(directory: Path | None, hosts: tuple[str, ...]) -> None:
-    """Cut the power of each HOST, of all at the same moment."""
+    """Simulate a simultaneous power failure of each HOST."""
     _open(directory).kill(*hosts)
     eprint(f"{', '.join(hosts)} lost power")
 
@@ -196,7 +196,7 @@ def start(directory: Path | None, hosts: tuple[str, ...]) -> None:
 def restart_daemon(directory: Path | None, host: str) -> None:
     """Stop the daemon of HOST and start it again; its containers go on.
 
-    In a cluster it has 10 s to come back: then its tasks are replaced elsewhere.
+    If HOST is in a cluster and its daemon is not back within 10 s, its tasks are replaced on other nodes.
     """
     _open(directory).restart_daemon(host)
     eprint(f"the daemon of {host} has been restarted")

@@ -34,8 +34,9 @@ def support_bundle(
 ) -> None:
     """Write an archive for a bug report: versions, settings, problems, recent log and doctor's findings.
 
-    It has no secrets, values of variables or output of tasks, and is sent nowhere. On a node, this also works
-    while shoald is down. What can't be collected is listed with the reason.
+    The archive contains no secrets, values of variables or output of tasks, and it is not uploaded. On a
+    node, the command works even while shoald is down. It lists anything that it could not collect, with the
+    reason.
     """
     host = session.endpoint.hosts[0]
     socket = Path(host.removeprefix("unix://")) if host.startswith("unix://") and systems.is_linux() else None

@@ -57,10 +57,12 @@ def upgrade(
 ) -> None:
     """Perform a rolling upgrade of the cluster to the version in FILE, one machine at a time.
 
-    FILE is a wheel, a source archive or a Debian package. Each machine gets it by ssh, at the address that
-    `docker node inspect` shows, and installs it; containers run on. The next one follows when the node is
-    back and all managers take part. At the first unhealthy one, the upgrade stops. Before the first is
-    changed, the version in FILE checks the daemon's settings on all of them.
+    FILE is a wheel, a source archive or a Debian package. Before any machine is upgraded, the new version
+    checks the daemon's settings on all machines.
+
+    The command installs FILE on each node over ssh, at the address that `docker node inspect` shows.
+    Containers keep running. It continues with the next node once the upgraded node and all managers are
+    available. If a node is unhealthy, the upgrade stops.
 
     You can downgrade until you run `shoal cluster finalize`. A downgrade is refused if the cluster has
     settings that the older version of Shoal does not support; the error lists them.
