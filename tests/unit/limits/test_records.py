@@ -120,10 +120,10 @@ def test_the_set_aside_data_that_is_listed() -> None:
 
 @pytest.mark.parametrize("beyond", [0, 1])
 def test_the_text_and_advice_of_a_problem(beyond: int) -> None:
-    text, advice = ("".join(["words and"] * 100)[:size] + "." for size in (699 + beyond, 499 + beyond))
+    text, advice = ("".join(["words and"] * 100)[:size] + "." for size in (699 + beyond, 699 + beyond))
     snapshot = Mock(now=1, who="", view=Mock(cluster=lambda: None))
     (problem,) = _dated([Problem("a", text, advice, kind=JOB_FAILED)], {}, snapshot).values()
-    for told, whole, limit in ((problem.text, text, 700), (problem.advice, advice, 500)):
+    for told, whole, limit in ((problem.text, text, 700), (problem.advice, advice, 700)):
         assert (len(told), "…" in told, told[:99], told[-99:]) == (limit, beyond, whole[:99], whole[-99:])
 
 
