@@ -48,7 +48,7 @@ async def open_own(proxy: Manager, node_id: str, data_root: Path) -> Opened:
     """Open the cluster's repository on this manager. Raises ShoalError."""
     if (record := await read_record(proxy)) is None:
         raise NotFound(NOT_SET_UP)
-    await _check_here(proxy, record.settings, node_id)
+    await _check_here(proxy, record.settings, node_id, data_root)
     return await open_store(record.settings.store, data_root, record.settings.repository_id)
 
 
@@ -78,10 +78,9 @@ async def set_up(proxy: Manager, node_id: str, data_root: Path, wanted: SetupReq
             await Repository(store).create()
             opened, created = await open_store(store, data_root), True
         settings = replace(settings, repository_id=opened.id)
-    elif record is not None and record.paused:
-        if settings.node_id not in ("", node_id) and await _has_inherited(proxy, settings, data_root):
-            settings = replace(settings, node_id=node_id)
-        await _check_here(proxy, settings, node_id)
+    elif record is not None and record.paused and settings.node_id:
+        await _check_here(proxy, settings, node_id, data_root)
+        settings = replace(settings, node_id=node_id)
     if wanted.store is not None or (wanted.expiry and not settings.store.is_folder):
         is_busy = bool(record and record.running) and old.repository_id == settings.repository_id
         settings = await _tried(settings, data_root, wanted, is_busy=is_busy)
@@ -142,11 +141,13 @@ async def _has_inherited(proxy: Manager, settings: BackupSettings, data_root: Pa
     return True
 
 
-async def _check_here(proxy: Manager, settings: BackupSettings, node_id: str) -> None:
-    if settings.node_id not in ("", node_id):
+async def _check_here(proxy: Manager, settings: BackupSettings, node_id: str, data_root: Path) -> None:
+    """Raise FailedPrecondition if the repository is a folder that this manager cannot use."""
+    if settings.node_id not in ("", node_id) and not await _has_inherited(proxy, settings, data_root):
         node = (await proxy.call("GET", "/shoal/backup"))["Node"]
         raise FailedPrecondition(
             f"the backups are in the folder {settings.store.repository} on manager {node}. Run this command "
-            "on that manager. If the folder is now on this manager, for example after a restore, run "
+            "on that manager. If the folder is now on this manager, name it with `--repository FOLDER "
+            "--passphrase-file FILE` to list or restore backups. To use it permanently, run "
             "`shoal backup setup FOLDER --passphrase-file FILE`, which also resumes paused backups"
         )

@@ -285,8 +285,7 @@ def _restore(session: Session, path: str, common: Json, own: Json) -> None:
         address = session.engine.get("/info")["Swarm"]["RemoteManagers"][0]["Addr"]
         eprint(f"the restore waits for nodes with the hostnames {', '.join(absent)}. Join them with:")
         print_line(f"    docker swarm join --token {token} {address}")
-        choice = " ".join(f"--node {host}=HOSTNAME" for host in absent)
-        eprint(f"if the new machines have different hostnames, run `shoal restore resume {choice}`")
+        eprint(_renaming_advice(absent, _ready(session), waits=not (left["Errors"] or common.get("Detach"))))
         if left["Errors"]:
             break
         if common.get("Detach"):
@@ -303,6 +302,16 @@ def _restore(session: Session, path: str, common: Json, own: Json) -> None:
         }
         left = _follow(session, "resume", again | {"Force": False} if path == "cluster" else again)
     _conclude(left, common, own.get("Without", ()))
+
+
+def _renaming_advice(absent: list[str], ready: set[str], *, waits: bool) -> str:
+    """Return how to restore the data of the `absent` nodes onto machines with other hostnames."""
+    run = "press Ctrl-C and run" if waits else "run"
+    choice = " ".join(f"--node {host}=HOSTNAME" for host in absent)
+    advice = f"if the new machines have different hostnames, {run} `shoal restore resume {choice}`"
+    if len(absent) == len(ready) == 1:
+        advice += f". To restore onto {min(ready)}: `shoal restore resume --node {absent[0]}={min(ready)}`"
+    return advice
 
 
 def _conclude(left: Json, common: Json, without: tuple[str, ...]) -> None:

@@ -1,4 +1,4 @@
-"""After a restore, the folder of backups belongs to a former manager until backups are set up again."""
+"""After a restore, a manager may use the folder of a former manager if it has the same repository."""
 
 from pathlib import Path
 from unittest.mock import AsyncMock
@@ -17,6 +17,7 @@ async def test_the_refusal_names_the_command_that_takes_the_folder_over(tmp_path
     proxy = AsyncMock()
     proxy.call.side_effect = [
         msgspec.to_builtins(Backups(settings=settings, paused=True)),
+        [{"ID": "former", "ManagerStatus": {"Reachability": "unreachable"}}],
         {"Node": "former"},
     ]
     with pytest.raises(FailedPrecondition, match="`shoal backup setup FOLDER --passphrase-file FILE`"):
@@ -34,3 +35,12 @@ async def test_a_plain_setup_takes_over_the_same_repository(
     proxy.call.side_effect = [msgspec.to_builtins(Backups(settings=settings, paused=True)), [], None]
     await set_up(proxy, "new", tmp_path, SetupRequest())
     assert msgspec.convert(proxy.call.call_args.args[2], BackupSettings).node_id == "new"
+
+
+async def test_a_restore_resumes_from_the_same_repository_while_backups_stay_paused(tmp_path, monkeypatch):
+    settings = BackupSettings(store=BackupStore(repository="/backups"), node_id="former", repository_id="r1")
+    monkeypatch.setattr("shoal.backup.settings.Repository.open", AsyncMock(return_value="r1"))
+    proxy = AsyncMock()
+    proxy.call.side_effect = [msgspec.to_builtins(Backups(settings=settings, paused=True)), []]
+    assert (await open_own(proxy, "new", tmp_path)).id == "r1"
+    assert {call.args[0] for call in proxy.call.call_args_list} == {"GET"}
