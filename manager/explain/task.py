@@ -255,8 +255,10 @@ def _listening_advice(view: View, task: Task) -> str:
     )
     service = view.get(Service, task.service_id)
     has_data = any(data.written for data in data_of(task))
-    if service is None or not service.updating or not has_data or task.status.confined:
+    if task.status.confined:
         return f"Make {cure}"
+    if service is None or not service.updating or not has_data:
+        return f"If the program is still starting, wait. Otherwise, make {cure}"
     return (
         "The task may be upgrading its data, and stopping it could damage the data. Check `shoal service "
         f"logs {service.spec.name}`. If it is not upgrading, make {cure}"

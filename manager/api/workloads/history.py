@@ -88,7 +88,7 @@ async def inspect_state(request: web.Request) -> web.Response:
         for kind, cls in VERSIONED.items()
     }
     if request.query.get("service") and not objects["Services"]:
-        raise NotFound(f"there was no service {request.query['service']} at revision {then.index}")
+        raise NotFound(f"there was no service {request.query['service']} at version {then.index}")
     return answer({"Version": then.index, "Time": rfc3339(time_of(view, then.index)), **objects})
 
 

@@ -220,7 +220,7 @@ async def _asked(request: web.Request) -> _Rollback:
     name = service_name(request, now, wanted.service)
     covers = _covering(covering(name, wanted.stack, who), who)
     if name and not any(covers(each) for each in then.all(Service)):
-        raise NotFound(f"there was no service {name} at revision {then.index}")
+        raise NotFound(f"there was no service {name} at version {then.index}")
     return await computed(request, now, partial(_Rollback, now, then, covers, whole_stacks=not name))
 
 

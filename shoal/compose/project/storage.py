@@ -281,7 +281,7 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
         ):
             access = (deployed_mount.volume_options.labels or {}).get(bound_folder.LABEL, "")
         work.config["volumes"][f":{label}"] = {"name": volume, "labels": {bound_folder.LABEL: access}}
-        note = f"{label} becomes the volume {volume} on a node; nothing is written to this machine"
+        note = f"{label} becomes the volume {volume}; the data is stored there, not in the project's folder"
         if len(files) > len(mounted):
             note = (
                 f"the files in {label} are copied into the volume {volume} when they are new or changed; "

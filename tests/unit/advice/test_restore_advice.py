@@ -659,9 +659,9 @@ async def test_a_newer_restore_point_is_used_unless_a_backup_is_named(backups: B
     backups.take_point("p1", DATA)
     backups.take_point("other", stack="blog")
     plan = await backups.restore(f"{subject} --dry-run", 0)
-    assert "from backup p1" in plan.out + plan.err
+    assert "using backup p1" in plan.out + plan.err
     plan = await backups.restore(f"{subject} --dry-run --backup b1", 0)
-    assert "from backup b1" in plan.out + plan.err
+    assert "using backup b1" in plan.out + plan.err
     assert "other" not in plan.err
 
 
@@ -670,7 +670,7 @@ async def test_a_restore_point_of_other_images_is_only_named(backups: Backups, s
     await deployed(backups.shoal, DB.replace("v1:1", "v1:2"))
     backups.take_point("p1", DATA)
     plan = await backups.restore(f"{subject} --dry-run", 0)
-    assert "from backup b1" in plan.out + plan.err
+    assert "using backup b1" in plan.out + plan.err
     assert f"restore {subject} --backup p1`" in plan.err
 
 

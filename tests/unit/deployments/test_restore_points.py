@@ -152,7 +152,7 @@ async def test_a_guarded_volume_on_its_own_disk_gets_a_restore_point(live: Live)
     await live.deploy(db("v1", VOLUME | DEVICE))
     (task,) = live.view.all(Task)
     node = live.view.get(Node, task.node_id)
-    marked = replace(node.description, local_volumes=("shop_data",), data_marks={"shop_data": DataMark()})
+    marked = replace(node.description, local_volumes={"shop_data": 1}, data_marks={"shop_data": DataMark()})
     await live.store.update(lambda tx: tx.update(replace(node, description=marked)))
     assert "is taken first" in (await preview(live, db("v2", VOLUME | DEVICE)))["Lines"][-1]
 
