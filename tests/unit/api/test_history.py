@@ -84,7 +84,7 @@ async def test_each_version_has_its_state(history: Api) -> None:
     assert [await image(history, at=version) for version in (first, second)] == ["nginx:1.27", "nginx:2"]
     for version in (first - 1, last):
         status, said = await history("GET", f"/shoal/history/state?at={version}&service=web")
-        assert (status, said["message"]) == (404, f"there was no service web at revision {version}")
+        assert (status, said["message"]) == (404, f"there was no service web at version {version}")
     listed = await history.ok("GET", "/shoal/history?service=web")
     assert [(each["Version"], each["Action"]) for each in listed] == [
         (first, "create"),

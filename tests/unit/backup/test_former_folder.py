@@ -39,7 +39,8 @@ async def test_a_plain_setup_takes_over_the_same_repository(
 
 async def test_a_restore_resumes_from_the_same_repository_while_backups_stay_paused(tmp_path, monkeypatch):
     settings = BackupSettings(store=BackupStore(repository="/backups"), node_id="former", repository_id="r1")
-    monkeypatch.setattr("shoal.backup.settings.Repository.open", AsyncMock(return_value="r1"))
+    repository = AsyncMock(open=AsyncMock(return_value="r1"))
+    monkeypatch.setattr("shoal.backup.settings.Repository", lambda *_: repository)
     proxy = AsyncMock()
     proxy.call.side_effect = [msgspec.to_builtins(Backups(settings=settings, paused=True)), []]
     assert (await open_own(proxy, "new", tmp_path)).id == "r1"
