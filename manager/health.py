@@ -44,18 +44,19 @@ NO_QUORUM = _of_quorum(
 NO_WRITES = _of_quorum(
     "no-writes",
     meaning="The leader can't store anything, as on a full disk.",
-    cure="Fix that on the leader, which `shoal node ls` names.",
+    cure="Fix the cause on the leader. `shoal node ls` shows which manager is the leader.",
     ended="The cluster takes changes again.",
 )
 _FREE_SPACE = (
-    "`docker system df --verbose` on the manager shows what fills it. Stop the service that writes with "
+    "`docker system df --verbose` on the manager shows what fills the disk. Stop the service that "
+    "is filling it with "
     "`shoal service scale NAME=0`. Then delete files, or a stack and its data with "
     "`shoal stack rm --volumes NAME`, or enlarge the disk."
 )
 AT_RISK = _of_quorum(
     "quorum-at-risk",
     meaning="Managers are missing, and one more failure would stop all changes.",
-    cure="Bring back those that `shoal node ls` shows as down, or demote them and promote others.",
+    cure="Start the managers that `shoal node ls` shows as down, or demote them and promote other nodes.",
     ended="The quorum is no longer at risk.",
     hold=_OUTAGE_HOLD,
 )
@@ -83,22 +84,23 @@ TOO_OLD = _of_manager(
 LEFT_BEHIND = _of_manager(
     "manager-left-behind",
     level=Level.CRITICAL,
-    meaning="A manager runs but takes no part, as after a new cluster was forced without it.",
-    cure="Have it leave the cluster and join again.",
+    meaning="A manager is running but is excluded from the cluster, for example after "
+    "`--force-new-cluster` on another manager.",
+    cure="Make that node leave the cluster, then join it again.",
     ended="Manager {subject} takes part again.",
 )
 FOLLOWER_NO_WRITES = _of_manager(
     "manager-no-writes",
     level=Level.CRITICAL,
     meaning="A follower can't store anything, as on a full disk.",
-    cure="Free space on it.",
+    cure="Free up disk space on that manager.",
     ended="Manager {subject} takes writes again.",
 )
 LAG = _of_measurement(
     "manager-lags",
     meaning=f"A manager lacks over {LAGS:,} entries of the log, and has not caught up for "
     f"{LAGS_FOR // SECOND} s.",
-    cure="Look at its disk, its load and its network.",
+    cure="Check that manager's disk, load and network connection.",
     ended="Manager {subject} has caught up.",
 )
 SLOW_DISK = _of_measurement(
@@ -111,20 +113,21 @@ SLOW_DISK = _of_measurement(
 NO_ROOM = _of_manager(
     "manager-little-room",
     meaning="A manager has less than 1 GiB left for the cluster's state.",
-    cure="Free some space.",
+    cure="Free up disk space on that manager.",
     ended="Manager {subject} has room for the cluster's state again.",
 )
 CERTIFICATE = _of_manager(
     "manager-certificate",
-    meaning="A manager uses a certificate that ends within three days, and was not renewed.",
-    cure="`journalctl -u shoald` there says why.",
+    meaning="A manager uses a certificate that expires within three days, and was not renewed.",
+    cure="Run `journalctl -u shoald` on that manager to see the cause.",
     ended="Manager {subject} has a good certificate again.",
 )
 WRONG_ADDRESS = _of_manager(
     "manager-wrong-address",
-    meaning="A manager has moved, and the others know it at its former address.",
-    cure="It goes on telling them. If that does not end, demote and promote it.",
-    ended="The others know manager {subject} at its address.",
+    meaning="A manager's address has changed, but the other managers still use its previous address.",
+    cure="The manager keeps announcing its new address. If the problem persists, demote the manager and "
+    "promote it again.",
+    ended="The other managers now use the current address of manager {subject}.",
 )
 
 
@@ -266,7 +269,7 @@ def manager_problems(managers: Sequence[ManagerHealth], quorum: Quorum, now: int
 
 def at_risk(left: int, managers: int, missing: str) -> Problem:
     """Return the problem that no further manager may fail. It is an effect of the loss of node `missing`."""
-    text = f"{left} of {managers} managers are left: if one more fails, nothing can be changed any more."
+    text = f"{left} of {managers} managers are left: if one more fails, the cluster cannot accept changes."
     problem = Problem("managers", text, AT_RISK.cure, kind=AT_RISK, subject="managers")
     return problem._replace(nodes=(missing,), part_of=f"manager/{missing}")
 
@@ -275,7 +278,8 @@ def no_writes(reason: str, alone: bool = False) -> Problem:
     """Return the problem that the leader can't store anything. `alone`: it is the only manager."""
     if alone:
         text = (
-            f"Nothing can be changed at present, except to stop, scale down or remove: {reason.rstrip('.')}."
+            f"Nothing can be changed at present, except for stopping, scaling down or removing services: "
+            f"{reason.rstrip('.')}."
         )
         return Problem("no-writes", text, _FREE_SPACE, kind=NO_WRITES, subject="managers")
     text = f"Nothing can be changed at present: {reason.rstrip('.')}."
@@ -296,7 +300,7 @@ def frequent_elections(managers: Sequence[ManagerHealth]) -> Iterator[Problem]:
         )
     else:
         causes = "leaders stop or lose their connections"
-        advice = "`journalctl -u shoald` on the managers says why; see also to the network between them."
+        advice = "Run `journalctl -u shoald` on the managers for the cause, and check their network."
     text = f"The managers have elected a leader {count} times in 5 minutes, and each election delays all work"
     yield Problem("elections", f"{text}: {causes}.", advice, kind=ELECTIONS, subject="managers")
 
@@ -346,7 +350,7 @@ def _of_report(manager: ManagerHealth, quorum: Quorum, now: int) -> Iterator[Pro
     name, problem, works = named(manager), partial(_of, manager), quorum.may_fail >= 0
     silent = f"Manager {name} ({manager.address}) does not answer"
     if manager.role == "unreachable" and manager.too_old:
-        why = f"it runs Shoal {manager.too_old}, which stops at what newer managers have written to the log"
+        why = f"it runs Shoal {manager.too_old}, which cannot read the Raft log of the newer managers"
         yield problem(TOO_OLD, f"{silent}: {why}", f"Upgrade Shoal on {name}.")
     elif manager.clock_skew:
         why = f"its clock is {skew_text(manager.clock_skew)} that of the manager that asks"
@@ -361,11 +365,11 @@ def _of_report(manager: ManagerHealth, quorum: Quorum, now: int) -> Iterator[Pro
         advice = f"Start its shoald or repair its network.{gone if works else ''}"
         yield problem(UNREACHABLE, f"{silent} ({manager.problem})", advice)
     elif manager.role == "left-behind":
-        yield problem(LEFT_BEHIND, f"Manager {name} takes no part: {manager.problem}")
+        yield problem(LEFT_BEHIND, f"Manager {name} is excluded from the cluster: {manager.problem}")
     elif manager.problem and manager.role == "leader":
-        yield no_writes(f"manager {name} takes no writes: {manager.problem}", quorum.managers == 1)
+        yield no_writes(f"manager {name} cannot store changes: {manager.problem}", quorum.managers == 1)
     elif manager.problem and manager.role == "follower":
-        yield problem(FOLLOWER_NO_WRITES, f"Manager {name} takes no writes: {manager.problem}")
+        yield problem(FOLLOWER_NO_WRITES, f"Manager {name} cannot store changes: {manager.problem}")
     elif manager.certificate_expires:  # or else it is only known to take part
         yield from _of_measurements(manager, now)
 
@@ -373,21 +377,21 @@ def _of_report(manager: ManagerHealth, quorum: Quorum, now: int) -> Iterator[Pro
 def _of_measurements(manager: ManagerHealth, now: int) -> Iterator[Problem]:
     name, problem, votes = named(manager), partial(_of, manager), manager.role != "learner"
     if manager.role == "follower" and manager.lag > LAGS and (manager.age is None or manager.age > LAGS_FOR):
-        yield problem(LAG, f"Manager {name} is {manager.lag} entries behind")
+        yield problem(LAG, f"Manager {name} is {manager.lag} entries behind the leader's Raft log")
     minutes = manager.slow_minutes
     if manager.sync_p99 > SLOW_SYNC if minutes is None else minutes >= SLOW_MINUTES:
         took = manager.sync_p99 // MILLISECOND if minutes is None else f"over {SLOW_SYNC // MILLISECOND}"
         often = f", in {minutes} of the last 10 minutes" if minutes else ""
         yield problem(SLOW_DISK, f"The disk of {name} takes {took} ms to make a write durable (p99){often}")
     if manager.free_bytes < LITTLE_ROOM:
-        text = f"Manager {name} has {manager.free_bytes >> 20} MiB left for the cluster's state"
+        text = f"Manager {name} has {manager.free_bytes >> 20} MiB of disk space left for the cluster's state"
         yield problem(NO_ROOM, text)._replace(part_of=f"disk/{manager.id}")
     if (left := manager.certificate_expires - now) < EXPIRES_SOON:
-        when = f"ends in {left // (3600 * SECOND)} hours" if left > 0 else "has expired"
-        text = f"The certificate of {name} {when} and was not renewed"
+        when = f"expires in {left // (3600 * SECOND)} h" if left > 0 else "has expired"
+        text = f"The certificate of manager {name} {when} and was not renewed"
         yield problem(CERTIFICATE, text)._replace(part_of="root-ca")
     if manager.advertised != manager.address and votes:
-        text = f"The others know {name} at {manager.address}, and it is at {manager.advertised}"
+        text = f"Manager {name} moved to {manager.advertised}, but other managers still use {manager.address}"
         yield problem(WRONG_ADDRESS, text)
 
 

@@ -70,7 +70,10 @@ def verdict_of(
 ) -> InputVerdict:
     """Return the findings with which a deployment goes on. `unmatched` arguments name no input."""
     noted = _by_input(findings, Outcome.KEPT, Outcome.DEFAULTED, Outcome.UNDONE, Outcome.WITHHELD)
-    ignored = [f"{DROP_INPUT}={each} has no effect: no service has such an input" for each in unmatched]
+    ignored = [
+        f"{DROP_INPUT}={each} has no effect: no service uses a file, folder or variable of that name"
+        for each in unmatched
+    ]
     older = {each.input.name for each in findings if each.outcome is Outcome.OLDER}
     warned = _by_input(findings, Outcome.DROPPED, Outcome.OLDER)
     warned += [group for group in _by_input(findings, Outcome.RETURNS) if group[0].input.name not in older]
@@ -122,15 +125,15 @@ def _sentence(group: Sequence[Finding]) -> str:
         absence = f"{given.name} lacks lines here that another checkout has deployed or brought back"
     if outcome is Outcome.WITHHELD:
         text = (
-            f"`env_file` leaves out the kept values that have fed secrets: {keys}. "
+            f"`env_file` omits the stored variables that have been used for secrets: {keys}. "
             "A service that needs one as a plain variable must name it under `environment`"
         )
     elif outcome is Outcome.UNDONE:
-        text = f"{absence}. Only an earlier release of {services} had {keys}, which this one does not add"
+        text = f"{absence}. Only an earlier release of {services} had {keys}, which will not be restored"
     elif outcome is Outcome.RETURNS:
         text = (
             f"{given.name} sets {keys} of {services} back to what an earlier release had. "
-            "If your copy is out of date, deploy with the one from the checkout that has changed it"
+            "If your copy is out of date, get the newer copy from the checkout that changed it"
         )
     elif outcome is Outcome.OLDER and given.kind is InputKind.ENV_FILE:
         text = (
@@ -141,7 +144,7 @@ def _sentence(group: Sequence[Finding]) -> str:
         text = (
             f"{given.name} is older here than the copy that was last deployed, so "
             f"{given.target.replace(':', ' ')} may return to an earlier content. "
-            "A checkout without the file keeps what is deployed"
+            "To keep the current content, deploy from a checkout without the file"
         )
     elif given.kind is InputKind.VARIABLE:
         absence = given.absence or f"the variable {given.name} is not set"
@@ -150,11 +153,11 @@ def _sentence(group: Sequence[Finding]) -> str:
         absence = given.absence or f"{given.name} is missing here"
         text = f"{absence}, and nothing deployed can stand in for it in {services}"
     elif given.kind is InputKind.CONTENT:
-        text = f"{given.name} is missing here, so {given.target.replace(':', ' ')} stays as deployed"
+        text = f"{given.name} is missing here, so {given.target.replace(':', ' ')} keeps its current content"
     elif outcome is Outcome.KEPT:
-        text = f"{absence}. Kept as deployed in {services}: {keys}"
+        text = f"{absence}. These settings of {services} keep their current values: {keys}"
         flags = " ".join(f"{DROP_INPUT}={shlex.quote(each)}" for each in _by_argument(group))
-        text += f". To remove that, add {flags}" if given.optional else ""
+        text += f". To remove them, add {flags}" if given.optional else ""
     else:
         text = f"{absence}, which changes {keys} of {services}"
     return f"{given.place}: {text}" if given.place else text

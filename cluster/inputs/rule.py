@@ -225,7 +225,7 @@ class Judgement:
         if not placeholders:
             return spec, given
         feeds = {name: sources for name, sources in given.feeds.items() if name not in placeholders}
-        absence = f"{given.name} lacks values here that another checkout has deployed"
+        absence = f"your copy of {given.name} lacks values that were deployed from another checkout"
         return specs.without_variables(spec, placeholders), replace(given, feeds=feeds, absence=absence)
 
     def _without_former_secrets(

@@ -52,7 +52,7 @@ def with_unset_kept(
         f"{_remedy(losses)} and deploy again, or use `shoal deploy`. If you mean the value that was sent, "
         f"write `{ALLOW_UNSET_LABEL}: {','.join([*allowed, *names])}` under the service's `deploy.labels`"
     )
-    reason = f"as this client seems to lack {', '.join(names)}. {advice}"
+    reason = f"because these variables seem to be unset on this client: {', '.join(names)}. {advice}"
     for key in keys:
         if runs and not key.startswith(TEXT_KEYS):
             spec = with_value(spec, key, value_at(former, key))

@@ -63,7 +63,9 @@ class Claim(NamedTuple):
         if self.use is Use.LINK:
             return "it can't be on such a node"
         harm = "its containers can't reach machines outside at those addresses"
-        return f"{harm}, nor the node its containers" if self.use in (Use.ROUTE, Use.SITE) else harm
+        return (
+            f"{harm}, and the node can't reach the containers" if self.use in (Use.ROUTE, Use.SITE) else harm
+        )
 
     def __str__(self) -> str:
         single = self.subnet.num_addresses == 1

@@ -31,7 +31,7 @@ class Verdict(msgspec.Struct, frozen=True):
 def clone_advice(where: str, holder: str) -> str:
     """Return what to do on a refused machine. `where` names that machine, and `holder` is the other's IP."""
     return (
-        f"If the machine at {holder} is the clone, or is gone for good, see that it is off and run "
+        f"If the machine at {holder} is the clone, or is gone for good, make sure that it is off and run "
         f"`shoal swarm reclaim` {where}. Otherwise run `shoal swarm leave` {where}, give it its own "
         "hostname, and join it as a new node."
     )

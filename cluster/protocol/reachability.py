@@ -86,7 +86,7 @@ def keyed_sentences(
                 "don't reach each other."
             ),
             (
-                f"See that firewalls, switches and cables let {port}/udp through."
+                f"Check that firewalls, switches and cables let {port}/udp through."
                 + (f" {plain_advice(translated, port)}." if translated else "")
             ),
         )

@@ -49,7 +49,8 @@ def mount_above(mounts: Iterable[Mount], path: str) -> Mount | None:
 def inner_volume_warning(service: str, path: str, outer: Mount) -> tuple[str, str]:
     """Return what is wrong with a volume of the image inside a mount, and what to do."""
     return (
-        f"service {service} keeps {path} in a volume that its image declares, so {outer.source} at "
+        f"service {service} keeps {path} in an anonymous volume that its image declares, "
+        f"so the mount of {outer.source} at "
         f"{outer.target} does not contain that data",
         f"Save the task's files in {path} with `shoal cp`, and mount {outer.source} at {path}.",
     )

@@ -24,7 +24,8 @@ def failover_text(failover: Failover) -> str:
     end, cut_off = max(failover.at, failover.copy_at), ""
     if failover.copy_at < failover.lost_at < end:
         cut_off = (
-            f"; {failover.from_host} counted as down from then on. If it was only cut off, what it wrote "
+            f"; {failover.from_host} was considered down from then on. If it was still running "
+            "but disconnected, what it wrote "
             f"until {utc(_rounded_up(end))} is missing, too"
         )
         end = failover.lost_at

@@ -111,7 +111,7 @@ def _load(text: str, target: float, values: Sequence[float], form: str, *, keeps
         return Load("what its tasks use is not known yet", target)
     total = sum(values)
     there, aim = form.format(total / len(values)), form.format(target)
-    aimed = f"{text.format(there)}, with an aim of {aim}"
+    aimed = f"{text.format(there)}, and the target is {aim}"
     return Load(aimed, target, total, len(values), keeps_last)
 
 

@@ -53,7 +53,7 @@ def wait_for(view: View, service: Service, task: Task, now: int) -> Wait | None:
             if AFTER.get(service.spec.labels) == NEVER
             else ("the task cannot run on any other node")
         )
-        reason = "its service has the data guard" if guarded else reason
+        reason = "the data guard prevents it from starting without its data" if guarded else reason
         why, then, until = f"{waits} indefinitely, because {reason}", "", 0
         if not guarded and pinned(service.spec, node.id, view.by_id(Node).items()):
             without = " The task then starts without its data." * has_data

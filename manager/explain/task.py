@@ -90,7 +90,8 @@ def _wanted(
         _restarted(report, view, now)
     if status.state < TaskState.PENDING:
         report.why.append(
-            f"it waits for its addresses and ports{f': {status.error}' if status.error else ''}"
+            f"it is waiting for IP addresses and ports to be allocated"
+            f"{f': {status.error}' if status.error else ''}"
         )
     elif task.held:
         _held(report, view, snapshot)
@@ -295,7 +296,7 @@ def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int
         if task.status.known_reason == TaskReason.CONNECTIONS_LOST:
             report.why.append(f"it {task.status.message}")
     else:
-        _lead_with(report, "its health check fails: it gets no connections any more")
+        _lead_with(report, "its health check fails: the task no longer receives connections")
         stays = STAYS_UNREADY.get(task.service_labels)
         report.next.append(
             "it receives connections again when the check passes" if stays else "it is stopped and replaced"

@@ -95,7 +95,7 @@ def _faults(
         heard, claim = reports.fresh(node.id, now), reports.claim(node.id, wanted.address, now) or Claim()
         needed = alone or node.id == wanted.holder
         if heard is None and needed:
-            yield SILENT, f"{node.display_name}: it does not report"
+            yield SILENT, f"{node.display_name}: the node is not reporting its status"
         elif heard is not None and (needed or claim.output):
             why = claim.unable or claim.waiting or heard.report.trouble or objection(wanted, node)
             name = "command" if claim.output else "unable" if claim.unable else ""

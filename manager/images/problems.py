@@ -16,7 +16,7 @@ from manager.images.needs import named, served_by
 from manager.store import View
 from manager.store.tables import stack_of
 
-REDEPLOY = "Run `shoal deploy` again, which builds it anew"
+REDEPLOY = "Run `shoal deploy` again to rebuild the image"
 _MAX_NAMED = 5
 
 _kind = partial(Kind, noun="image", area=Area.DATA, ended="Image {subject} has its copies.", explained=True)
@@ -62,7 +62,7 @@ def too_few_copies(image: ClusterImage, nodes: NodesById) -> Problem | None:
     down = ", ".join(hostname(nodes, each) for each in away)
     if not there:
         text, back = (
-            "is on no node that is up, so no task of it can start",
+            "is not stored on any available node, so tasks that use it cannot start",
             down and f", or bring back {down}",
         )
         return _problem(image.id, LOST, text, f"{REDEPLOY}{back}.", *away, *image.copies)
@@ -75,7 +75,7 @@ def too_few_copies(image: ClusterImage, nodes: NodesById) -> Problem | None:
         advice = "Check the node's disk, and that `volume-port` (7946/tcp) is open."
         return _problem(image.id, ONE_COPY, text, advice)._replace(causes=("fetch",))
     minutes = REPLACE_AFTER // (60 * SECOND)
-    advice = f"Bring back {down}; after {minutes} minutes any other node gets a copy instead."
+    advice = f"Bring back {down}. Otherwise, the image is copied to another node after {minutes} minutes."
     advice = advice if down else "Add, upgrade or bring back a node, which then gets a second copy."
     problem = _problem(image.id, ONE_COPY, text, advice, *away)
     drained = any(node.spec.availability is Availability.DRAIN for node in map(nodes.get, away) if node)
@@ -135,6 +135,7 @@ def loss(view: View, node_id: str) -> str:
     listed = ", ".join(map(short, lost[:_MAX_NAMED]))
     return (
         f"Node {hostname(nodes, node_id)} has the last copy of {listed}{more}. "
-        "Without it no task of such an image can start, also not after a rollback, until `shoal deploy` "
-        "builds it anew."
+        "Without the node, tasks that use such an image cannot start, even after a rollback,"
+        " until `shoal deploy` "
+        "rebuilds the image."
     )

@@ -51,7 +51,7 @@ def channel_problems(view: View) -> list[Problem]:
         if each.error
     ]
     if paused := ", ".join(each.name for each in channels if each.paused):
-        text = f"Notification channels are paused, because the cluster was restored: {paused}."
+        text = f"Notification channels are paused, because the cluster was restored (channels: {paused})."
         problems.append(Problem("channels/paused", text, PAUSED.cure, kind=PAUSED))
     return problems
 

@@ -23,7 +23,7 @@ from manager.rbac.visible import is_shared, may_see
 from manager.store import View
 from manager.store.tables import stack_of
 
-WITHHELD = "what it printed is not shown to you, as it has a secret or config that you may not see"
+WITHHELD = "the task's output is hidden, because the task uses a secret or config that you may not see"
 """This stands in the place of a quote."""
 
 

@@ -62,10 +62,10 @@ def illegal(nodes: Nodes, old: ReplicatedVolume | None, new: ReplicatedVolume | 
     if old is not None and new is not None:
         another = new.node_id != old.node_id and phase(new) is not Phase.OWNER_UNKNOWN
         if new.generation < old.generation + another:
-            return f"volume {name} makes an illegal transition: its generation does not rise"
+            return f"volume {name} had an illegal state change: its generation number did not increase"
     for change, rows in explained(nodes, old or ReplicatedVolume(id=name), new or ReplicatedVolume(id=name)):
         if not rows:
-            return f"volume {name} makes an illegal transition: {change}"
+            return f"volume {name} had an illegal state change: {change}"
     return ""
 
 

@@ -51,7 +51,8 @@ def _of_volume(view: View, volume: ReplicatedVolume, now: int) -> Iterator[model
             volume,
             kinds.NEWER_DATA,
             f"volume {name} has newer data on {hostname(view, node_id)} than the restored managers know of",
-            "Within 2 minutes, Shoal either uses the newer data or sets it aside. Restore set-aside data "
+            "Within 2 minutes, Shoal either uses the newer data or keeps it as a separate copy. "
+            "You can restore that copy "
             "with `shoal restore set-aside`",
         )._replace(causes=(node_id,))
     yield from _of_failovers(view, volume)
@@ -100,7 +101,8 @@ def _of_failovers(view: View, volume: ReplicatedVolume) -> Iterator[model.Proble
         yield of_volume(
             volume,
             kinds.SET_ASIDE,
-            f"volume {name} has data set aside on {hostname(view, data.node_id)} since {utc(data.at)}: {why}",
+            f"volume {name} has a separate, unused copy of data on {hostname(view, data.node_id)}, "
+            f"set aside at {utc(data.at)}: {why}",
             f"{_uses(volume, data)}, and `shoal volume rm {name} --set-aside {data.id}` deletes it",
             which=data.id,
         )._replace(

@@ -38,7 +38,11 @@ class Holding:
         routing, granted = self.routing, self.lease.granted
         reason, output = routing.failure if routing.failure and (granted or routing.resting) else ("", "")
         serving = self.held and (routing.succeeded or not self.lease.wanted.command)
-        runs = "the command runs" if self.held and granted and not serving else ""
+        runs = (
+            "the command that routes the address is still running"
+            if self.held and granted and not serving
+            else ""
+        )
         unable = self._unable or (reason if routing.resting else "")
         return Claim(self.held, serving, unable, self._waiting or reason or runs, output)
 

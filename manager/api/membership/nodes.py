@@ -132,7 +132,7 @@ async def delete_node(request: web.Request) -> web.Response:
             raise InvalidArgument(
                 f"node {node.id} is not down and can't be removed: let it leave the swarm first "
                 "(on the node: docker swarm leave), or force the removal. "
-                "One that was just switched off is down in seconds"
+                "If you have just switched the node off, try again in a few seconds"
             )
         release_fileless(tx, node)
         if (lost := " ".join(filter(None, (claimed_data(tx, node), loss(tx, node.id))))) and not force:

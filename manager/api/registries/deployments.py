@@ -74,7 +74,9 @@ async def settle_images(
             outcome = f"it keeps its old one ({kept})" if kept else "nodes may run different ones"
             warnings.append(f"the cluster could not pin image {image.name} to a digest: {outcome}")
         elif answer.digest != kept:
-            lines.append(f"~ image {image.name}: pinned by the cluster, which can read its registry")
+            lines.append(
+                f"~ image {image.name}: pinned to a digest by the cluster, which can read its registry"
+            )
     decide = partial(_with_digests, view, replace(wanted, services=services), images, found)
     wanted, splits = await pace(request).compute(decide, size)
     return Settled(view, wanted, _shown([*lines, *login_lines]), _shown([*warnings, *splits]))

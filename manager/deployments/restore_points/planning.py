@@ -75,7 +75,7 @@ def _why_none(deployment: Deployment, backups: Backups | None, *, declined: bool
     if backups.paused:
         return "backups are paused until you run `shoal backup setup`"
     if not deployment.safe:
-        return "only a stack with the safe defaults is backed up first"
+        return "a backup before a deployment requires `x-shoal: {defaults: safe}` in the Compose file"
     return "--no-backup is given" if declined else ""
 
 

@@ -36,7 +36,7 @@ def restore_advice(view: View, deployment: Deployment) -> str:
     lacks = f" The backup does not include {listed(missing)}." if missing else ""
     return (
         f"To restore the images and the data from before release {deployment.number}, an admin can {how}. "
-        f"Data written since the backup is set aside, not deleted.{lacks}"
+        f"Data written since the backup is kept as a separate copy.{lacks}"
     )
 
 

@@ -20,7 +20,7 @@ from manager.store import View
 
 NO_LEADER = "the cluster had no leader at that time, or its clock jumped past it"
 OVERLAP = "the run before it had not ended"
-UNPLACED = "none of its tasks got a node"
+UNPLACED = "none of its tasks could be scheduled on a node"
 STOPPED = "it had not ended when the next run was due, and was stopped"
 FAILED = (TaskState.FAILED, TaskState.REJECTED)
 _MAX_CAUSE = 500
@@ -141,7 +141,7 @@ def _failure(slot: Slot) -> tuple[Task, str] | None:
         if status.state in FAILED:
             return task, status.error or status.message or status.state.word
         if task.has_no_successor:
-            return task, f"its task lost its node, and was {task.stopped_because}"
+            return task, f"its task's node became unavailable, and the task was {task.stopped_because}"
     # An older leader's reaper may have deleted the task that failed.
     return (slot.newest, slot.newest.created_because) if slot.newest.restarts.count else None
 

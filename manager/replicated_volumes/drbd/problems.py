@@ -72,7 +72,7 @@ def _of_secondary(nodes: Nodes, volume: ReplicatedVolume, mirror: Mirror) -> Ite
             advice = (
                 "Add or activate a node that supports sync volumes; `shoal doctor` says what a node lacks"
             )
-            problem = of_volume(volume, kinds.ONE_COPY, f"{alone}: it has no secondary", advice, *others)
+            problem = of_volume(volume, kinds.ONE_COPY, f"{alone}: it has no secondary node", advice, *others)
         case "down":
             since = f" since {utc(mirror.outdated_at)}" if mirror.outdated_at else ""
             problem = of_volume(
