@@ -380,7 +380,7 @@ def awaited_image(snapshot: ServiceSnapshot, slot: Slot) -> str:
             if (image := snapshot.images.get(reference)) is None:
                 continue
             if not up(image.copies, snapshot.nodes):
-                return f"it waits for image {short(reference)}, which is on no node that is up"
+                return f"it waits for image {short(reference)}, which is not stored on any available node"
             if node is not None and is_up(node) and takes_images(node) and node.id not in image.copies:
                 why = (
                     f", which has failed so far: {image.failures[node.id]}"

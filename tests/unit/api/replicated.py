@@ -25,8 +25,9 @@ FAILOVER = Failover(
     to_host="host2",
 )
 SPAN = (
-    "from 2026-01-02 12:00:00 UTC to 2026-01-02 12:00:42 UTC (42s) is missing; host1 counted as down from "
-    "then on. If it was only cut off, what it wrote until 2026-01-02 12:05:42 UTC is missing, too"
+    "from 2026-01-02 12:00:00 UTC to 2026-01-02 12:00:42 UTC (42s) is missing; host1 was considered down "
+    "from then on. If it was still running but disconnected, what it wrote "
+    "until 2026-01-02 12:05:42 UTC is missing, too"
 )
 
 

@@ -69,5 +69,9 @@ async def test_removing_the_node_with_the_last_copy_takes_force_and_says_what_is
     (warning,) = (await api.ok("DELETE", "/nodes/w1?force=1"))["Warnings"]
     assert "last copy" in warning
     problems = (await api.ok("GET", "/shoal/overview"))["Problems"]
-    assert any("is on no node that is up" in each and "`shoal deploy`" in each for each in problems)
-    assert "is on no node that is up" in str(await api.ok("GET", "/shoal/services/shop_web/explain"))
+    assert any(
+        "is not stored on any available node" in each and "`shoal deploy`" in each for each in problems
+    )
+    assert "is not stored on any available node" in str(
+        await api.ok("GET", "/shoal/services/shop_web/explain")
+    )

@@ -104,10 +104,10 @@ def test_without_a_quorum_the_way_back_comes_first() -> None:
     [
         ({"last_index": -5000}, "5100 entries behind"),
         ({"sync_p99": 400 * MILLISECOND}, "400 ms to make a write durable"),
-        ({"free_bytes": 100 << 20}, "100 MiB left"),
+        ({"free_bytes": 100 << 20}, "100 MiB of disk space left"),
         ({"problem": "its disk is full"}, "its disk is full"),
-        ({"certificate_expires": NOW + 5 * 3600 * SECOND}, "ends in 5 hours"),
-        ({"advertised": "192.0.2.9:2377"}, "it is at 192.0.2.9:2377"),
+        ({"certificate_expires": NOW + 5 * 3600 * SECOND}, "expires in 5 h"),
+        ({"advertised": "192.0.2.9:2377"}, "moved to 192.0.2.9:2377"),
     ],
 )
 def test_what_needs_attention_is_named_and_degrades(changes: dict[str, Any], words: str) -> None:
@@ -123,7 +123,7 @@ def test_one_that_was_left_behind_does_not_count() -> None:
         manager("a", role="leader"), manager("b"), manager("c", role="left-behind", problem="why")
     )
     assert found.quorum.answering == 2
-    assert "host3 takes no part: why" in found.problems[0]
+    assert "host3 is excluded from the cluster: why" in found.problems[0]
 
 
 def test_learners_don_t_count_and_numbers_that_are_no_good_are_advice_only() -> None:

@@ -216,9 +216,10 @@ async def test_a_leader_without_room_says_that_nothing_can_be_changed(api: Api) 
     api.manager.error = lambda: "the disk of /var/lib/shoal is full: free 64 MiB there"  # type: ignore[method-assign]
     first = (await api.ok("GET", "/shoal/overview"))["Problems"][0]
     assert first == (
-        "Nothing can be changed at present, except to stop, scale down or remove: "
+        "Nothing can be changed at present, except for stopping, scaling down or removing services: "
         "the disk of /var/lib/shoal is full: free 64 MiB there. "
-        "`docker system df --verbose` on the manager shows what fills it. Stop the service that writes with "
+        "`docker system df --verbose` on the manager shows what fills the disk. Stop the service that "
+        "is filling it with "
         "`shoal service scale NAME=0`. Then delete files, or a stack and its data with "
         "`shoal stack rm --volumes NAME`, or enlarge the disk."
     )
@@ -242,12 +243,12 @@ async def test_nodes_that_lose_each_others_packets(api: Api) -> None:
 
 
 async def test_the_last_managers_that_are_needed_are_told(api: Api) -> None:
-    last = "if one more fails, nothing can be changed any more."
+    last = "if one more fails, the cluster cannot accept changes."
     for number, state in enumerate((NodeState.READY, NodeState.DOWN)):
         assert last not in str((await api.ok("GET", "/shoal/overview"))["Problems"])
         await api.node(f"m{number}", f"host{number}", role=Role.MANAGER, status=NodeStatus(state=state))
     # with the founder of this cluster
-    cure = "Bring back those that `shoal node ls` shows as down, or demote them and promote others."
+    cure = "Start the managers that `shoal node ls` shows as down, or demote them and promote other nodes."
     assert f"2 of 3 managers are left: {last} {cure}" in (await api.ok("GET", "/shoal/overview"))["Problems"]
 
 

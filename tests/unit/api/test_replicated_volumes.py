@@ -109,7 +109,7 @@ async def test_an_illegal_change_is_a_problem_until_it_is_acknowledged(api: Api,
     assert "shoal volume acknowledge shop_db" in str(await api.ok("GET", "/shoal/overview"))
     assert "illegal" not in str(await api.ok("GET", "/shoal/overview", **BOB))
 
-    assert "illegal transition" in (await api.ok("POST", f"{PATH}/acknowledge"))["IllegalChange"]
+    assert "illegal state change" in (await api.ok("POST", f"{PATH}/acknowledge"))["IllegalChange"]
     assert "shoal volume acknowledge" not in str(await api.ok("GET", "/shoal/overview"))
 
 

@@ -57,7 +57,7 @@ async def test_tasks_come_with_the_load_and_go_a_while_after_it(cluster: Cluster
     records = [record for record in cluster.store.view().all(AuditRecord) if record.user]
     assert {record.user for record in records} == {"autoscaler"}
     assert records[0].differences[0] == "Mode.Replicated.Replicas: 1 → 4"
-    assert records[0].differences[-1].endswith("with an aim of 50%: 4 tasks instead of 1")
+    assert records[0].differences[-1].endswith("and the target is 50%: 4 tasks instead of 1")
 
 
 async def test_connections_are_counted_where_they_are_asked_for(cluster: Cluster) -> None:

@@ -120,7 +120,7 @@ def test_no_task_is_stopped_until_its_node_has_the_new_image(order: str) -> None
     take_down(world, "b")
     world.advance(60)
     assert world.running() == before
-    assert "on no node that is up" in world.notes["update"]
+    assert "not stored on any available node" in world.notes["update"]
     world.put(image("ac", NEW))
     world.advance(60)
     assert [task.spec for task in world.running()] == [spec(NEW).task_template] * 2

@@ -260,11 +260,13 @@ async def test_an_image_s_volume_inside_a_mount_is_not_made(
     inner = volume(f"shop_db.d.data.{OWN}", "/d/data", Labels={MARK: "true"})
     release = await live.deploy(db(bind(), inner, labels={}), Defaults=defaults)
     assert len(live.service("db").spec.task_template.mounts) == 1 + kept
-    assert ("so /srv/db at /d does not contain that data" in str(release["Warnings"])) == bool(kept)
+    assert ("so the mount of /srv/db at /d does not contain that data" in str(release["Warnings"])) == bool(
+        kept
+    )
 
 
 async def test_an_anonymous_one_is_a_problem(live: Live) -> None:
     reports(live, anonymous_volumes=("/d/data", "/d/own", "/cache"))
     await live.deploy(db(volume(), {"Type": "volume", "Target": "/d/own"}, labels={}), Defaults="plain")
     (problem,) = left_data(live.view, live.service("db"))
-    assert "keeps /d/data in a volume that its image declares" in problem.why
+    assert "keeps /d/data in an anonymous volume that its image declares" in problem.why

@@ -126,7 +126,8 @@ def test_a_leader_that_is_new_or_was_frozen_waits_a_whole_lease(was_frozen: bool
 def test_on_a_lan_a_drained_holder_lets_go_before_the_next_one_takes_over() -> None:
     leader = Leader(node("a", drained=True), node("b"))
     assert leader.report("a", SERVING).granted
-    assert "a: it is drained; b: it does not report; no other node could take it over" in leader.problems()
+    expected = "a: it is drained; b: the node is not reporting its status; no other node could take it over"
+    assert expected in leader.problems()
     assert not leader.report("b").granted
     assert leader.report("a", SERVING) == Lease(leader.wanted)
     leader.report("a")

@@ -47,7 +47,9 @@ async def test_paused_channels_are_a_problem_until_they_or_the_backups_are_resum
         await api.ok("POST", f"{PATH}/a/test")
     assert "restored cluster" in chats.texts[0]
     (problem,) = channel_problems(api.manager.store.view())
-    assert problem.text == "Notification channels are paused, because the cluster was restored: a, b."
+    assert (
+        problem.text == "Notification channels are paused, because the cluster was restored (channels: a, b)."
+    )
     assert (await api("POST", f"{PATH}/c/resume"))[0] == 404
     await api.ok("POST", f"{PATH}/a/resume")
     assert [each.get("Paused") for each in await api.ok("GET", PATH)] == [None, True]

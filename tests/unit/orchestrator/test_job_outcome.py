@@ -153,7 +153,7 @@ async def test_a_task_that_lost_its_node_for_good_has_failed() -> None:
     site.set_node("a", to=Availability.DRAIN)
     site.work()
     site.succeed()
-    assert "its task lost its node, and was not replaced" in await site.problem()
+    assert "its task's node became unavailable, and the task was not replaced" in await site.problem()
 
 
 async def test_a_global_job_succeeds_without_a_drained_node() -> None:
@@ -221,7 +221,7 @@ async def test_a_run_that_no_node_takes_was_missed(mode: ServiceMode, overlap: s
     assert site.metrics() == FINE
     for minutes in (2, 2.5, 3):
         site.at(minutes)
-        assert "was missed: none of its tasks got a node" in await site.problem()
+        assert "was missed: none of its tasks could be scheduled on a node" in await site.problem()
     site.node("c", disk="big")
     site.work()
     site.succeed()

@@ -24,7 +24,7 @@ reported("manager-lags", "m2 has caught up", last_index=1, age=HOUR)
 reported("manager-slow-disk", "no longer slow", slow_minutes=9)
 reported("manager-little-room", "m2 has room", free_bytes=1 << 20)
 reported("manager-certificate", "m2 has a good certificate", certificate_expires=1)
-reported("manager-wrong-address", "m2 at its address", advertised="elsewhere:2377")
+reported("manager-wrong-address", "current address of manager m2", advertised="elsewhere:2377")
 reported("frequent-elections", "keep their leader", elections=9)
 
 
