@@ -305,7 +305,7 @@ async def test_docker_may_change_a_value_but_not_lose_it(sequence: Sequence, mon
     for text in (REDIS.replace("db:", "renamed:"), REDIS):
         refused = await deploy(text, PW="hush")
         assert refused.code
-        assert "lack TAG." in refused.err, refused.err
+        assert "unset on this client: TAG." in refused.err, refused.err
     assert "would lose values in command" in (await deploy()).err
     (label,) = re.findall("write `(.*?)`", refused.err)
     allowed = await deploy(
