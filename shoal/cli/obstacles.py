@@ -9,7 +9,7 @@ from cluster.errors import Conflict, InvalidArgument, ShoalError, together
 
 def no_terminal() -> InvalidArgument:
     """Return the refusal of a command that needs a confirmation, and can't ask for it."""
-    return InvalidArgument("there is no terminal to ask at").unless("--yes")
+    return InvalidArgument("this command requires confirmation, but there is no terminal").unless("--yes")
 
 
 class Obstacles:

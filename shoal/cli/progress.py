@@ -81,7 +81,7 @@ def wait(
 
     told: list[str] = [""]
     limit = f" for up to {timeout:.0f} s" if math.isfinite(timeout) else ""
-    patience = f"this command waits for a node{limit}; after Ctrl-C the cluster goes on with it"
+    patience = f"this command waits for a node{limit}; after Ctrl-C the operation continues in the background"
 
     def show(state: Convergence) -> None:
         if console.is_terminal:
@@ -128,4 +128,4 @@ def _wait_for(look: Callable[[], Convergence], *, quiet: bool, timeout: float = 
     try:
         wait(look, console, timeout=timeout)
     except KeyboardInterrupt:
-        console.print("the cluster goes on with it; `shoal service ps` shows how far it is")
+        console.print("the operation continues in the background; `shoal service ps` shows its progress")

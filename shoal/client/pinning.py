@@ -59,9 +59,13 @@ def warn_unpinned(
 ) -> None:
     """Warn that an image's registry can't tell its digest; `advice` follows if a login may help."""
     _, _, digest = kept.partition("@")
-    outcome = f"the service keeps its old one ({digest})" if digest else "nodes may run different ones"
+    outcome = (
+        (f"so the service keeps its previous digest ({digest})")
+        if digest
+        else ("so nodes may run different versions of it")
+    )
     if managers_pin:  # they know the stack's digest and its logins, and report the outcome
-        outcome = "which is left to the cluster"
+        outcome = "so the managers will try to pin it"
     engine.on_warning(f"warning: image {image} could not be pinned to a digest, {outcome}: {error}")
     if advice and is_denied(error):
         engine.on_warning(advice)

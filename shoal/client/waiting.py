@@ -49,7 +49,9 @@ def converge(
         if state.stuck:
             raise RolloutFailed(f"the wait has ended: {state.stuck}")
         if not state.done and clock() > deadline:
-            raise TimedOut(f"waited {timeout:.0f} s: {_missing(state)}. The cluster goes on with it")
+            raise TimedOut(
+                f"waited {timeout:.0f} s: {_missing(state)}. The operation continues in the background"
+            )
         stable_since = (stable_since if stable_since is not None else clock()) if state.done else None
         if stable_since is not None and clock() - stable_since >= stable and not state.unproven:
             return
@@ -59,7 +61,7 @@ def converge(
 def _missing(state: Convergence) -> str:
     """Return how far a service is, and the first slots that it still waits for."""
     behind = [slot for slot in state.slots if slot.steps < len(STEPS)][:_MAX_SLOTS]
-    parts = [f"{state.running} out of {state.wanted} tasks are as asked"]
+    parts = [f"{state.running} out of {state.wanted} tasks are in the desired state"]
     parts += ["an update is under way"] if state.updating else []
     parts += [f"{slot.name} is {slot.state}" + (f" ({slot.error})" if slot.error else "") for slot in behind]
     return "; ".join(filter(None, (*parts, state.trial)))

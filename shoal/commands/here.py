@@ -135,8 +135,8 @@ def load(session: Session, *, safe: bool = False) -> "Project":
             releases = deployments.releases(session.engine, stack)
             if not (releases and releases.exists):
                 raise InvalidArgument(
-                    f"there is no environment {named.name} yet. Begin it with the file .env.{named.name} or "
-                    f"compose.{named.name}.yaml, or with `shoal env set -e {named.name} NAME=VALUE`"
+                    f"there is no environment {named.name} yet. Create it with the file .env.{named.name} "
+                    f"or compose.{named.name}.yaml, or with `shoal env set -e {named.name} NAME=VALUE`"
                 )
         return values
 
@@ -247,7 +247,9 @@ def _environ(session: Session) -> Mapping[str, str]:
 
 def _check_single(named: "Environment") -> None:
     if named.name.endswith("*"):
-        raise InvalidArgument(f"{named.name} stands for many environments: name one, as {named.name[:-1]}12")
+        raise InvalidArgument(
+            f"{named.name} is a pattern, not a single environment: specify one, such as {named.name[:-1]}12"
+        )
 
 
 def _check_declared(session: Session) -> None:
@@ -261,7 +263,7 @@ def _check_declared(session: Session) -> None:
         return  # what reads the files says more
     if not chosen.name and declared.keys() & PRODUCTION:
         raise NoEnvironment(
-            f"say which environment, with -e or SHOAL_ENVIRONMENT: {', '.join(declared)}",
+            f"specify one of these environments with -e or SHOAL_ENVIRONMENT: {', '.join(declared)}",
             [name for name in declared if not name.endswith("*")],
         )
     for name in (Path(each).name.removeprefix(".env.") for each in chosen.env_files):

@@ -212,8 +212,8 @@ class _Checker:
                 )
             if given.get("restart") == "no" and service.spec.task_template.restart_policy is None:
                 self._warn(
-                    "ignored as with docker, unless another service waits for this one to complete: write "
-                    "deploy.restart_policy.condition: none",
+                    "ignored as with docker, unless another service waits for this one to complete. To "
+                    "disable restarts, write deploy.restart_policy.condition: none",
                     service.name,
                     "restart",
                 )

@@ -277,7 +277,10 @@ class Releasing(Preparation):
             self._engine, running, Result(), until=_stuck_test(running, preview), news=News(no_line)
         )
         if running.status == "running":
-            eprint(f"{name} makes no progress, and these files change the service that it waits for")
+            eprint(
+                f"{name} is stuck waiting for a service. Your deployment changes that service, but cannot "
+                f"start until {name} ends"
+            )
             self._ask("Cancel it, and roll it back?")
             running = self._inspect(running.number)
             if _migrates(running):

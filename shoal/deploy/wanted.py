@@ -97,7 +97,8 @@ def check_plain(error: TooLarge, *, safe: bool) -> None:
             "without releases by `shoal deploy` with `x-shoal: {defaults: plain}` at the top of the file"
         )
     print_warnings(
-        f"{error}. This client deploys it directly, without a release and without the safe defaults"
+        f"{error}. This client deploys it directly, without a release and without the safe defaults "
+        "(protection of volume data, updates without an outage, and automatic rollback)"
     )
 
 

@@ -224,7 +224,9 @@ def restore(
     manager address that they already know. If FILE is -, the command reads standard input.
     """
     if os.path.isdir(file) or (":" in file and not os.path.exists(file)):
-        raise InvalidArgument(f"{file} is no file: `shoal restore cluster` reads a repository of backups")
+        raise InvalidArgument(
+            f"{file} is not a file. To restore from a backup repository, use `shoal restore cluster`"
+        )
     if force:
         confirm_replacing(session, "/shoal/cluster/restore", LEAVING, yes=yes)
     options = {
@@ -248,7 +250,7 @@ def restore(
     except EngineError as error:
         eprint(f"it is still starting: {error}")
         return
-    eprint(f"it knows {len(nodes)} nodes; `shoal node ls` shows which are back")
+    eprint(f"the restored cluster has {len(nodes)} nodes; `shoal node ls` shows which have reconnected")
 
 
 class _Body:

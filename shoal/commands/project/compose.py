@@ -33,7 +33,7 @@ OTHER_VERBS = {
     "events": "`docker events` shows the cluster's events",
     "export": "copy files out with `shoal compose cp`",
     "images": "`shoal compose ps` shows each task's image",
-    "kill": "`shoal compose stop` kills what has not ended within its stop_grace_period",
+    "kill": "use `shoal compose stop`, which kills containers still running after their stop_grace_period",
     "ls": "`shoal stack ls` lists the projects",
     "pause": "use `shoal compose stop`",
     "port": "`shoal status` shows the addresses",

@@ -47,7 +47,9 @@ def init(session: Session, port: int | None) -> None:
     _write(first.with_name(NAMES[0]), text)
     ignored = ignored_in(first.parent, first)
     if taken := [name for name in (".env", NAMES[0]) if name not in ignored]:
-        eprint(f"warning: `COPY . .` would put {' and '.join(taken)} into the image: list that in {IGNORE}")
+        eprint(
+            f"warning: `COPY . .` would put {' and '.join(taken)} into the image: add each name to {IGNORE}"
+        )
 
 
 def _write(path: Path, text: str) -> None:

@@ -219,8 +219,8 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
         )
     if keep_inputs:
         eprint(
-            f"The cluster keeps the deployed content of {untracked} for the next `up`, with the stack's "
-            "secrets and configs. To delete all of these and the volumes, run "
+            f"The cluster keeps its copy of {untracked} for the next `up`, with the stack's secrets and "
+            "configs. To delete all of these and the volumes, run "
             f"`{compose_line(session, 'down', '--volumes')}`"
         )
 

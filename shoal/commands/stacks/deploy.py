@@ -95,7 +95,8 @@ def _lifetime(text: str) -> int:
 @flag(ALLOW_UNSET, "Deploy even if an unset variable changes a value that is in use")
 @many(
     f"{DROP_INPUT} dropped_inputs",
-    "Remove the deployed content that came from this missing file, folder or variable",
+    "Deploy without this file, folder or variable if it is missing here, instead of reusing what an "
+    "earlier deployment read from it",
     metavar="NAME",
 )
 @click.option(

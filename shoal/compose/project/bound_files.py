@@ -78,7 +78,10 @@ def _within(folder: Path, top: Path, hidden: Collection[Path]) -> Iterator[Path]
         if path.name in _PLACEHOLDERS or path in hidden:
             continue
         if path.is_symlink() and (not path.is_file() or not path.resolve().is_relative_to(top)):
-            raise InvalidArgument(f"has the link {path.name}, which leads to no file in it: {_ELSEWHERE}")
+            raise InvalidArgument(
+                f"contains the link {path.name}, which does not point to a file inside the folder: "
+                f"{_ELSEWHERE}"
+            )
         has_more = path.is_dir() and any(each.name not in _PLACEHOLDERS for each in path.iterdir())
         yield from _within(path, top, hidden) if has_more else [path]
 
@@ -94,7 +97,7 @@ def _in_closed_folder(file: Path, project: Path) -> bool:
 def _file(path: Path, project: Path, confidential: Collection[Path], *, writable: bool) -> BoundFile:
     status = path.stat()
     if not stat.S_ISREG(status.st_mode):
-        raise InvalidArgument(f"can't travel to the nodes, as {path.name} is no regular file")
+        raise InvalidArgument(f"can't be copied to the nodes, because {path.name} is not a regular file")
     owned = not status.st_mode & stat.S_IROTH
     private = owned or _in_closed_folder(path, project)
     with path.open("rb") as file:
@@ -105,8 +108,9 @@ def _file(path: Path, project: Path, confidential: Collection[Path], *, writable
         path.name in _DATABASE_FILES or path.suffix in _DATABASE_ENDINGS or data.startswith(_SQLITE)
     ):
         raise InvalidArgument(
-            f"holds data ({path.name}), which a deployment does not copy: write a named volume, and fill it "
-            "with `shoal volume import`; or move the data away to begin with an empty one"
+            f"holds data ({path.name}), which a deployment does not copy: use a named volume, and fill it "
+            "with `shoal volume import`. To start with an empty volume instead, move the data out of the "
+            "folder"
         )
     if len(data) >= limit:
         raise InvalidArgument(f"is too large, as {path.name} has {limit >> 10} KiB or more: {_ELSEWHERE}")

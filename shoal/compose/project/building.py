@@ -29,7 +29,7 @@ _REFUSED = ("entitlements", "extra_hosts", "isolation", "network", "privileged",
 
 def _refused(node: Node) -> None:
     if node.value and node.value != "default":
-        raise ComposeError(node, "a deployment's builds have no such setting: leave it out, or name an image")
+        raise ComposeError(node, "this build setting is not supported: remove it, or use a prebuilt image")
 
 
 def _context(node: Node) -> str:
@@ -96,7 +96,7 @@ def read_builds(work: Translation) -> dict[str, Build]:
             builds[name] = builds[builder]
             work.note(name, "image", f"this is the image that {builder} builds")
         elif "image" not in given and name not in builds:
-            work.refuse(work.at(name), "write image or build")
+            work.refuse(work.at(name), "the service requires `image` or `build`")
             given["image"] = UNBUILT
     builders = {f"{work.name}-{name}": name for name in builds} | builders  # Compose's names for the others
     return {name: _with_advice(work, name, builds, builders) for name in builds}

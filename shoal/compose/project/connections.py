@@ -97,7 +97,10 @@ def _add_alias(work: Translation, service: str, alias: str, among: Collection[st
 def _names(work: Translation, name: str, given: LongService) -> None:
     if alias := given.pop("container_name", ""):
         reached = _add_alias(work, name, alias, given["networks"])
-        note = "the cluster names containers itself" + ", and others reach the service by this name" * reached
+        note = (
+            "the cluster names containers itself"
+            + (", but other services can still use this name to reach the service") * reached
+        )
         work.note(name, "container_name", note)
     if (host := given.get("hostname", "")) and "{{" not in host:
         _add_alias(work, name, host, given["networks"])
@@ -124,7 +127,9 @@ def _links(work: Translation, name: str, given: LongService) -> None:
         node = work.at(name, "external_links")
         if alias and alias != other:
             work.refuse(
-                node, f"a stack can't name what is outside it: give {other} the network alias {alias}"
+                node,
+                f"a stack can't set an alias for a service outside the stack: give {other} the network "
+                f"alias {alias}",
             )
         work.note(
             name, node, "no effect: these are reached by name on a network that the service shares with them"
@@ -169,7 +174,11 @@ def _ports(work: Translation, name: str, given: LongService) -> None:
             work.note(name, "ports", "name and app_protocol of a port have no effect")
         if port.pop("host_ip", "") not in ("", "0.0.0.0", "::"):
             work.note(
-                name, "ports", ForSeveralNodes("a port with an address is open on the nodes that have it")
+                name,
+                "ports",
+                ForSeveralNodes(
+                    "a port with a host IP address is published only on the nodes that have that address"
+                ),
             )
     for label, addresses in places.items():
         if "" not in addresses and label.startswith(PUBLISH):

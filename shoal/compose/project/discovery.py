@@ -131,4 +131,4 @@ def usable_name(name: str) -> str:
     composed = unicodedata.normalize("NFC", name)  # macOS may store accents apart
     if plain := re.sub("[^a-z0-9_-]", "", composed.lower()).strip("_-"):
         return plain
-    raise InvalidArgument(f"{name!r} gives no name for a stack: write `name:` in the file")
+    raise InvalidArgument(f"{name!r} can't be turned into a stack name: write `name:` in the file")

@@ -82,7 +82,7 @@ def port_of(path: Path, base_image: BaseImage = lambda name: None) -> int:
         ports, usual = _exposed(chain, every, parsed.escape, ImageConfig())
         if not ports and image != stages.SCRATCH:
             if (base := base_image(image)) is None:
-                unknown = f", and those of {image} can't be learned"
+                unknown = f", and the ports of image {image} can't be determined"
             else:
                 ports, usual = _exposed(chain, every, parsed.escape, base)
     except InvalidArgument as error:
@@ -98,7 +98,8 @@ def port_of(path: Path, base_image: BaseImage = lambda name: None) -> int:
         )
     listed = ", ".join(map(str, ports[:_SHOWN])) + ", …" * (len(ports) > _SHOWN)
     raise InvalidArgument(
-        f"{path} exposes the ports {listed}: choose the one for HTTP, as by `shoal init --port {ports[0]}`"
+        f"{path} exposes the ports {listed}: choose the one for HTTP, for example with `shoal init --port "
+        f"{ports[0]}`"
     )
 
 

@@ -87,7 +87,9 @@ class Environment:
                 "production" if name == ".env" else parts[-1 if name.startswith(".env.") else 1 - len(parts)]
             )
             if other in self.others:
-                raise InvalidArgument(f"{name} is of environment {other}, and this is {self.name}")
+                raise InvalidArgument(
+                    f"{name} belongs to environment {other}, so it can't be used for environment {self.name}"
+                )
 
     def discover(
         self, folder: Path, files: Sequence[str], environ: Mapping[str, str], remarks: Remarks
@@ -132,9 +134,10 @@ class Environments:
         key = self._key(name)
         if (self.declared or name.endswith(_ANY)) and not key and name not in PRODUCTION:
             raise InvalidArgument(
-                f"there is no environment {name}: the files have {', '.join(self.declared) or 'none'}. "
-                f"Once one is declared, all must be, also those that run already: add `{name}: {{}}` under "
-                f"`{X_SHOAL}: {{{KEY}: …}}` at the top of {self._usual.files[0].name}"
+                f"there is no environment {name}: the files have {', '.join(self.declared) or 'none'}. If "
+                "the files declare any environment, they must declare all, including those already "
+                f"deployed: add `{name}: {{}}` under `{X_SHOAL}: {{{KEY}: …}}` at the top of "
+                f"{self._usual.files[0].name}"
             )
         stem, folder, project = (key or name).removesuffix(_ANY), self._usual.folder, name_in(self._usual)
         stems = PRODUCTION[::-1] if name in PRODUCTION else (stem,)
@@ -186,7 +189,10 @@ class Environments:
         patterns = [key for key in self.declared if key.endswith(_ANY) and name.startswith(key[:-1])]
         key = "" if name.endswith(_ANY) else max(patterns, key=len, default="")
         if key and name == key.replace(_ANY, _ALL):
-            raise InvalidArgument(f"{name} has the values that all of {key} share: choose another name")
+            raise InvalidArgument(
+                f"the name {name} is reserved for the variables that all {key} environments share: choose "
+                "another name"
+            )
         return key
 
     def _names(self) -> list[str]:
@@ -198,7 +204,9 @@ class Environments:
         names = (name.replace("override", stem) for name in OVERRIDES for stem in stems)
         paths = [path for name in names if (path := self._usual.folder / name).is_file()]
         if len(paths) > 1:
-            raise InvalidArgument(f"{paths[0].name} and {paths[1].name} are both of {stems[-1]}: keep one")
+            raise InvalidArgument(
+                f"{paths[0].name} and {paths[1].name} both belong to environment {stems[-1]}: keep one"
+            )
         return paths[0] if paths else None
 
     def _settings(self, key: str, env_files: Sequence[Path]) -> _Declared:
@@ -216,7 +224,10 @@ class Environments:
         if "host" in given and "context" in given:
             raise ComposeError(node, "host and context both name a cluster: keep one")
         if "stack" in given and key.endswith(_ANY):
-            raise ComposeError(node.items["stack"], "the stacks of a pattern are named after the project")
+            raise ComposeError(
+                node.items["stack"],
+                "an environment pattern can't set `stack`, because its stacks are named after the project",
+            )
         return given
 
 
@@ -228,7 +239,7 @@ def _declarations(path: Path) -> list[Node]:
         if _TOP.search(text) and _DECLARATION.search(text):
             parse_all(text, path.name, Remarks(), None)
             raise InvalidArgument(
-                f"{path.name}: `{KEY}` must stand right under `{X_SHOAL}`: check the blanks"
+                f"{path.name}: `{KEY}` must be directly under `{X_SHOAL}`: check the indentation and spaces"
             )
     return nodes
 
@@ -244,6 +255,6 @@ def _refuse_unset(name: str) -> None:
 def _check_name(name: str) -> None:
     if not _NAME.fullmatch(name) or name == "override":
         raise InvalidArgument(
-            f"{name!r} is no name for an environment: write small letters, digits and -, as in staging or "
-            "pr-12. A pattern ends in -*"
+            f"{name!r} is not a valid environment name: use lowercase letters, digits and -, as in staging "
+            "or pr-12. A pattern ends in -*"
         )

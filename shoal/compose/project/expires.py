@@ -29,5 +29,5 @@ def read_expires(node: Node) -> Expires:
         return Expires(_after(node))
     given = reading.record(node, _Written)
     if "after" not in given:
-        raise ComposeError(node, "say when the stack expires, as by `after: 7d`")
+        raise ComposeError(node, "specify when the stack expires, for example `after: 7d`")
     return Expires(given["after"], given.get("volumes", False))

@@ -37,8 +37,8 @@ def _keep_mode(
         work.note(
             name,
             node,
-            f"{node.value} has the mode {mode:04o}, but 0444 in the container: write `mode` in the service, "
-            "or `x-shoal: {defaults: safe}` at the top",
+            f"{node.value} has the mode {mode:04o}, but 0444 in the container. To keep the mode, set `mode` "
+            "in the service, or write `x-shoal: {defaults: safe}` at the top",
         )
 
 
@@ -56,8 +56,8 @@ def set_owner(
             work.note(
                 name,
                 node,
-                f"others may not read a private file, so it is for {readers} in the container: if the "
-                "program runs as another user, write that one's number under `user`",
+                f"a file that is not world-readable here is readable only by {readers} in the container. If "
+                "the program runs as another user, set `user` to that user's numeric ID",
             )
 
 

@@ -183,7 +183,8 @@ def load_project(
     implied = {each: imply(each, name) for each in discovered.files if is_dockerfile(each)}
     for each in implied:
         remarks.tell(
-            f"there is no Compose file, so {each.name} is service web: `shoal init` writes that file"
+            f"there is no Compose file, so {each.name} is deployed as service web. `shoal init` creates a "
+            "Compose file"
         )
     with without_collector():
         start = absolute(folder, ".")
@@ -425,7 +426,9 @@ def with_profiles(root: Node, active: Collection[str], remarks: Remarks) -> tupl
             left_out.append(name)
             remarks.warn(service, f"left out: add --profile {profiles[0]} to deploy it")
     if left_out and not kept:
-        refusal = ComposeError(services, "every service has a profile, and none is active")
+        refusal = ComposeError(
+            services, "every service has a profile, and none is active: select one with --profile"
+        )
         raise refusal.unless(f"--profile={_first_profile(services.items[left_out[0]])}")
     return root.of({**root.items, "services": services.of(kept)}), left_out
 

@@ -40,8 +40,9 @@ def bind_options(work: Translation, name: str, mount: LongMount) -> LongMount:
         note = f"tasks start only where this path exists: give nodes the setting docker-root={_DOCKER_ROOT}"
     else:
         note = (
-            "this is a path on the task's node, and is not created: tasks start only where it exists. "
-            "If an empty folder will do, write `bind: {create_host_path: true}` in the long syntax"
+            "this is a path on the task's node, and is not created: tasks start only where it exists. To "
+            "create an empty folder where it is missing, write `bind: {create_host_path: true}` in the "
+            "long syntax"
         )
     work.note(name, node, note)
     return {"bind": options} if options else {}

@@ -47,7 +47,7 @@ REFUSED: dict[str, reading.Reader] = {
     **dict.fromkeys(
         ("cpu_count", "cpu_percent", "cpu_rt_period", "cpu_rt_runtime", "cpuset"), refused(_CPUS)
     ),
-    "annotations": refused("services have none; write labels"),
+    "annotations": refused("use labels instead"),
     "cpu_shares": refused(_CPUS, 1024),
     "device_cgroup_rules": refused("name each device under devices"),
     "mac_address": refused(_BY_NAME),
@@ -190,8 +190,9 @@ class ServiceReader:
         withheld = sorted(name for name in secrets if not self._inputs.runs_with(service, name))
         if withheld:
             self._remarks.tell(
-                f"`env_file` leaves out the kept values that feed secrets: {', '.join(withheld)}. "
-                "A service that needs one as a plain variable must name it under `environment`"
+                "`env_file` leaves out these variables from `shoal env set`, because they are used for "
+                f"secrets: {', '.join(withheld)}. A service that needs one as a plain variable must name it "
+                "under `environment`"
             )
         return {name: value for name, value in kept.items() if name not in withheld}
 
@@ -201,7 +202,11 @@ class ServiceReader:
             return [file], {}
         if not values.replaces(file):
             if owner := values.owner(file):
-                raise ComposeError(item, f"these are the values of {owner}: `.env` gives each one its own")
+                raise ComposeError(
+                    item,
+                    f"this file contains the variables of {owner}. Use `env_file: .env`, which loads each "
+                    "environment's own variables",
+                )
             return [file], {}
         has_values = values.files or values.kept or "required" in item.items
         if values.environment and not has_values and (values.skips_dot_env() or not self._inputs.running):
@@ -209,8 +214,8 @@ class ServiceReader:
             pattern = environment.previews.removeprefix(f"{environment.project}-")
             stem = pattern.removesuffix("-*") or environment.name
             target = f"'{pattern}'" if pattern else stem
-            advice = f"write .env.{stem}, or `shoal env set -e {target}`"
-            mistake = ComposeError(item, f"environment {environment.name} has no values: {advice}")
+            advice = f"create .env.{stem}, or set them with `shoal env set -e {target}`"
+            mistake = ComposeError(item, f"environment {environment.name} has no variables: {advice}")
             self._inputs.mistakes.append(mistake)
         return list(values.files), values.kept
 
@@ -221,7 +226,9 @@ class ServiceReader:
         arguments, at = command_words.scan(_WORD, text := reading.text(node))
         if at < len(text):
             if text[at] in "\"'\\":
-                raise ComposeError(node, f"the quote or backslash in {text[at : at + 20]!r} has no end")
+                raise ComposeError(
+                    node, f"the quote or backslash in {text[at : at + 20]!r} is not terminated"
+                )
             if text[at] == ">" and (arguments[-1] or "")[:1].isdigit():
                 arguments.pop()
             self._remarks.warn(node, f"the command ends before {text[at]!r}, as with Compose: use sh -c '…'")
@@ -240,9 +247,7 @@ class ServiceReader:
         if len(choice) > 1:
             self._remarks.warn(item, f"port {choice[0]} of this range is published")
         if any(port.get("host_ip", "0.0.0.0") != "0.0.0.0" and "published" not in port for port in read):
-            raise ComposeError(
-                item, "a port that is open at one address only needs a published port: write it"
-            )
+            raise ComposeError(item, "a port with a host IP address requires a published port number")
         return read
 
     def _mount(self, item: Node) -> LongMount:

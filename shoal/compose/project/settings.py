@@ -54,7 +54,9 @@ def _resources(work: Translation, name: str, given: LongService) -> None:
     def moved(key: str, where: str, value: int | str, there: int | str, more: str = "") -> None:
         number = quantities.nano_cpus if where.endswith("cpus") else int
         if number(str(there)) != number(str(value)):
-            work.refuse(work.at(name, key), f"deploy.{where} has another value: leave one out")
+            work.refuse(
+                work.at(name, key), f"deploy.{where} has another value: remove one of the two settings"
+            )
         work.note(name, key, f"becomes deploy.{where}{more}")
 
     deploy = given.setdefault("deploy", {})
@@ -88,7 +90,7 @@ def _resources(work: Translation, name: str, given: LongService) -> None:
             work.refuse(work.at(name, "memswap_limit"), message)
         else:
             resources["swap_bytes"] = -1 if total < 0 else total - memory
-            work.note(name, "memswap_limit", "what exceeds the memory limit is the swap limit")
+            work.note(name, "memswap_limit", "the swap limit is this value minus the memory limit")
     if "mem_swappiness" in given:
         resources["memory_swappiness"] = given.pop("mem_swappiness")
 
@@ -105,8 +107,9 @@ def _restart(work: Translation, name: str, given: LongService) -> None:
             work.note(
                 name,
                 work.at(name),
-                f"without restart, a task that {'ends' if work.safe else 'ends or loses its node'} is not "
-                "replaced until the next deployment: write `restart: unless-stopped` for a server",
+                "`restart` is not set, so a task that "
+                f"{'exits' if work.safe else 'exits or whose node fails'} is not replaced until the next "
+                "deployment: write `restart: unless-stopped` for a server",
             )
 
 
@@ -131,7 +134,7 @@ def _process(work: Translation, name: str, given: LongService) -> None:
     if (runtime := given.pop("runtime", "runc")) == "nvidia":
         if not reserved_devices(given):
             given.setdefault("gpus", "all")
-        work.note(name, "runtime", "tasks get the GPUs that they ask for, or all of their node")
+        work.note(name, "runtime", "tasks get the GPUs that they ask for, or all GPUs of their node")
     elif runtime != "runc":
         work.refuse(work.at(name, "runtime"), "a service can't choose its runtime: leave it out")
 
@@ -151,7 +154,8 @@ def _namespaces(work: Translation, name: str, given: LongService) -> None:
     for key in ("ipc", "pid"):
         if given.get(key, "").startswith(("service:", "container:", "none")):
             work.refuse(
-                work.at(name, key), "a task has its own namespace, or its node's: write host, or nothing"
+                work.at(name, key),
+                "a task can use only its own namespace or its node's: set this to host, or remove it",
             )
             del given[key]
 

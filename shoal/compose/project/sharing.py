@@ -36,8 +36,9 @@ def check_own(work: Translation, environment: Environment) -> None:
             ):
                 work.refuse(
                     node,
-                    f"other environments could share this {part[:-1]}, as its name lacks {environment.name}: "
-                    f"leave `name` out, or write `${{COMPOSE_PROJECT_NAME}}_{key}` in its override file",
+                    f"other environments could share this {part[:-1]}, because its name does not contain "
+                    f"{environment.name}: leave `name` out, or write `${{COMPOSE_PROJECT_NAME}}_{key}` in "
+                    "its override file",
                 )
     for each in _outside(work):
         if environment.owns(each.name):
@@ -47,16 +48,20 @@ def check_own(work: Translation, environment: Environment) -> None:
         if each.name.startswith(f"{environment.project}_"):
             work.refuse(
                 each.node,
-                f"{subject} is named as production's: give {environment.name} its own",
+                f"{subject} seems from its name to belong to production: use a separate one for environment "
+                f"{environment.name}",
             )
         elif each.written:
             work.refuse(
                 each.node,
-                f"{text}: give it its own, mount it read-only, or list it in "
+                f"{text}. Use a separate one for this environment, mount it read-only, or list it in "
                 "`x-shoal: {data: {shared: …}}`",
             )
         else:
-            names = f". There its services answer only to {environment.stack}_SERVICE"
+            names = (
+                ". On that network, this environment's services are reachable only as "
+                f"{environment.stack}_SERVICE"
+            )
             work.warn(each.node, text + names * each.kind.endswith("network"))
 
 

@@ -35,7 +35,9 @@ def name_in(discovered: Discovered) -> str:
             if odd := [
                 key for key in root.items if key != "name" and key.split()[:1] in (["name"], ["name:"])
             ]:
-                raise InvalidArgument(f"{path.name}: the key {odd[0]!a} has an odd blank: write `name: NAME`")
+                raise InvalidArgument(
+                    f"{path.name}: the key {odd[0]!a} contains an unusual space character: write `name: NAME`"
+                )
             if (node := root.items.get("name")) is not None and isinstance(node.value, str):
                 name = substitute(node.value, discovered.variables, unset.append) or name
     if unset:

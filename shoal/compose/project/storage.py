@@ -48,8 +48,8 @@ _EMPTY: LongPayload = {"content": "{{/* empty */}}", "template_driver": "golang"
 """A config can't be empty, but what its template gives can."""
 _SHARED_BY_NODES = ("nfs", "cifs", "smb", "ceph")
 _READABLE = (
-    "admins and the stack's deployers can read the bound files that become configs: "
-    "`chmod o-r` makes a file a secret that only its owner and group may read"
+    "admins and the stack's deployers can read the bound files that become configs: to deploy a file as a "
+    "secret that only its owner and group can read, run `chmod o-r` on it"
 )
 _NAMED = 5
 """A note names so many files."""
@@ -130,7 +130,11 @@ def _check_devices(work: Translation) -> None:
             message = f"{device} is a path on this machine, which no node has: {advice}"
             work.refuse(node, f"{message}, or write a node's absolute path")
         elif Path(device).is_relative_to(work.folder):
-            work.note(key, node, f"this is a path on the task's node: for its files to travel, {advice}")
+            work.note(
+                key,
+                node,
+                f"this is a path on the task's node: to copy the files from this machine instead, {advice}",
+            )
 
 
 def _anonymous(work: Translation, name: str, mount: LongMount) -> None:
@@ -253,14 +257,17 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
     if path.is_file():
         if writable and not files[0].data:
             raise InvalidArgument(
-                "is empty, so a program is to write it, and would fail: bind its folder instead and delete "
-                "the file, or add `:ro` if it is only read"
+                "is empty, which suggests that the program writes to it, but writes would fail: bind its "
+                "folder instead and delete the file, or add `:ro` if it is only read"
             )
         cause = "others may not read it" if files[0].private else "it may hold credentials"
         kind = f"secret, as {cause}" if secret else "config"
         writes = "; the program can't write it" * writable
         if not mounted:
-            writes = "; each task may write its own copy, which ends with it. Add `:ro` if it is only read"
+            writes = (
+                "; each task has its own writable copy, and changes are lost when the task ends. Add `:ro` "
+                "if the file is only read"
+            )
         note = f"{label} becomes a {kind}{writes}"
         work.note(name, node, note if mounted else Reminder(note))
     elif (files or deployed) and not writable:
@@ -284,13 +291,14 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
         note = f"{label} becomes the volume {volume}; the data is stored there, not in the project's folder"
         if len(files) > len(mounted):
             note = (
-                f"the files in {label} are copied into the volume {volume} when they are new or changed; "
-                f"what a task wrote in their place becomes NAME{bound_folder.ASIDE}{secret}"
+                f"the files in {label} are copied into the volume {volume} when they are new or changed; a "
+                f"file that a task wrote at the same path is renamed to NAME{bound_folder.ASIDE}{secret}"
             )
         elif files:
             note = (
                 f"the files in {label} become read-only configs{secret}; new files go to the volume "
-                f"{volume}, where anything in a file's way is renamed to NAME{bound_folder.ASIDE}"
+                f"{volume}, where anything that conflicts with a deployed file is renamed to "
+                f"NAME{bound_folder.ASIDE}"
             )
         work.note(name, node, note)
         needs_mount_points = bool(mounted or (files and hidden))
@@ -298,7 +306,8 @@ def _of_user(work: Translation, name: str, mount: LongMount, *, writable: bool) 
             work.warn(
                 node,
                 f"{label} is not read-only here: {name} can change and delete what other services write to "
-                "it. To prevent that, keep the files that travel in another folder than those written",
+                "it. To prevent that, use separate folders for the files that you deploy and the files "
+                "that services write",
             )
         for note in _differences(work, name, mount, empty, mounted, has_files=bool(files)):
             work.note(name, node, note)

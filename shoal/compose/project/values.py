@@ -77,10 +77,16 @@ class Values:
         for file, node in files:
             if owner := self.owner(file):
                 work.refuse(
-                    node, f"these are the values of {owner}: give {name} its own, as by `env_file: .env`"
+                    node,
+                    f"this file contains the variables of {owner}. Give environment {name} its own "
+                    "variables, for example with `env_file: .env`",
                 )
             elif inside := self._names(self.foreign_in(file)):
-                work.warn(node, f"this folder brings {', '.join(inside)} into environment {name}")
+                work.warn(
+                    node,
+                    f"this folder exposes another environment's variables ({', '.join(inside)}) to "
+                    f"environment {name}",
+                )
 
     def notes(self, discovered: Discovered) -> Iterator[str]:
         """Yield what the plan says of the files and values."""
@@ -91,13 +97,13 @@ class Values:
             ]
             yield (
                 f"environment {self.environment.name} reads {', '.join(self._names(discovered.files))}; "
-                f"its values: {', '.join(sources) or 'none'}"
+                f"sources of variables: {', '.join(sources) or 'none'}"
             )
         local = discovered.variables
         if hidden := sorted(name for name, value in self.kept.items() if local.get(name, value) != value):
             yield (
-                f"the cluster's values of {', '.join(hidden)} count, not those of this machine, in `${{…}}` "
-                "and for `env_file: .env`. Other env files give their own values"
+                f"the values of {', '.join(hidden)} stored with `shoal env set` override this machine's "
+                "values in `${…}` and for `env_file: .env`. Other env files are not affected"
             )
 
     def surprises(self, environ: Mapping[str, str], root: Node) -> Iterator[str]:
@@ -116,7 +122,7 @@ class Values:
             name for name in own if environ.get(name, own[name]) != own[name] and name not in self.kept
         ]:
             files = ", ".join(self._names(self.files))
-            yield f"this shell's {', '.join(names)} fills ${{…}}, not that of {files}"
+            yield (f"${{…}} takes {', '.join(names)} from this shell, which overrides {files}")
 
     def _names(self, paths: Iterable[Path]) -> list[str]:
         return [shown(each, self.folder) for each in paths]

@@ -127,7 +127,7 @@ def parse_env(
                 at = key.end()
                 continue
             if (given := _VALUE.match(text, key.end())) is None:
-                raise InvalidArgument(f"the quote after {key[1]} has no end")
+                raise InvalidArgument(f"the quote after {key[1]} is not closed")
             variables[key[1]] = _env_value(key[1], given, values, remarks)
             at = given.end()
             remarks.expand(None, len(key[1]) + len(variables[key[1]]))

@@ -65,12 +65,12 @@ def _as_mistake(text: str, file: str) -> Iterator[None]:
             mark = error.context_mark  # what has no end is told where it begins
         problem = ": ".join(word for word in (error.context, error.problem) if word)
         problem += text_file.hint(text, mark.line + 1, tabs=False)
-        raise ComposeError(Node(None, file, mark.line + 1, ""), f"this is no YAML: {problem}") from error
+        raise ComposeError(Node(None, file, mark.line + 1, ""), f"invalid YAML: {problem}") from error
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
-        raise ComposeError(Node(None, file, line, ""), f"this is no YAML: {error.reason}") from error
+        raise ComposeError(Node(None, file, line, ""), f"invalid YAML: {error.reason}") from error
     except UnicodeEncodeError as error:
-        raise ComposeError(top, "this is no YAML: half of a surrogate pair is no character") from error
+        raise ComposeError(top, "invalid YAML: half of a surrogate pair is not a character") from error
 
 
 class _Builder:

@@ -29,7 +29,9 @@ def warn_of_differences(files: ComposeFiles, earlier: ComposeFiles, remarks: Rem
     for name, service in files.config["services"].items():
         for key in applied(service):
             if key != "shm_size" or _less_shared_memory(service):  # more of it harms nobody
-                remarks.warn(files.at("services", name, key), f"{IGNORED_BY_FIRST}, and later ones apply it")
+                remarks.warn(
+                    files.at("services", name, key), f"{IGNORED_BY_FIRST}, and later versions apply it"
+                )
         for option in _ignored_options(files.at("services", name, "volumes")) if "volumes" in service else ():
             remarks.warn(
                 option, f"{EARLIER} created the folder, and this one ignores the key, as docker does"
@@ -106,7 +108,7 @@ def _differences(was: Any, now: Any, key: Key) -> Iterator[tuple[Key, Any, Any]]
 
 def _warning(files: ComposeFiles, earlier: ComposeFiles, key: Key, was: Any, now: Any) -> tuple[Node, str]:
     node = files.at(*key)
-    warning = f"{EARLIER} read {_shown(was)}, and this one reads {_shown(now)}"
+    warning = f"{EARLIER} read {_shown(was)}, and this version reads {_shown(now)}"
     if key[2:3] == ("environment",) and len(key) == 4:
         name, written = key[3], _variable(files, key[1], key[3])
         if written is None or (written.value and was and _in_env_file(files, key[1], written)):
