@@ -227,7 +227,7 @@ def backup_age(backup: Manifest, now: int, part_time: int = 0) -> str:
         if is_future(backup.time, now)
         else f"but stored after a backup of {_date(backup.later_dates[0])}"
     )
-    return f"of unknown age (dated {_date(time)}, {why})"
+    return f"of doubtful age (dated {_date(time)}, {why})"
 
 
 def _date(time: int) -> str:

@@ -73,7 +73,7 @@ def test_the_wrong_kind_of_backup_names_the_command_that_reads_it(run: Run, tmp_
     for repository in (str(tmp_path), "s3:example.com/backups"):
         done = run("restore", "managers", repository)
         assert done.status == 2
-        assert "`shoal restore cluster` reads" in done.err
+        assert "repository, use `shoal restore cluster`" in done.err
 
 
 def test_a_restore_that_lacks_a_part_offers_the_command_that_can_finish(engine: FakeEngine, run: Run) -> None:

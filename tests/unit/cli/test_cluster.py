@@ -131,7 +131,7 @@ def test_restore_sends_the_options_and_then_the_file(
     result = run("cluster", "restore", "--advertise-addr", "192.0.2.9", "--force", str(file))
     assert result.status == 0, result.err
     assert "Cluster c1 restored: this node (new) is its only manager." in result.out
-    assert "it knows 2 nodes" in result.err
+    assert "the restored cluster has 2 nodes" in result.err
     (asked,) = engine.asked("POST", "/shoal/cluster/restore")
     options, _, sent = asked.body.partition(b"\n")
     assert sent == content

@@ -238,7 +238,9 @@ def test_a_canary_that_waits_for_a_person_ends_the_wait() -> None:
 
 def test_the_timeout_ends_the_wait() -> None:
     clock = _Clock()
-    with pytest.raises(ShoalError, match="waited 9 s: 0 out of 1 tasks are as asked; 1 is starting"):
+    with pytest.raises(
+        ShoalError, match="waited 9 s: 0 out of 1 tasks are in the desired state; 1 is starting"
+    ):
         progress.wait(lambda: state(0), Console(quiet=True), timeout=9, clock=clock, sleep=clock.sleep)
 
 

@@ -128,7 +128,7 @@ def test_no_environment_is_guessed(shop: Shop, run: Run) -> None:
     Path("compose.yaml").write_text(COMPOSE + "x-shoal: {environments: {production: {}}}\n")
     for line in ("exec web", "logs web", "service logs web", "service inspect web", "cp web:/a ."):
         (error,) = run(*line.split()).err.splitlines()
-        assert "say which environment" in error
+        assert "specify one of these environments" in error
         assert "shop_web" in run(*error.split("`")[1].split()[1:]).err
     assert "hello" in run("logs", "web", "-e", "production").out
     assert run("exec", "-e", "A=hush", "web").err.endswith("-e production exec …`\n")

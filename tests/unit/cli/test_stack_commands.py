@@ -84,8 +84,11 @@ def test_the_warning_names_the_kept_digest_and_the_flag_for_a_login(
     run("stack", "deploy", file, "s")
     stacks.engine.on("GET", "/distribution/nginx:latest/json", answer)
     err = run("stack", "deploy", file, "s").err
-    assert f"nginx:latest could not be pinned to a digest, the service keeps its old one ({digest})" in err
-    assert "mysql:latest could not be pinned to a digest, nodes may run different ones" in err
+    assert (
+        f"nginx:latest could not be pinned to a digest, so the service keeps its previous digest ({digest})"
+        in err
+    )
+    assert "mysql:latest could not be pinned to a digest, so nodes may run different versions of it" in err
     assert ("--with-registry-auth" in err) == named
 
 
@@ -181,7 +184,7 @@ def test_a_bad_file_is_a_bad_command_line(run: Run, tmp_path: Path) -> None:
     (tmp_path / "bad.yml").write_text("services:\n  web:\n    image: [\n")
     done = run("stack", "deploy", str(tmp_path / "bad.yml"), "s")
     assert done.status == 2
-    assert done.err.startswith(f"shoal: {tmp_path}/bad.yml:4: this is no YAML")
+    assert done.err.startswith(f"shoal: {tmp_path}/bad.yml:4: invalid YAML")
     assert run("stack", "deploy", str(tmp_path / "none.yml"), "s").status == 2
     assert run("stack", "deploy", "s").status == 2
 

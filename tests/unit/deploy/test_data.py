@@ -283,7 +283,7 @@ def test_known_warnings_are_shown_before_the_question(
     choices = Choices(take_over=True, prune=True, resolve="never", timeout=1, **off)
     project, result = load_project(tmp_path, name="s", environ={}), Result(warnings=["one copy"])
     said: list[str] = []
-    with pytest.raises(InvalidArgument, match="no terminal to ask at"):
+    with pytest.raises(InvalidArgument, match="confirmation, but there is no terminal"):
         Run(engine, project, choices, result, print, said.append).deploy()
     assert said == ["one copy", "failed over", "no ingress"]
 

@@ -60,7 +60,7 @@ def test_the_port_is_that_of_the_last_stage(dockerfile: Path, text: str, port: i
     ("text", "message"),
     [
         ("FROM bare AS a\nEXPOSE 1\nFROM scratch", "exposes no TCP port: add a line"),
-        ("FROM private", "those of private can't be learned"),
+        ("FROM private", "the ports of image private can't be determined"),
         ("FROM bare\nEXPOSE 9000 8000", "the ports 8000, 9000: .* `shoal init --port 8000`"),
         ("FROM bare\nEXPOSE http", "Dockerfile: .* line 2"),
         ("", "Dockerfile: .* no instructions"),

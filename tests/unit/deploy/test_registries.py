@@ -111,5 +111,6 @@ def test_a_registry_that_cannot_tell_is_one_warning(user: User, status: int, cod
     user.registry_fails(IMAGE, status, code)
     assert user.pin() == user.pin()
     assert user.warnings == [
-        f"warning: image {IMAGE} could not be pinned to a digest, nodes may run different ones: no"
+        f"warning: image {IMAGE} could not be pinned to a digest, "
+        "so nodes may run different versions of it: no"
     ]

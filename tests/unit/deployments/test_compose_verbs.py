@@ -110,7 +110,7 @@ async def test_a_service_starts_with_its_dependencies_and_after_them(shoal: Shel
     )
     late = await shoal("compose start --wait-timeout 0 web")
     assert late.code == 1
-    assert "The cluster goes on with it" in late.err
+    assert "The operation continues in the background" in late.err
     await live.run(10)
     assert (starts(live)["db"], starts(live)["web"]) == (2, 2)
     live.amend = lambda _, status: status

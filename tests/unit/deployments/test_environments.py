@@ -67,7 +67,10 @@ async def test_staging_gets_nothing_of_production(shoal, live):
     write(**{"compose.override.yml": over % "usual", "compose.staging.yaml": over % "$SHOAL_ENVIRONMENT"})
     await ok(shoal, DEPLOY)
     plan = (await ok(shoal, f"{DEPLOY} -e staging")).out
-    assert "environment staging reads compose.yml, compose.staging.yaml; its values: .env.staging" in plan
+    assert (
+        "environment staging reads compose.yml, compose.staging.yaml; sources of variables: .env.staging"
+        in plan
+    )
     assert variables_of(live, "shop") == {"DB": "live", "ONLY": "live", "SEEN": "live", "FILE": "usual"}
     assert variables_of(live, "shop-staging") == {"DB": "test", "SEEN": "test", "FILE": "staging"}
     for line, variables in (
@@ -97,7 +100,7 @@ async def test_values_in_the_cluster_need_no_file_and_win(shoal, live, monkeypat
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"a $b\n'c'\n")))
     await ok(shoal, "env set TOKEN")
     write(**{".env": "DB=stale\nURL=//${ONLY}\n"})
-    assert "the cluster's values of DB, ONLY count" in (await ok(shoal, DEPLOY, ONLY="shell")).out
+    assert "the values of DB, ONLY stored with" in (await ok(shoal, DEPLOY, ONLY="shell")).out
     kept = {"DB": "live", "ONLY": "live", "SEEN": "live", "TOKEN": "a $b\n'c'\n"}
     assert variables_of(live, "shop") == kept | {"URL": "//live"}
     Path(".env").unlink()
@@ -117,14 +120,14 @@ async def test_values_in_the_cluster_need_no_file_and_win(shoal, live, monkeypat
 
 async def test_previews_share_values(shoal, live):
     declare("{pr-*: {}}")
-    assert f"write .env.pr, or `shoal -H {shoal.host} env set -e 'pr-*'`" in await refused(
+    assert f"create .env.pr, or set them with `shoal -H {shoal.host} env set -e 'pr-*'`" in await refused(
         shoal, f"{DEPLOY} -e pr-7"
     )
     await ok(shoal, "env set -e pr-* DB=all OWN=no")
     await ok(shoal, "env set -e pr-7 OWN=yes")
     await ok(shoal, f"{DEPLOY} -e pr-7")
     assert variables_of(live, "shop-pr-7") == {"DB": "all", "OWN": "yes", "SEEN": "all"}
-    assert "stands for many" in await refused(shoal, f"{DEPLOY} -e pr-*")
+    assert "is a pattern" in await refused(shoal, f"{DEPLOY} -e pr-*")
     assert "choose another name" in await refused(shoal, f"{DEPLOY} -e pr-all")
 
 
@@ -136,10 +139,10 @@ async def test_previews_share_values(shoal, live):
         ("--env-file .env.staging", "contains the variables of environment staging"),
         ("-e staging --env-file .env", "leave out --env-file"),
         ("-e stagign", "there is no environment stagign"),
-        ("-e prod", "environment production has no values"),
-        ("-e ../x", "no name for an environment"),
+        ("-e prod", "environment production has no variables"),
+        ("-e ../x", "not a valid environment name"),
         ("--environment=", "the name is empty"),
-        ("-e staging -f compose.yml -f compose.prod.yml", "is of environment prod"),
+        ("-e staging -f compose.yml -f compose.prod.yml", "belongs to environment prod"),
     ],
 )
 async def test_values_go_to_no_other_stack(shoal, live, arguments, reason):
@@ -159,7 +162,7 @@ async def test_only_production_takes_over_the_projects_own_stack(shoal, live):
     assert variables_of(live, "shop") == {"DB": "kept", "SEEN": "kept", "ONLY": "live"}
     assert "Deploy it with -e production" in await refused(shoal, DEPLOY)
     declare("{production: }")
-    assert "say which environment" in await refused(shoal, "env ls")
+    assert "specify one of these environments" in await refused(shoal, "env ls")
 
 
 @pytest.mark.parametrize(
@@ -172,7 +175,7 @@ async def test_only_production_takes_over_the_projects_own_stack(shoal, live):
 )
 async def test_a_file_of_another_environment_is_refused(shoal, more):
     write(**{"compose.staging.yaml": more, ".env.production": "DB=live"})
-    assert "these are the values of" in await refused(shoal, f"{DEPLOY} -e staging")
+    assert "this file contains the variables of" in await refused(shoal, f"{DEPLOY} -e staging")
 
 
 @pytest.mark.parametrize(
@@ -202,7 +205,7 @@ async def test_staging_does_not_share_productions_volume(shoal, live):
     assert "may share the node's folder /srv/files" in await refused(shoal, f"{DEPLOY} -e staging")
     shared = "services: {web: {x-shoal: {data: {shared: /files}}}}\nvolumes:\n  db: "
     for volume, reason in (
-        ("{name: shop_db, external: true}", "as production's"),
+        ("{name: shop_db, external: true}", "to belong to production"),
         ("{name: x, external: true}", "mount it"),
     ):
         write(**{"compose.staging.yaml": shared + volume})
@@ -245,12 +248,12 @@ async def test_no_build_and_no_env_set_takes_another_environments_file(shoal, li
 async def test_a_link_or_an_extension_leads_to_no_other_environment(shoal):
     extends = "services: {web: {extends: {file: compose.production.yaml, service: web}}}"
     write(**{"compose.production.yaml": SHOP, "compose.staging.yaml": extends})
-    assert "is of environment production" in await refused(shoal, f"{DEPLOY} -e staging")
+    assert "belongs to environment production" in await refused(shoal, f"{DEPLOY} -e staging")
     Path("compose.staging.yaml").unlink()
-    assert "this shell's DB fills" in (await ok(shoal, f"{DEPLOY} -e staging --dry-run", DB="live")).out
+    assert "takes DB from this shell" in (await ok(shoal, f"{DEPLOY} -e staging --dry-run", DB="live")).out
     Path(".env.staging").unlink()
     Path(".env.staging").symlink_to(".env")
-    assert "is of environment production" in await refused(shoal, f"{DEPLOY} -e staging")
+    assert "belongs to environment production" in await refused(shoal, f"{DEPLOY} -e staging")
 
 
 async def test_what_a_removed_stack_leaves_stays_its_projects(shoal, live, tmp_path, monkeypatch):

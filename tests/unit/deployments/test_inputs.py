@@ -316,7 +316,7 @@ async def test_down_keeps_a_config_that_a_variable_has_filled(shoal: Shell, live
     check_out("name: shop\nservices: {web: {image: 'v1:1', configs: [a]}}\nconfigs: {a: {content: x$A}}")
     await shoal.deploy()
     os.chdir("../clone")
-    assert "keeps the deployed content of A " in (await shoal("compose down")).err
+    assert "keeps its copy of A " in (await shoal("compose down")).err
     assert "A is not set" in (await shoal(DEPLOY)).err
     assert (await shoal("rollback --yes --release 1")).code == 0
     assert live.images() == {"web": {"v1:1"}}

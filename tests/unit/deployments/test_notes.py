@@ -55,7 +55,9 @@ async def test_a_note_that_the_last_good_release_lacks_is_new(shoal):
 async def test_a_loss_is_told_every_time(shoal):
     Path("app.conf").write_text("a")
     for _ in range(2):
-        assert "which ends with it" in await told(shoal, "    volumes: ['./app.conf:/app.conf']\n")
+        assert "changes are lost when the task ends" in await told(
+            shoal, "    volumes: ['./app.conf:/app.conf']\n"
+        )
 
 
 async def test_advice_for_several_nodes_comes_once_with_the_second_node(shoal, live):

@@ -78,8 +78,8 @@ def test_a_private_file_belongs_to_the_program_or_the_plan_says_to_whom(
     web = f"user: {user}, {how}"
     (secret,) = folder.task(web, SECRET)["ContainerSpec"]["Secrets"]
     assert secret["File"]["UID"] == uid
-    notes = [note for note in folder.load(web, SECRET).notes if "a private file, so" in note]
-    assert [f"is for {readers} in the container" in note for note in notes] == [True] * bool(readers)
+    notes = [note for note in folder.load(web, SECRET).notes if "is not world-readable here" in note]
+    assert [f"only by {readers} in the container" in note for note in notes] == [True] * bool(readers)
 
 
 def test_the_owner_that_the_service_names_counts(folder: Folder) -> None:

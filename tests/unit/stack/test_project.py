@@ -57,7 +57,7 @@ def test_a_file_may_ask_for_its_defaults(folder: Folder) -> None:
 def test_with_safe_defaults_a_lost_node_and_the_scale_are_the_clusters_matter(folder: Folder) -> None:
     folder.safe = True
     (note,) = folder.load("").notes
-    assert "a task that ends is not replaced" in note
+    assert "a task that exits is not replaced" in note
     mode = folder.load("").stack({}).services[0].spec.mode
     assert mode == ServiceMode(replicated=ReplicatedMode(replicas=None))
 
@@ -147,7 +147,7 @@ def test_a_link_out_of_a_bound_folder_does_not_travel(folder: Folder) -> None:
     folder.write("outside", b"a")
     folder.write("conf/a", b"a")
     (folder.path / "conf/link").symlink_to("../outside")
-    assert "conf has the link link" in folder.refusal("volumes: ['./conf:/conf']")
+    assert "conf contains the link link" in folder.refusal("volumes: ['./conf:/conf']")
 
 
 def test_a_nodes_path_is_created_only_if_the_file_says_so(folder: Folder) -> None:
@@ -175,16 +175,16 @@ volumes: {one: , own: , nfs: {driver_opts: {type: nfs, o: addr=nas, device: ':/a
     [
         ("cpuset: '0'", "", "cpuset: this is not supported in a cluster"),
         ("network_mode: 'service:db'", "  db: {image: b}", "network_mode: tasks can't share"),
-        ("pid: 'container:a'", "", "pid: a task has its own namespace"),
+        ("pid: 'container:a'", "", "pid: a task can use only its own namespace"),
         ("security_opt: [apparmor=mine]", "", "security_opt: 'apparmor=mine' is not supported"),
-        ("ports: ['127.0.0.1::80']", "", "ports[0]: a port that is open at one address"),
+        ("ports: ['127.0.0.1::80']", "", "ports[0]: a port with a host IP address requires"),
         ("volumes: ['./nginx.conf:/a']", "", "volumes[0]: nginx.conf does not exist"),
         ("volumes: ['./empty:/a']", "", "volumes[0]: empty is empty"),
         ("volumes: ['./many:/a']", "", "volumes[0]: many has more than 100 files"),
         ("volumes: ['./d/e:/a']", "  b: {image: b, volumes: ['./d:/a']}", "volumes[0]: d/e lies in d"),
         ("dns: 10.0.0.2, networks: {default: {ipv4_address: 10.0.0.2}}", "", "service web uses this one"),
         ("gpus: [{options: {a: b}}]", "", "options: a service's devices take no options"),
-        ("build: {ssh: [default]}", "", "build.ssh: a deployment's builds have no such setting"),
+        ("build: {ssh: [default]}", "", "build.ssh: this build setting is not supported"),
     ],
 )
 def test_what_has_no_translation_is_refused(folder: Folder, web: str, more: str, words: str) -> None:

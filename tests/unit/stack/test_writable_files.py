@@ -28,8 +28,8 @@ def test_a_folder_s_files_are_seeded_and_a_single_file_is_private(folder: Folder
     assert files(spec["TaskTemplate"]) == modes
     assert files(spec["TaskTemplate"], "Secrets") == {"/c/key": 0o400}
     notes = "\n".join(folder.load(web).notes)
-    assert notes.count("Add `:ro` if it is only read") == 1
-    assert "which ends with it" in notes
+    assert notes.count("Add `:ro` if the file is only read") == 1
+    assert "changes are lost when the task ends" in notes
     assert "writes fail on key in" in notes
 
 
