@@ -39,6 +39,7 @@ from shoal.deploy.selection import selected
 from shoal.deploy.wanted import check_preview, timeout_of, wanted_stack
 from shoal.stack.images import has_named_image, moving_along
 from shoal.stack.live_runs import is_in_progress, live_tasks
+from shoal.stack.local_tags import moved_tag_warnings
 
 STALL_TIMEOUT_SECONDS = 30.0
 """A release without progress for so long may be cancelled for files that correct it."""
@@ -223,6 +224,7 @@ class Releasing(Preparation):
             commits, warnings = compare(self._project.folder, self._commit, preview.running_commit)
             result.plan = [*commits, *result.plan]
             result.warnings += warnings
+        result.warnings += again(lambda: moved_tag_warnings(self._engine, stack.services, deployed))
         result.plan += again(lambda: list(self._stopped_runs(outcome, deployed)))
         result.plan += [preview.expiry] if preview.expiry else []
         hints = [] if self._safe or self._project.defaults else [f"{_OPT_IN}."]

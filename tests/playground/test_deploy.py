@@ -84,6 +84,23 @@ def test_it_takes_over_a_stack_and_stops_at_a_canary(cluster: Cluster, tmp_path:
     assert cluster.docker("service", "ls", "--format", "{{.Name}}").split() == ["app_debug", "app_web"]
 
 
+def test_it_warns_when_a_local_tag_names_a_new_image(cluster: Cluster, tmp_path: Path) -> None:
+    cluster.docker("tag", "busybox", "local-app")
+    here = {"placement": {"constraints": ["node.hostname==host1"]}}
+    file = write(tmp_path, web={"image": "local-app", "deploy": here})
+    assert deploy(cluster, file, "--detach")[0] == 0
+    (task,) = cluster.running("app_web", 1)
+    assert deploy(cluster, file)[1]["Warnings"] == []
+    cluster.docker(
+        "commit", "--change=ENV NEW=1", task["Status"]["ContainerStatus"]["ContainerID"], "local-app"
+    )
+    (warning,) = deploy(cluster, file)[1]["Warnings"]
+    assert warning.endswith(" service update --force app_web`")
+    shoal(cluster, "service", "update", "--force", "app_web")
+    assert "NEW=1" in cluster.container(cluster.running("app_web", 1)[0])["Config"]["Env"]
+    assert deploy(cluster, file, "--dry-run")[1]["Warnings"] == []
+
+
 def test_bound_files_are_writable_and_edits_are_set_aside(cluster: Cluster, tmp_path: Path) -> None:
     entrypoint = (
         "sh -ec 'chown -R 7:7 /config /one; sed -i s/shipped/edited/ /config/app.ini; echo more >>/one; "
