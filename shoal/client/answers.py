@@ -35,6 +35,12 @@ class ContainerJson(TypedDict, total=False):
     Configs: list[_Config]
 
 
+class ListedContainerJson(TypedDict):
+    Image: str
+    ImageID: str
+    Labels: dict[str, str]
+
+
 class TemplateJson(TypedDict, total=False):
     ContainerSpec: ContainerJson
     RestartPolicy: RestartsJson | None

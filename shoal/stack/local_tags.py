@@ -6,8 +6,8 @@ After `docker build -t` or `docker load`, the spec is unchanged, so only the nod
 from collections.abc import Sequence
 
 from shoal.cli.typed_command import shoal_line
-from shoal.client.answers import ServiceJson
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.answers import ListedContainerJson, ServiceJson
+from shoal.client.engine.requests import Engine, EngineError
 from shoal.client.stacks.state import name_of
 from shoal.compose.sections.services import Service
 
@@ -30,7 +30,9 @@ def moved_tag_warnings(
     if not tags:
         return []
     try:
-        containers: list[Json] = engine.get("/containers/json", filters={"label": [_SERVICE_NAME]})
+        containers: list[ListedContainerJson] = engine.get(
+            "/containers/json", filters={"label": [_SERVICE_NAME]}
+        )
     except EngineError:  # the user may not see a node's containers
         return []
     # As in Docker, the list shows the image's id in place of a name that now means another image.

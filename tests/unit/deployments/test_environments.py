@@ -105,7 +105,7 @@ async def test_values_in_the_cluster_need_no_file_and_win(shoal, live, monkeypat
     assert variables_of(live, "shop") == kept | {"URL": "//live"}
     Path(".env").unlink()
     assert (
-        "Kept as deployed in shop_web: URL. To remove that, add --drop-input=.env"
+        "These settings of shop_web keep their current values: URL. To remove them, add --drop-input=.env"
         in (await ok(shoal, DEPLOY)).out
     )
     await ok(shoal, f"{DEPLOY} --drop-input=.env")

@@ -163,7 +163,7 @@ async def test_clients_that_report_nothing_blank_no_variable(shoal: Shell, live:
     os.chdir("../clone")
     Path("compose.yml").write_text(VARIABLES.replace("name: shop", ""))
     warned = await shoal("stack deploy --wait --resolve-image never compose.yml shop")
-    assert "lack A, B, TAG, TOKEN" in warned.err
+    assert "unset on this client: A, B, TAG, TOKEN" in warned.err
     assert live.images() == {"web": {"v1:2"}}
     assert given(live) == whole
     assert container_of(live.service("web").spec).args == ["run", "1"]
@@ -256,7 +256,7 @@ async def test_the_value_of_a_retired_secret_stays_out(shoal: Shell, live: Live)
     await shoal("env set TOKEN=hidden")
     await shoal.deploy()
     Path("compose.yml").write_text(FILES.replace(", token]", "]").partition("  token:")[0])
-    assert "have fed secrets: TOKEN" in (await shoal.deploy())["Told"]
+    assert "have been used for secrets: TOKEN" in (await shoal.deploy())["Told"]
     assert (await shoal.deploy())["Status"] == "unchanged"
     assert "TOKEN=hidden" not in given(live)
 
