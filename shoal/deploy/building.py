@@ -76,7 +76,11 @@ def in_order(builds: Mapping[str, Build]) -> list[list[str]]:
         for source in build.additional_contexts.values():
             if source.startswith(_SERVICE):
                 if (other := source.removeprefix(_SERVICE)) not in builds:
-                    raise ComposeError(build.place, f"the context {source} names no service that is built")
+                    raise ComposeError(
+                        build.place,
+                        f"additional_contexts refers to {source}, but there is no such service "
+                        "with a `build` section",
+                    )
                 add(other, (*waiting, key))
         groups.append([each for each in builds if builds[each] == build])
 

@@ -67,7 +67,8 @@ def after_last_step(view: View, deployment: Deployment, survey: Survey, verdict:
             status, _listed([*(route.text for route in routes), *verdict.warnings]), failing=failing
         )
     in_vain = (
-        f"service {step.name} cannot be deployed: it {survey.standings[step.id].text}, which will not happen"
+        f"service {step.name} cannot be deployed, because it depends on a condition that can no longer be "
+        f"met: it {survey.standings[step.id].text}"
         for step in blocked[:1]
     )
     reasons = _listed([step.error for step in failed] or in_vain)

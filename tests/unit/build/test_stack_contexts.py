@@ -239,7 +239,7 @@ def test_equal_builds_are_one_and_come_after_those_they_use(tmp_path: Path) -> N
     assert in_order({"web": app, "base": Build(tmp_path), "jobs": app}) == [["base"], ["web", "jobs"]]
     with pytest.raises(InvalidArgument, match="base → base"):
         in_order({"base": app})
-    with pytest.raises(InvalidArgument, match="names no service that is built"):
+    with pytest.raises(InvalidArgument, match="there is no such service with a `build` section"):
         in_order({"web": app})
 
 
