@@ -50,6 +50,7 @@ class TaskReason(StrEnum):
     EXIT_CODE = "exit-code"  # the error says no more than that
     OUT_OF_MEMORY = "out-of-memory"
     DISK_FULL = "disk-full"  # its program failed while its node had no room
+    MOUNT_FAILED = "mount-failed"  # its node could not mount the `device` of a volume
     NO_IMAGE = "no-image"
     PORT_IN_USE = "port-in-use"
     NOT_LISTENING = "not-listening"  # it starts, and a port that it needs accepts no connection

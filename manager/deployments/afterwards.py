@@ -102,8 +102,8 @@ def is_never_restarted(service: Service) -> bool:
 
 
 def has_crashed(task: Task) -> bool:
-    """Return whether a task has failed by itself, and not with its machine or on a full disk."""
-    accidents = (TaskReason.LOST, TaskReason.MACHINE_STOPS, TaskReason.DISK_FULL)
+    """Return whether a task has failed by itself, and not because of its machine or its storage."""
+    accidents = (TaskReason.LOST, TaskReason.MACHINE_STOPS, TaskReason.DISK_FULL, TaskReason.MOUNT_FAILED)
     return task.status.state is TaskState.FAILED and task.status.known_reason not in accidents
 
 

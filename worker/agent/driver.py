@@ -39,6 +39,7 @@ from worker.agent.executor import (
 )
 from worker.agent.halt_order import longest_wait, needs
 from worker.agent.task_machine import Action, ended_state, next_action
+from worker.runtime.mounts.filesystems import VolumeUnavailable
 
 log = logging.getLogger("shoal.agent")
 
@@ -179,6 +180,8 @@ class TaskDriver:
         match cause := error.__cause__ if isinstance(error, TaskRejected | TaskFailed) else error:
             case MissingBindSource():
                 self.status = replace(self.status, missing_path=cause.source)
+            case ShoalError(__cause__=VolumeUnavailable()):
+                reason = TaskReason.MOUNT_FAILED
             case PortUnavailable() if not isinstance(cause, PortUnusable):
                 reason = TaskReason.PORT_IN_USE
         self._set(state, message, reason, error=_message(error), quote=quote_of(cause), container=container)

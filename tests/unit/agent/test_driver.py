@@ -32,6 +32,7 @@ from worker.agent.executor import (
     TaskFailed,
     TaskRejected,
 )
+from worker.runtime.mounts.filesystems import VolumeUnavailable
 
 
 class Story:
@@ -560,6 +561,7 @@ def _caused(cause: Exception) -> TaskRejected:
         (PortUnavailable("reworded"), (TaskReason.PORT_IN_USE, "", "")),
         (PortUnusable("reworded"), ("", "", "")),
         (_caused(MissingBindSource("/srv/data")), ("", "/srv/data", "")),
+        (_caused(_caused(VolumeUnavailable("reworded"))), (TaskReason.MOUNT_FAILED, "", "")),
         (_caused(HookFailed("reworded", "it wrote a secret")), ("", "", "it wrote a secret")),
     ],
 )

@@ -19,3 +19,7 @@ def test_a_failure_is_a_crash_only_on_a_disk_with_room(monkeypatch, tmp_path, fr
     assert ("disk was full" in error) is is_full
     assert has_crashed(Task(id="t", status=TaskStatus(state=TaskState.FAILED, reason=reason))) is not is_full
     assert exit_cause(ContainerState(started_at=1, exit_code=0), tmp_path) == ("", "")
+
+
+def test_a_volume_that_cannot_be_mounted_is_no_crash_of_the_release():
+    assert not has_crashed(Task(id="t", status=TaskStatus(state=TaskState.FAILED, reason="mount-failed")))

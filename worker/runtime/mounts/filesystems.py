@@ -60,9 +60,12 @@ def mount_volume(name: str, path: Path, options: Mapping[str, str]) -> None:
             if propagation:
                 syscalls.mount("", str(path), "", propagation)
         except OSError as error:
+            advice = ""
+            if flags & syscalls.MS_BIND and isinstance(error, FileNotFoundError):
+                advice = f". Create or mount the folder {device} on node {socket.gethostname()}"
             raise VolumeUnavailable(
                 f"error while mounting volume '{name}': failed to mount local volume: mount "
-                f"{device}:{path}, data: {_redacted(data)}: {error.strerror}"
+                f"{device}:{path}, data: {_redacted(data)}: {error.strerror}{advice}"
             ) from error
 
 
