@@ -92,7 +92,7 @@ def _of_route(view: View, service: Service, route: HttpRoute, board: Board | Non
     errors = [
         HttpFault(
             HttpCause.INGRESS_FAILS,
-            f"node {node.display_name} cannot accept HTTP requests: {node.description.http_trouble}",
+            f"node {node.display_name} takes no HTTP requests: {node.description.http_trouble}",
             "",
             node.id,
         )

@@ -61,7 +61,7 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
     nodes = list(snapshot.view.all(Node))
     for node in nodes:
         if node.status.state is NodeState.READY and (trouble := node.description.http_trouble):
-            text = sentence(f"node {node.display_name} cannot accept HTTP requests: {trouble}")
+            text = sentence(f"node {node.display_name} takes no HTTP requests: {trouble}")
             yield of_node(node, INGRESS_FAILS, "ingress", text, INGRESS_FAILS.cure)
     faults = (fault for standing in snapshot.standings for fault in standing.http_faults)
     if fault := next((each for each in faults if each.cause is HttpCause.NO_INGRESS), None):

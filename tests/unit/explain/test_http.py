@@ -43,7 +43,7 @@ def test_a_node_must_take_them() -> None:
     take(story, http_port=80)
     assert why(story) == []
     take(story, http_port=80, http_trouble="there is no program haproxy")
-    assert why(story) == ["node b cannot accept HTTP requests: there is no program haproxy"]
+    assert why(story) == ["node b takes no HTTP requests: there is no program haproxy"]
     story.world.set_node("b", NodeState.DOWN)
     assert why(story) == ["no node takes HTTP requests for one.example"]
 
