@@ -147,6 +147,11 @@ def advice_for(view: View, task: Task, now: int) -> str:
             "start there."
         )
         first = f"{constraint_advice(view, task, node)} {first}".lstrip()
+        if all(_is_of_host(view, each.data) for each in there):
+            return (
+                f"{first} {abandon_advice(view, there)} To take the data along, first copy its folder to the "
+                "same path on every node that could run the task."
+            )
     elif len(there) < len(located):
         return _gathering_advice(view, task, located)
     else:

@@ -78,7 +78,9 @@ async def test_a_folder_on_a_drained_node(shoal: Shell, words: str, node: str) -
     await shoal("node update --availability drain host1")
     await shoal.live.run(10)
     assert not nodes(shoal)
-    await shoal.follow(await shoal("service explain shop_db"), words)
+    explained = await shoal("service explain shop_db")
+    assert "first copy its folder" in " ".join(explained.out.split())
+    await shoal.follow(explained, words)
     await shoal.live.run(10)
     assert nodes(shoal) == [node]
 
