@@ -104,3 +104,5 @@ class Cluster(StoreObject, frozen=True, metaclass=Adaptable):
     format: int = 0  # see formats.py; 0: founded by a release that stored none, and not finalized since
     host_names: dict[str, str] = {}  # of replicas that keep an unusual one (manager.data.host_names)
     illegal_volume_changes: dict[str, str] = {}  # by volume name (manager.replicated_volumes.checker)
+    foreign_data: dict[str, tuple[str, ...]] = {}
+    """By service name: the `foreign_mounts` that its guarded tasks have reported (manager.data.claims)."""

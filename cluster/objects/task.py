@@ -55,7 +55,7 @@ class TaskStatus(Record, frozen=True, metaclass=Adaptable):
     listening: tuple[int, ...] = ()  # those of its `outer_ports` that were seen to listen
     deadline: int = 0  # by its node's clock, when a job's task is stopped as failed; 0: never
     loopback: tuple[int, ...] = ()  # those of the others that listen only on a loopback address
-    missing_data: tuple[str, ...] = ()  # those of its `claimed_data` that it waits for
+    missing_data: tuple[str, ...] = ()  # the `claimed_data` and `foreign_data` that it waits for
     data_verdicts: dict[str, str] = {}  # for each of these, the name of the node's `Verdict`
     databases: dict[str, str] = {}  # by a mount's source, the server whose data the node has seen there
     embedded_database: bool = False  # the node has seen one, such as SQLite, which replicas may share
@@ -201,6 +201,8 @@ class Task(StoreObject, frozen=True, metaclass=Adaptable):
     """By source: the mark that its `claimed_data` must have, and that its other local data gets."""
     outdated_data: tuple[str, ...] = ()
     """It is to get these volumes empty, so its node sets its older copies of them aside."""
+    foreign_data: tuple[str, ...] = ()
+    """Earlier tasks reported these sources as `foreign_mounts`. An empty local folder can't replace one."""
 
     @property
     def lacks_data(self) -> bool:

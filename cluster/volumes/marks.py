@@ -20,6 +20,7 @@ class Verdict(StrEnum):
     MISSING = "is missing"
     MADE_ANEW = "was removed and created again"
     UNMOUNTED = "is empty because its disk is not mounted"
+    NO_SHARE = "is empty or missing, but was a network share or a socket when the service last ran"
     BLANK = "is empty because its disk or folder was replaced"
     UNMARKED = "has files of unknown age because its disk or folder was replaced"
     OLDER = "is an older copy than the one that was used last"

@@ -13,7 +13,7 @@ from cluster.seams import SECOND
 from cluster.spec import Mount, RestartPolicy
 from cluster.states import NodeState, RestartCondition, TaskState
 from cluster.volumes.local_data import MAX_REPORTED
-from cluster.volumes.task_data import Data, data_of, data_of_spec, mount_key
+from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, mount_key
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.data import host_names
@@ -57,8 +57,9 @@ def assign(tx: Transaction, task: Task) -> bool:
             mark = replace(mark, uses=last_uses([use, *mark.uses]))
         marks[data.source] = mark
     host_name = host_names.host_name_for(tx, task)
-    if marks:
-        task = replace(task, outdated_data=tuple(each for each in marks if is_outdated(tx, task, each)))
+    if marks or task.foreign_data:
+        outdated = tuple(each for each in marks if is_outdated(tx, task, each))
+        task = replace(task, outdated_data=outdated, foreign_data=_foreign(tx, task))
     tx.update(replace(task, claimed_data=_required(tx, task), data_marks=marks, host_name=host_name))
     for data in claimed:
         put(tx, replace(_claim(tx, task, data), mark=marks[data.source]))
@@ -84,6 +85,35 @@ def _required(view: View, task: Task) -> tuple[str, ...]:
             and _can_check(view.get(Node, task.node_id), claim, data)
             for claim in view.claims_on(data.source)
         )
+    )
+
+
+def _foreign(view: View, task: Task) -> tuple[str, ...]:
+    """Return the task's sources that earlier tasks of its service have found on a file server."""
+    cluster = view.cluster()
+    recorded = cluster.foreign_data.get(task.service_name, ()) if cluster is not None else ()
+    return tuple(
+        data.source
+        for data in (_claimed(view, task) if recorded else ())
+        if data.source in recorded
+        and (data.kind is DataKind.FOLDER or "device" in data.driver_options)
+        and not _is_accepted_as_local(view, data.source, task.node_id)
+    )
+
+
+def _unrecorded_foreign(view: View, task: Task) -> set[str]:
+    """Return the foreign mounts of a running task that the cluster does not know yet."""
+    reported = task.status.container.foreign_mounts if task.running and task.status.container else ()
+    cluster = view.cluster() if reported and is_bound(view, task) else None
+    if cluster is None or cluster_format(view) < Format.FIFTH:
+        return set()
+    return set(reported).difference(cluster.foreign_data.get(task.service_name, ()))
+
+
+def _is_accepted_as_local(view: View, source: str, node_id: str) -> bool:
+    return any(
+        node_id in claim.abandoned or (claim.used and claim.node_id == node_id)
+        for claim in view.claims_on(source)
     )
 
 
@@ -218,6 +248,20 @@ class _Mark(Change):
 
 
 @dataclass(frozen=True)
+class _RecordForeign(Change):
+    """This change records a task's foreign mounts. They get no claim, because any node can mount a share."""
+
+    task: Task
+
+    def apply(self, tx: Transaction) -> None:
+        """Add the mounts to those of the task's service."""
+        name, cluster = self.task.service_name, tx.cluster()
+        if cluster is not None and (new := _unrecorded_foreign(tx, self.task)):
+            sources = (*cluster.foreign_data.get(name, ()), *sorted(new))
+            tx.update(replace(cluster, foreign_data=cluster.foreign_data | {name: sources}))
+
+
+@dataclass(frozen=True)
 class _Write(Change):
     """This change puts `new` in the place of `old`; None is no claim."""
 
@@ -277,7 +321,8 @@ def _is_released(view: View, task: Task) -> bool:
         return False
     claims = view.claims_of(task.service_name, task.slot)
     has_old_mark = any(each.source in task.data_marks and not _brings_mark(task, each) for each in claims)
-    return has_old_mark or not set(task.claimed_data) <= set(_required(view, task))
+    awaited = {*task.claimed_data, *task.foreign_data}
+    return has_old_mark or not awaited <= {*_required(view, task), *_foreign(view, task)}
 
 
 def _brings_mark(task: Task, claim: DataClaim) -> bool:
@@ -308,6 +353,8 @@ def settle(view: View, service_name: str, now: int) -> Plan:
     for new in {claim.id: claim for task in tasks for claim in _missing(view, task)}.values():
         plan.do(_Write(None, new))
     for task in tasks:
+        if _unrecorded_foreign(view, task):
+            plan.do(_RecordForeign(task))
         if _is_released(view, task):
             plan.do(_Reassign(task.id))
         elif unmarked_data(view, task):
@@ -461,6 +508,8 @@ def _claims_on_news(view: View, old: object, node: Node) -> Iterator[DataClaim]:
 
 def _needs_claims(view: View, task: Task) -> bool:
     if task.lacks_data or (task.running_at and host_names.is_unrecorded(view, task)):
+        return True
+    if task.status.container and task.status.container.foreign_mounts and _unrecorded_foreign(view, task):
         return True
     return (task.running and bool(data_of(task)) and is_bound(view, task)) or _waits(view, task)
 

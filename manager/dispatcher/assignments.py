@@ -44,6 +44,7 @@ def decided(task: Task) -> tuple[object, ...]:
         task.registry_auth,
         task.claimed_data,
         task.data_marks,
+        task.foreign_data,
     )
 
 

@@ -189,6 +189,11 @@ def missing_data_advice(view: View, task: Task, now: int) -> str:
     verdicts = [Verdict.__members__.get(reported.get(each.data.source, "")) for each in there]
     if Verdict.RESTORING in verdicts:
         return "Wait until the restore or import has ended."
+    if set(verdicts) == {Verdict.NO_SHARE}:
+        return (
+            f"Mount the share on node {there[0].hostname}, or start the program that creates the socket. "
+            f"{abandon_advice(view, there, 'if it is missing')}"
+        )
     sentences = list(dict.fromkeys(_WAYS_BACK.get(verdict, _PUT_BACK) for verdict in verdicts))
     for location, verdict in zip(there, verdicts, strict=True):
         sentences += replacement_advice(view, [location], "", now, unmounted=verdict is Verdict.UNMOUNTED)

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -17,20 +18,38 @@ from cluster.volumes.task_data import data_of
 from worker.runtime.mounts.filesystems import VolumeUnavailable
 from worker.volumes import marks, refill
 from worker.volumes.foreign import probed
-from worker.volumes.places import Place, drop_stale_mount, opened, place_of
+from worker.volumes.places import Place, drop_stale_mount, is_blank, opened, place_of
 from worker.volumes.store import VolumeStore
 
 _LOCK_SECONDS = 1.0
 
 
 async def unusable_data(store: VolumeStore, task: Task, foreign: Collection[str] = ()) -> dict[str, Verdict]:
-    """Return what is wrong with each source of a task's claimed data on which it may not start."""
+    """Return what is wrong with each source of a task's data on which the task may not start."""
     mounts = {data.source: data.mount for data in data_of(task)}
     verdicts = {}
-    for source in task.claimed_data:
-        if source not in foreign and (place := _place_for(store, source, mounts.get(source))):
+    for source in (*task.claimed_data, *task.foreign_data):
+        mount = mounts.get(source)
+        if source in foreign or not (place := _place_for(store, source, mount)):
+            continue
+        if source in task.claimed_data:
             verdicts[source] = await probed(partial(check, store, place, task.data_marks.get(source)))
+        elif await probed(partial(_would_be_empty, place, mount)):
+            verdicts[source] = Verdict.NO_SHARE
     return {source: verdict for source, verdict in verdicts.items() if verdict is not Verdict.USABLE}
+
+
+def _would_be_empty(place: Place, mount: Mount | None) -> bool:
+    """Return whether a task would get an empty folder of the host. Blocks.
+
+    A folder with files is accepted, because the node may be the file server itself.
+    """
+    folder = Path(place.device or place.path)
+    creates_folder = bool(mount and mount.bind_options and mount.bind_options.create_mountpoint)
+    try:
+        return is_blank(folder) if folder.exists() else creates_folder
+    except OSError:  # as with a share whose server has gone
+        return True
 
 
 def check(store: VolumeStore, place: Place, wanted: DataMark | None = None) -> Verdict:

@@ -17,7 +17,7 @@ BOOKKEEPING = {
     "AuditRecord": "*",
     "BackupRun": "*",
     "Backups": "restore_points",
-    "Cluster": "acme_state format heartbeat_fixed host_names illegal_volume_changes restore",
+    "Cluster": "acme_state foreign_data format heartbeat_fixed host_names illegal_volume_changes restore",
     "DataClaim": "*",
     "DataMove": "*",
     "Deployment": "*",

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import Conflict
-from cluster.objects import TaskStatus
+from cluster.objects import ContainerStatus, TaskStatus
 from cluster.states import NodeState, TaskState
 from cluster.volumes.catalog import LocalChange
 from cluster.volumes.marks import Verdict
@@ -101,6 +101,38 @@ async def test_another_copy_in_the_data_s_place(shoal: Shell, verdict: Verdict) 
     await shoal.follow(explained, "--to host1")
     await shoal.live.run(10)
     assert nodes(shoal) == ["host1"]
+
+
+@pytest.mark.parametrize("mounted_again", [True, False])
+async def test_a_share_that_is_not_mounted(shoal: Shell, mounted_again: bool) -> None:
+    share = mounted = ("/mnt/nas",)
+    waiting = TaskStatus(
+        state=TaskState.PREPARING, data_verdicts={"/mnt/nas": Verdict.NO_SHARE.name}, missing_data=share
+    )
+
+    def as_the_node(task, status):
+        if task.running_at or task.desired_state.stops:
+            return replace(status, container=task.status.container)
+        if task.foreign_data and not mounted:
+            return waiting
+        return replace(status, container=ContainerStatus(container_id="c", foreign_mounts=mounted))
+
+    shoal.live.amend = as_the_node
+    await deployed(shoal, DB.replace("data:", "/mnt/nas:"))
+    mounted = ()
+    for count in (0, 1):
+        await shoal(f"service scale -d shop_db={count}")
+        await shoal.live.run(3)
+    assert not nodes(shoal)
+    explained = await shoal("service explain shop_db")
+    assert "Mount the share on node host" in " ".join(explained.out.split())
+    if mounted_again:
+        mounted = share
+    else:
+        await shoal.follow(explained, "abandon")
+    await shoal.live.run(10)
+    assert len(nodes(shoal)) == 1
+    assert len(shoal.live.view.claims_on("/mnt/nas")) == (0 if mounted_again else 1)
 
 
 async def test_a_volume_that_another_node_has(shoal: Shell) -> None:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from cluster.objects import Node, NodeDescription, Task, TaskStatus
 from cluster.objects.data_claim import DataMark, DataUse
 from cluster.seams import SECOND
+from cluster.spec import BindOptions, ContainerSpec, Mount, TaskSpec
 from cluster.states import TaskState
 from cluster.volumes.catalog import Claimed
 from cluster.volumes.marks import Copy, Verdict, judge
@@ -74,6 +75,23 @@ def test_only_a_plain_volume_with_the_older_copy_is_set_aside(store, data) -> No
     assert claimed.outdated_volumes(store, task) == []
     mark_attributes.attach(folder, MARK)  # the old disk is back
     assert claimed.outdated_volumes(store, task) == (["data"] if source == "data" else [])
+
+
+@pytest.mark.parametrize(
+    ("name", "creates", "waits"),
+    [("empty", False, True), ("missing", True, True), ("missing", False, False), ("filled", True, False)],
+)
+async def test_no_empty_folder_replaces_a_share(store, tmp_path, name, creates, waits) -> None:
+    (tmp_path / "empty").mkdir()
+    (tmp_path / "filled/uploads").mkdir(parents=True)
+    source = str(tmp_path / name)
+    mount = Mount(
+        type="bind", source=source, target="/d", bind_options=BindOptions(create_mountpoint=creates)
+    )
+    spec = TaskSpec(container_spec=ContainerSpec(mounts=[mount]))
+    task = Task(id="t", slot=1, spec=spec, foreign_data=(source,))
+    assert await claimed.unusable_data(store, task) == ({source: Verdict.NO_SHARE} if waits else {})
+    assert await claimed.unusable_data(store, task, foreign=[source]) == {}
 
 
 def test_marked_data_looks_empty_and_passes_up_to_its_generation(store, data) -> None:

@@ -231,7 +231,7 @@ class TaskExecutor:
                 await self.network.close_ports(identifier)
             await self._task_ports.before_start(task)
             try:
-                if task.claimed_data:  # a disk may have gone since the task was prepared
+                if task.claimed_data or task.foreign_data:  # a disk may have gone since `prepare`
                     await self._check_data(task)
                 with (
                     self.tracer.span("start container", of_task(task.trace, task.id)),
