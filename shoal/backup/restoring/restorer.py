@@ -96,7 +96,8 @@ class Restorer:
             )
         check_name(target or name)
         await self._open(asked)
-        present = [each for each in await list_volumes(self._swarm) if each.name == (target or name)]
+        volumes = await list_volumes(self._swarm)
+        present = [each for each in volumes if each.name == (target or name)]
         users = sorted({service for each in present for service in each.services})
         if target and (present or await self._has_data(target)):
             raise Conflict(f"volume {target} already exists. Choose another name for --as")
@@ -111,7 +112,13 @@ class Restorer:
             raise with_other_backup(error, other) from None
         words = ["volume", name, *(["--as", target] if target else [])]
         words += ["--from-node", asked.from_node] if asked.from_node else []
-        outcome = await self.carry_out(Proposal(plan, warnings=self._newer_points(asked, words)), asked)
+        proposal = Proposal(plan, warnings=self._newer_points(asked, words))
+        stacks = {each.stack for each in present if each.stack}
+        if others := {each.name for each in volumes if each.stack in stacks and each.services} - {name}:
+            proposal.lines.append(
+                f"the stack's other volumes keep their current, newer data: {', '.join(sorted(others))}"
+            )
+        outcome = await self.carry_out(proposal, asked)
         if not outcome["Errors"] or self.only_waits:
             return outcome
         if (left := await read_restore(self._proxy)) and left.steps[0].done:  # only its login is left

@@ -687,3 +687,14 @@ async def test_the_advised_command_lacks_a_node_that_has_no_effect(backups: Back
     backups.present[0] = replace(backups.present[0], driver="shoal", problem=NODE_DOWN)
     refusal = await backups.restore("volume shop_data --node host2")
     assert advised_command(refusal.err, "--force").endswith("restore volume shop_data --force")
+
+
+async def test_a_volume_restore_names_the_stacks_other_volumes(backups: Backups) -> None:
+    data = replace(backups.present[0], stack="shop")
+    backups.present[:] = [data, replace(data, name="blog_data", stack="blog")]
+    assert "other volumes" not in (await backups.restore("volume shop_data --dry-run", 0)).out
+
+    backups.present.append(replace(data, name="shop_uploads"))
+    plan = (await backups.restore("volume shop_data --dry-run", 0)).out
+    assert "the stack's other volumes keep their current, newer data: shop_uploads\n" in plan
+    assert "other volumes" not in (await backups.restore("volume shop_data --as copy --dry-run", 0)).out
