@@ -31,8 +31,8 @@ def add_docker_advice(refusal: DataLoss, *, is_new: bool, is_rollback: bool) -> 
     name, stack, value = refusal.service.spec.name, stack_of(refusal.service), consent_to(refusal)
     if is_rollback:  # it sends no spec that could have the label
         advice = (
-            "make this change with `docker service update`, because a rollback cannot carry the "
-            "confirmation label"
+            "make this change with `docker service update`, because a rollback cannot add the label "
+            f"{ALLOW_EMPTY}, which confirms the change"
         )
     else:
         advice = f"add `{'--label' if is_new else '--label-add'} {ALLOW_EMPTY}={value}`"

@@ -93,7 +93,7 @@ def _change(candidates: Candidates, ranked: Sequence[str]) -> str:
         return f"{whose} login for {registry} is stored"
     if ranked[0] == own[0]:
         return f"the main login for {registry} is unchanged, but the fallback logins change"
-    return f"{whose} login for {registry} is tried first, and the former one is a fallback"
+    return f"{whose} login for {registry} is tried first, and the previously stored login is a fallback"
 
 
 def _warning(candidates: Candidates, ranked: Sequence[str], answers: Mapping[str, RegistryAnswer]) -> str:
@@ -102,4 +102,7 @@ def _warning(candidates: Candidates, ranked: Sequence[str], answers: Mapping[str
     registry, image = registry_of(login), candidates.image.partition("@")[0]
     verdict = "was refused" if answers.get(login, NO_ANSWER).denied else "could not be tested"
     fate = "is kept only as a fallback" if login in ranked else "is not stored"
-    return f"your login for {registry} {verdict} for {image}, and {fate}: the cluster's login stays in use"
+    return (
+        f"your login for {registry} {verdict} for {image}, and {fate}. The service uses a login that the "
+        "cluster stored earlier"
+    )

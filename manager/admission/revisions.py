@@ -177,9 +177,9 @@ def login_warnings(service: Service, old: Service | None) -> list[str]:
     if old is not None and (old.registry_auth, old.spec.task_template.image) == (login, image):
         return []
     return [
-        f"the login of service {service.spec.name} is for {registry_of(login)}, and is not sent to the "
-        "registry of its image. If the image's registry requires a login, log in to it and update the "
-        "service with --with-registry-auth"
+        f"the stored registry login of service {service.spec.name} is for {registry_of(login)}, and is not "
+        "sent to the image's registry, which is a different one. If the image's registry requires a login, "
+        "log in to it and update the service with --with-registry-auth"
     ]
 
 

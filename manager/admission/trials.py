@@ -111,8 +111,8 @@ def share_warnings(service: Service, slots: int) -> list[str]:
     if tried.canary in ("", ALL) or tried.canaries(slots) < slots:
         return []
     return [
-        f"label {CANARY} covers every replica, so an update waits for neither a promotion nor {AFTER}. Add "
-        "replicas, or reduce the canary's share"
+        f"label {CANARY} covers every replica, so an update replaces all tasks without waiting for `shoal "
+        f"canary promote` or for the delay in {AFTER}. Add replicas, or reduce the canary's share"
     ]
 
 

@@ -78,9 +78,9 @@ def abandon(context: Context) -> Plan:
     """End a deployment from before the cluster's recovery: it may have gone further than the state shows."""
     plan = Plan()
     text = (
-        "this deployment was in progress when the state used to recover the cluster was saved. It may have "
-        "continued after that, so it is neither resumed nor rolled back. Check what its jobs did, then "
-        "deploy again or roll back"
+        "the saved state that was used to recover the cluster shows this deployment as unfinished. The "
+        "deployment may have continued after the state was saved, so it is neither resumed nor rolled "
+        "back. Check what its jobs did, then deploy again or roll back"
     )
     plan.do(SetStatus(context.deployment, DeploymentStatus.FAILED, text, context.now))
     return plan

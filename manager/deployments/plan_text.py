@@ -167,7 +167,8 @@ def _handover(step: DeploymentStep) -> str:
     else:
         moving = set(step.moving) - claims(step.service) if step.service and step.partners else set()
     return (
-        f"{listed(sorted(moving))} will be unavailable until the service taking over is ready"
+        f"{listed(sorted(moving))} will be unavailable while moving to another service, until that service "
+        "is ready"
         if moving
         else ""
     )
@@ -222,3 +223,9 @@ def _values(change: FieldChange) -> str:
 
 def _counted(count: int, noun: str) -> str:
     return f"{count} {noun}{'s' * (count != 1)}"
+
+
+def with_subject(kind: str, name: str, message: str) -> str:
+    """Prefix a message with its object, unless the message already begins with that object."""
+    subject = f"{kind} {name}"
+    return message if message.startswith((f"{subject} ", f"{subject}:")) else f"{subject}: {message}"

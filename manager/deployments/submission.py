@@ -33,6 +33,7 @@ from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.earlier_images import downgrade_warnings, with_earlier_images
 from manager.deployments.judging.notes import confirm_notes
 from manager.deployments.judging.way_out import way_out
+from manager.deployments.plan_text import with_subject
 from manager.deployments.planner import Planner
 from manager.deployments.releases import (
     history,
@@ -224,8 +225,8 @@ def _left_on_trial(
             name=name,
             message=(
                 f"its canary from release {last.number} is still being evaluated, and this deployment does "
-                f"not include the service. Deploy it too, or first run `shoal canary promote {name}` or "
-                f"`shoal canary abort {name}`"
+                f"not include the service. Include the service, or first run `shoal canary promote {name}` "
+                f"or `shoal canary abort {name}`"
             ),
         )
         for name in sorted(each.spec.name for each in present if each.last_good and each.id not in covered)
@@ -318,7 +319,7 @@ def check(planned: Planned) -> None:
     """Raise one ShoalError for all the reasons why a plan must not be carried out."""
     errors: list[ShoalError] = [each.as_conflict() for each in planned.obstacles]
     if planned.refusals:
-        lines = (f"{each.kind} {each.name}: {each.message}" for each in planned.refusals[:_MAX_TOLD])
+        lines = (with_subject(each.kind, each.name, each.message) for each in planned.refusals[:_MAX_TOLD])
         errors.append(InvalidArgument("\n".join(lines)).coded(ErrorCode.DEPLOYMENT_REFUSED))
     if not planned.deployment.allow_empty_volumes:
         errors += (each.as_conflict() for each in planned.empty_volumes)

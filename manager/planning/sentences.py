@@ -110,7 +110,7 @@ def _service(service: ServiceOutcome) -> list[str]:
     if service.outdated:
         old = "that task" if service.kept == 1 else f"{service.outdated} of them"
         lines.append(
-            f"{name}: the update would wait at that point, and {old} would keep the old specification."
+            f"{name}: the update would wait without completing, and {old} would keep the old specification."
         )
     if service.canary:
         lines.append(

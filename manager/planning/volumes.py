@@ -154,8 +154,9 @@ def not_shared(after: View, ids: Collection[str]) -> Iterator[str]:
                 for service, nodes in sorted(places.items())[:_SHOWN]
             )
             yield (
-                f"volume {name} is local, so each node has its own, and its services would not see the same "
-                f"files ({where}): keep them on one node with a constraint"
+                f"volume {name} is local, so each node has a separate volume with that name. The services "
+                f"that mount it would not see the same files ({where}). Keep these services on one node "
+                "with a placement constraint"
             )
 
 
@@ -175,7 +176,10 @@ def doubtful_binds(before: View, after: View, ids: Collection[str]) -> Iterator[
             exists = {node: _exists(before, node, source) for node in nodes}
             start = f"service {service.spec.name} binds {source}"
             if missing := _names(after, [node for node in nodes if exists[node] is False]):
-                yield f"{start}, which was missing on {missing} when a task last tried: create it there first"
+                yield (
+                    f"{start}, which was missing on {missing} when a task last tried to mount it. Create "
+                    "the path there first"
+                )
             if unknown := _names(after, [node for node in nodes if exists[node] is None]):
                 yield (
                     f"{start}, but the managers cannot check whether that path exists on {unknown}. Tasks "

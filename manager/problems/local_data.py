@@ -144,8 +144,8 @@ def _replaced(snapshot: Snapshot, service: Service) -> Iterator[Problem]:
     if image := later_image_on(first.node, first.source, service):
         text += f" {image} last ran on that copy, so {spec.task_template.image} may refuse or damage it."
         advice += (
-            " To use those files, the service requires that image: deploy it, or run `shoal service update "
-            f"--image {shlex.quote(image)} {spec.name}`."
+            f" To use the old copy, the service requires image {image}. Deploy that image, or run `shoal "
+            f"service update --image {shlex.quote(image)} {spec.name}`."
         )
     problem = of_service(service, REPLACED_COPY, "replaced", text, advice)
     # A failover delay has accepted this loss beforehand.

@@ -93,7 +93,10 @@ def election_health(view: View, status: RaftStatus) -> ManagerHealth:
             "them is overloaded or their link is slow"
         )
     elif silence is not None:
-        slowness = f"{own} got too few votes within {span(silence.length)}, so links or disks are slow"
+        slowness = (
+            f"{own} got too few votes within {span(silence.length)} in a leader election, which indicates a "
+            "slow network or slow disks"
+        )
     return ManagerHealth(
         id=status.node_id,
         elections=status.elections,

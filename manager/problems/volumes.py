@@ -85,7 +85,10 @@ def _outcome(snapshot: Snapshot, told: Told) -> str:
     if told.kind == kinds.VERIFICATION.name:
         last = volume.sync and volume.sync.verification
         if not last:
-            return f"The copies of volume {name} that were to be verified have been replaced."
+            return (
+                f"The verification of volume {name} no longer applies, because the volume's copies have "
+                "been replaced."
+            )
         return f"The copy of volume {name} on the secondary node is being rebuilt." if last.repaired else ""
     if told.kind in _OF_REDUNDANCY and volume.sync is not None:
         return kinds.RESYNC.ended.format(subject=name)

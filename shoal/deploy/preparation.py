@@ -193,8 +193,8 @@ class Preparation:
     def _listed(self, services: str, listing: Listing) -> None:
         if taken := taken_files(listing, self._project.foreign_files):
             raise InvalidArgument(
-                f"the build of {services} would put {', '.join(taken)}, with another environment's values, "
-                f"into the image: add the line `.env*` to {listing.folder / '.dockerignore'}"
+                f"the build of {services} would put {', '.join(taken)} into the image, exposing another "
+                f"environment's variables: add the line `.env*` to {listing.folder / '.dockerignore'}"
             )
         inputs = self._project.inputs
         ignored = build_input(listing, inputs.name_of(listing.folder))

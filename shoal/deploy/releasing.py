@@ -122,7 +122,10 @@ class Releasing(Preparation):
         chosen = selected(stack, names, present, inactive, no_deps=choices.no_deps)
         for each in moving_along(stack.services, chosen, choices.resolve, self._pulled):
             if each.spec.name in present and not each.is_step:
-                eprint(f"service {each.name} is deployed too, as it shares the image {each.image}")
+                eprint(
+                    f"service {each.name} is deployed too, as it shares the image {each.image} "
+                    "with a selected service"
+                )
                 names.append(each.name)
         return selected(stack, names, present, inactive, no_deps=choices.no_deps)
 

@@ -17,7 +17,7 @@ def password_warnings(
 ) -> list[str]:
     """Return a plan's warnings. `after` is the state after its steps."""
     return [
-        f"{change}, so clients may be locked out. Unless the database has that password already, {how}"
+        f"{change}, so clients may be locked out. Unless the database already has the new password, {how}"
         for change, how in _changes(before, after, release, steps)
     ]
 
@@ -28,7 +28,7 @@ def password_causes(view: View, release: Deployment) -> list[str]:
     if not any(step.service and step.changed and step.since for step in steps):
         return []
     return [
-        f"A possible cause: in release {release.number}, {change}. To use that password, {how}."
+        f"A possible cause: in release {release.number}, {change}. To set the new password, {how}."
         for change, how in _changes(view, view, release, steps)
     ]
 
@@ -91,10 +91,10 @@ def _how_to_set(server: Server, service: Service, variable: str) -> str:
     run = f"run `shoal exec {service.spec.name}"
     if server is POSTGRES:
         user = _user(service, "POSTGRES_USER", "postgres")
-        return f"{run} psql -U {user} -d template1 -c '\\password'` and enter it"
+        return f"{run} psql -U {user} -d template1 -c '\\password'` and enter the new password"
     if server is RABBITMQ:
         user = _user(service, "RABBITMQ_DEFAULT_USER", "guest")
-        return f"{run} rabbitmqctl change_password {user}` and enter it"
+        return f"{run} rabbitmqctl change_password {user}` and enter the new password"
     client, statement = "mysql", "SET PASSWORD = 'NEW'"
     if variable.startswith("MARIADB_") or "mariadb" in service.spec.task_template.image:
         client, statement = "mariadb", "SET PASSWORD = PASSWORD('NEW')"

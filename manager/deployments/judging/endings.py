@@ -199,8 +199,8 @@ def _not_undone(
         volumes = _listed(replaced_volumes(view, step), ", ")
         if volumes and step.id in survey.kept:
             yield (
-                f"Service {step.name} keeps using {volumes}, because its previous data does not include its "
-                "latest writes"
+                f"Service {step.name} keeps using {volumes}, because the volumes that it used before this "
+                "release lack its latest writes"
             )
         elif volumes and step.state is StepState.UNDONE:
             yield (

@@ -90,9 +90,9 @@ def _wait(view: View, point: RestorePoint) -> str:
     if cluster is not None and cluster.restore is not None:
         return "waits for a restore to finish (see `shoal restore status`)"
     if backups is None or (running := backups.running) is None:
-        return "is about to begin; nothing changes until it is stored"
+        return "is about to begin; the deployment waits for this backup"
     if running.id != point.backup:
         return f"waits for the running {running.kind} to finish (see `shoal backup status`)"
     if (progress := running.progress) is None or not progress.total:
-        return "is being taken; nothing changes until it is stored"
+        return "is being taken; the deployment waits for this backup"
     return f"is being taken: part {progress.number} of {progress.total}"

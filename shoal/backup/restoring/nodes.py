@@ -293,7 +293,7 @@ def unused_copies(restore: Restore) -> Iterator[str]:
         used = sorted(each.host for each in written if each.name == step.name and each.host in homes)
         if used and step.host not in used:
             yield (
-                f"volume {step.name} of {step.host} is restored but will not be used. The service's "
+                f"volume {step.name} of node {step.host} is restored but will not be used. The service's "
                 f"replicas use the volume of the same name from {' and '.join(used)}, as they did at the "
                 "time of the backup"
             )

@@ -271,6 +271,6 @@ def _newer_copy(copy: VolumeCopy) -> str:
         )
     return (
         f"{copy.hostname} still has volume {name} with {data}. That copy is kept, but the restored volume "
-        f"{lacks} its latest writes. To save the copy for an import, run `shoal volume export --node "
-        f"{copy.hostname} {name} newer.tar`"
+        f"{lacks} the copy's latest writes. To save the copy to a file that you can import later, run "
+        f"`shoal volume export --node {copy.hostname} {name} newer.tar`"
     )

@@ -168,7 +168,8 @@ class Source:
         points = [*self._newer_points, *self._passed_points]
         return [
             f"restore point {point.id} of stack {point.stack}, {_age(point)}, has newer data than this "
-            f"backup, but newer images may have written that data. {advice(point)}"
+            "backup, but that data may have been written by newer images than the ones in this backup. "
+            f"{advice(point)}"
             for point in {each.stack: each for each in reversed(points)}.values()
         ]
 

@@ -79,7 +79,7 @@ class _Verbs(click.Group):
 @refused("--project-directory", "change to that folder, or name its file with -f")
 @refused("--dry-run", "`shoal compose up --dry-run` shows the plan of a deployment")
 @refused("--ansi", "colours are for terminals only, and `--no-color` after `up` or `logs` turns them off")
-@refused("--progress", "progress is plain text on standard error unless that is a terminal")
+@refused("--progress", "for plain-text progress, redirect standard error to a file or a pipe")
 @refused("--parallel", "`deploy.update_config.parallelism` sets how many tasks are replaced at once")
 @refused("--compatibility", "leave it out, because the `deploy` section is always applied")
 @refused("--all-resources", "leave it out")

@@ -18,7 +18,11 @@ from shoal.deploy.implied import implied_file
 
 
 @click.command()
-@one("--port", "The port on which the program serves HTTP (default: by EXPOSE)", Count(1, 65535))
+@one(
+    "--port",
+    "The port on which the program serves HTTP (default: the Dockerfile's EXPOSE port)",
+    Count(1, 65535),
+)
 @environment_option
 @stack_option
 @pass_session

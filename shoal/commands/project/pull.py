@@ -58,8 +58,8 @@ def _pull(session: Session, stack: str, tags: set[str]) -> dict[str, Pulled]:
         if error.status != NotFound.status and error.error_code != ErrorCode.NOT_FINALIZED:
             raise
         raise FailedPrecondition(
-            "this cluster can't remember a pull until its upgrade is finalized. To deploy the newest images "
-            "now, run `shoal compose up -d --pull always`"
+            "this cluster can't store the pulled image digests for the next `up` until its upgrade is "
+            "finalized. To deploy the newest images now, run `shoal compose up -d --pull always`"
         ) from error
     return {result.image: result for result in (typed(each, Pulled) for each in answers)}
 

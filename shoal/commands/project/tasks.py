@@ -66,7 +66,7 @@ def _how_to_deploy(session: Session, key: str, *, for_one_off: bool) -> str:
     if not for_one_off:
         return f"run `{compose_line(session, *up, key)}`"
     line = compose_line(session, *up, "--scale", f"{key}=0", key)
-    return f"`{line}` deploys it without running it. Then run this command again"
+    return f"run `{line}` to deploy the service with no tasks. Then run this command again"
 
 
 def _targets(session: Session, key: str, index: int, *, every: bool = False) -> dict[str, str]:

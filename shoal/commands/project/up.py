@@ -22,8 +22,8 @@ from shoal.stack.images import ALWAYS, CHANGED, NEVER
 _PULLS = {"always": ALWAYS, "missing": CHANGED, "policy": CHANGED, "never": NEVER}
 _OTHERWISE_IN_COMPOSE = ("detach", "timeout", "resolve", "as_json")
 """`up` has all parameters of `shoal deploy` but these."""
-_RUN = "`shoal compose run SERVICE` runs it once, and exits with its code"
-_ONLY_CHANGES = "only what has changed is replaced, and `up SERVICE` deploys a part"
+_RUN = "`shoal compose run SERVICE` runs a service once, and returns the container's exit code"
+_ONLY_CHANGES = "only changed services are replaced, and `up SERVICE` limits which services are deployed"
 
 
 @click.command(cls=Command, params=[each for each in deploy.params if each.name not in _OTHERWISE_IN_COMPOSE])
@@ -75,7 +75,7 @@ def up(
     services. Ctrl-C exits the command, and leaves the services running.
     """
     if (detached or wait) and (attach or attach_dependencies):
-        raise InvalidArgument("--detach and --wait follow no logs: leave out --attach")
+        raise InvalidArgument("--detach and --wait do not show logs: leave out --attach")
     began = time.time()
     assert deploy.callback is not None
     code: int = deploy.callback(

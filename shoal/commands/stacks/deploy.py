@@ -86,7 +86,7 @@ def _lifetime(text: str) -> int:
 @project_options
 @flag("-y --yes", "Don't ask for confirmation")
 @flag("--dry-run", "Build and show the plan, but change no service")
-@flag(ALL_NOTES, "Also show the notes that are unchanged, or only matter with several nodes")
+@flag(ALL_NOTES, "Also show Compose file notes that were shown before or only apply with several nodes")
 @flag("--json as_json", "Print only the result on standard output, as JSON")
 @flag("--prune --remove-orphans", "Remove services that the files no longer have")
 @flag(TAKE_OVER, "Transfer the stack to this project, with its variables and volumes")
@@ -105,7 +105,7 @@ def _lifetime(text: str) -> int:
     type=_lifetime,
     help="Remove the stack this long after the deployment, for example 7d.",
 )
-@flag("--allow-expiry", "Allow setting an expiry on an existing stack or data that had none")
+@flag("--allow-expiry", "Allow an expiry (automatic removal) for an existing stack or data that has none")
 @flag("--no-backup", "Skip the backup that is taken before the image of a service with data changes")
 @resolve_option(default=CHANGED)
 @wait_option("--timeout", "How long to wait for each dependency, and for the rollout", "10m")

@@ -36,7 +36,10 @@ def take_former_name(session: Session, show: Callable[[str], None], *, dry_run: 
         show(f"{TAKE_OVER} would write {change}, as this project is deployed under that name.")
     else:
         naming.write_name(discovered, name, lambda: name_in(_discovered(session)))
-        show(f"Wrote {change}, as this project is deployed under that name. Commit it for other checkouts.")
+        show(
+            f"Wrote {change}, as this project is deployed under that name. "
+            "Commit the file so that other checkouts use the same name."
+        )
 
 
 def completed(session: Session, checkout: Checkout) -> Checkout:

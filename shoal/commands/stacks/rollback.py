@@ -38,13 +38,14 @@ class _Done(TypedDict):
 @click.argument("service", required=False)
 @one("--to", "A version that `shoal history` shows, or a time", point)
 @stack_option
-@flag("--all everything", "Roll back everything that you may change; needs --to")
+@flag("--all everything", "Roll back everything that you have permission to change; needs --to")
 @flag("-y --yes", "Don't ask for confirmation")
 @flag("--dry-run", "Only show what would happen")
 @flag("--wait", "With --to, wait until all services have converged (other rollbacks always wait)")
 @one(
     "--timeout",
-    "Time limit for each wait of a rollback (default: 10m), or with --to for --wait (default: none)",
+    "How long to wait for each dependency and for the rollout (default: 10m). With --to, the time limit "
+    "for --wait (default: none)",
     SECONDS,
 )
 @one("--release", "A number that `shoal releases` shows (default: the last good one)", Count(1))

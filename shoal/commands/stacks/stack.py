@@ -141,7 +141,7 @@ def show_preview(session: Session, loaded: Stack, prune: bool, form: str, resolv
 @flag("--with-registry-auth", "Give the nodes your credentials for the registries")
 @flag("--wait", "Wait until all services have converged")
 @click.option("-d", "--detach/--no-detach", default=True, help="The opposite of --wait (the default).")
-@wait_option("--timeout", "How long to wait for each dependency, and with --wait", "10m")
+@wait_option("--timeout", "How long to wait for each dependency and, with --wait, for the rollout", "10m")
 @empty_volumes_option
 @new_reading_option
 @commands_option
@@ -232,7 +232,7 @@ def logs(session: Session, /, name: str, services: tuple[str, ...], **options: A
 @click.option("-d", "--detach/--no-detach", default=True, help="The opposite of --wait (the default).")
 @flag("--volumes", "Also delete the stack's own volumes, once its tasks have ended")
 @flag("--variables", "With --volumes: also delete the values that `shoal env` keeps for the stack")
-@flag("--if-exists", "Only warn of a stack that has nothing to remove")
+@flag("--if-exists", "Warn instead of failing if a stack has nothing to remove")
 @flag("-y --yes", "Don't ask before deleting volumes")
 @pass_session
 def rm(

@@ -16,7 +16,8 @@ from shoal.cli.session import Session, pass_session
 )
 @one(
     "--to",
-    "Use this node's volumes or folders of the same names instead. May be the same node as --node",
+    "The node whose volumes or folders, of the same names, replace the abandoned data. May be the same "
+    "node as --node",
     default="",
 )
 @pass_session

@@ -30,7 +30,7 @@ def write_name(discovered: Discovered, name: str, read_back: Callable[[], str]) 
         try:
             _overwrite(path, after)
             if path.read_bytes() != after or read_back() != name:
-                raise InvalidArgument("a name in that file would have no effect")
+                raise InvalidArgument("setting `name` in that file would not change the project's name")
         except BaseException:
             if before is None:
                 path.unlink(missing_ok=True)

@@ -191,7 +191,8 @@ async def test_an_update_that_gets_stuck_keeps_what_runs(cluster: Api) -> None:
     assert any("the old task would keep running" in sentence for sentence in answer["Sentences"])
     assert service["Outdated"] == 2
     waits = (
-        "Service web: the update would wait at that point, and 2 of them would keep the old specification."
+        "Service web: the update would wait without completing, and 2 of them would keep the old "
+        "specification."
     )
     assert waits in answer["Sentences"]
 
@@ -201,7 +202,8 @@ async def test_the_one_task_that_an_update_leaves_gets_a_whole_sentence(cluster:
     stuck = _body(replicas=1, image="nginx:2", Placement={"Constraints": ["node.labels.zone==nowhere"]})
     answer = await _plan(cluster, Services=[{**stuck, "UpdateConfig": {"Order": "start-first"}}])
     waits = (
-        "Service web: the update would wait at that point, and that task would keep the old specification."
+        "Service web: the update would wait without completing, and that task would keep the old "
+        "specification."
     )
     assert waits in answer["Sentences"]
 

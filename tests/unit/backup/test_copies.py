@@ -137,7 +137,7 @@ async def test_a_replica_gets_the_copy_that_it_used_though_another_is_written_la
     assert world.node_of("re_db") == a
     (warning,) = unused_copies(done)
     assert (
-        f"re_data of {b} is restored but will not be used. The service's replicas use the volume of the "
+        f"re_data of node {b} is restored but will not be used. The service's replicas use the volume of the "
         f"same name from {a}" in warning
     )
 

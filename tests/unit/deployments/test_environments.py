@@ -242,7 +242,9 @@ async def test_no_build_and_no_env_set_takes_another_environments_file(shoal, li
         listed("web", Listing(Path.cwd(), Ignored([]), ["."]))
 
     monkeypatch.setattr("shoal.deploy.preparation.build_images", list_only)
-    assert "would put .env, with another environment's" in await refused(shoal, f"{DEPLOY} -e staging")
+    assert "would put .env into the image, exposing another environment's" in await refused(
+        shoal, f"{DEPLOY} -e staging"
+    )
 
 
 async def test_a_link_or_an_extension_leads_to_no_other_environment(shoal):

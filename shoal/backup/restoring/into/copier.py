@@ -90,6 +90,6 @@ class Copier:
                     "stored under that name"
                 )
         yield (
-            f"{restore.subject} keeps its services, secrets and variables. Anyone who can deploy it can "
-            "read the copied data"
+            f"{restore.subject} keeps its services, secrets and variables. Anyone who can deploy that stack "
+            "can read the copied data"
         )
