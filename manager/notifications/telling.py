@@ -87,7 +87,8 @@ def news_of(change: Change, steady: Mapping[str, int], now: int, look: Look | No
 def _with_returns(problem: Problem, returns: int) -> Problem:
     if returns <= FREE_RETURNS:
         return problem
-    flaps = f"It keeps coming back, so its end is told once it has been gone for {span(end_hold(returns))}."
+    hold = span(end_hold(returns))
+    flaps = f"This problem keeps recurring, so it is reported as resolved only after {hold} without it."
     return problem._replace(text=f"{problem.text} {flaps}")
 
 
