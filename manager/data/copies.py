@@ -18,7 +18,7 @@ from manager.data.location import Location, holds, is_replicated, location_of
 from manager.store import View
 
 SET_ASIDE_COPY = "it is an old copy that was set aside by a restore, an import or a move"
-GIVEN_UP_COPY = "it was abandoned, or replaced by the volume on another node"
+GIVEN_UP_COPY = "Shoal was told to continue without this copy, or now uses the volume on another node"
 
 
 def located_claims(view: View, source: str = "") -> Iterator[tuple[DataClaim, Location]]:

@@ -38,7 +38,7 @@ RESTORE = _kind(
 PAUSED = _kind(
     "backups-paused",
     meaning="Backups are paused because the cluster was restored from a backup. For the first hour after "
-    "the restore, this is listed as planned work.",
+    "the restore, this problem has the severity `info`, and no notification is sent.",
     cure="Once the original cluster is permanently shut down, resume backups with `shoal backup setup`.",
     ended="Backups are resumed.",
 )

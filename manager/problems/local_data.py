@@ -48,9 +48,9 @@ STARTED_EMPTY = _kind(
 SHARED_BY_REPLICAS = _kind(
     "data-shared",
     level=Level.INFO,
-    meaning="Several replicas of a service with the data guard write to the same volume or folder, and no "
-    "Compose file or label declares that this is intended. The node has not detected a database in that "
-    "data.",
+    meaning="Several replicas of a service write to the same volume or folder, and no Compose file or label "
+    "declares that this is intended. This is reported only if the service's data protection (the data "
+    "guard) is on, and the node has not detected a database in that data.",
     cure="If the sharing is intended, set `deploy.replicas` in the Compose file or list the mount in the "
     "label `shoal.data.shared`. Otherwise run only one replica.",
     ended="The replicas of service {subject} no longer share data, or the sharing is now declared.",

@@ -84,7 +84,7 @@ CERTIFICATE = node_kind(
 PACKETS_LOST = node_kind(
     "node-loses-packets",
     level=Level.CRITICAL,
-    meaning="Two running nodes do not receive each other's VXLAN or WireGuard packets.",
+    meaning="VXLAN or WireGuard packets between two running nodes are lost in one or both directions.",
     cure="Open the UDP ports listed in the message between the two nodes.",
     ended="Node {subject} exchanges packets with the others again.",
     hold=30 * SECOND,

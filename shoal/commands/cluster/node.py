@@ -42,7 +42,7 @@ def add(
     cluster is created on the first machine, and later `shoal` commands use that cluster. Machines that are
     already in the cluster are not changed.
 
-    A new cluster uses a private network that all the machines share. If nodes use public addresses, the
+    A new cluster uses a private network if all the machines share one. If nodes use public addresses, the
     command says what travels unencrypted, and how to encrypt it.
     """
     from shoal.tools.provision import adding  # other commands don't wait for it

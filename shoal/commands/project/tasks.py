@@ -31,7 +31,7 @@ _NO_TRAFFIC = "a one-off container receives no traffic. Use `shoal forward` to r
 _process_options = options(
     click.argument("service", metavar="SERVICE"),
     click.argument("command", metavar="[COMMAND…]", nargs=-1, type=click.UNPROCESSED),
-    many("-e --env", "A variable: NAME=VALUE, or NAME for your value"),
+    many("-e --env", "Set an environment variable: NAME=VALUE, or NAME to use your shell's value"),
     one("-u --user", "Run as this user: NAME or UID, with an optional :GROUP", default=""),
     one("-w --workdir", "Run in this directory", default=""),
     flag(

@@ -30,7 +30,7 @@ _CHECK = "check what it did before you run it again"
 @click.command(context_settings={"allow_interspersed_args": False})
 @click.argument("service", metavar="SERVICE[.SLOT]")
 @click.argument("command", metavar="[COMMAND…]", nargs=-1, type=click.UNPROCESSED)
-@many("-e --env", "A variable: NAME=VALUE, or NAME for your value")
+@many("-e --env", "Set an environment variable: NAME=VALUE, or NAME to use your shell's value")
 @one("-u --user", "Run as this user instead of the service's", default="")
 @one("-w --workdir", "Run in this directory instead of the service's", default="")
 @one("--entrypoint", "Run this program instead of the service's entrypoint", default="")
