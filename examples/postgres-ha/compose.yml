@@ -17,6 +17,7 @@ services:
     <<: *member
     hostname: db-{{.Task.Slot}}
     command: [sh, /start-patroni.sh]
+    init: true # as process 1, Patroni logs from a signal handler, which can deadlock it
     networks: [default, etcd]
     volumes: ["db:/data"]
     secrets: [postgres_password, replication_password, app_password]
