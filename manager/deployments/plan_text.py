@@ -223,9 +223,3 @@ def _values(change: FieldChange) -> str:
 
 def _counted(count: int, noun: str) -> str:
     return f"{count} {noun}{'s' * (count != 1)}"
-
-
-def with_subject(kind: str, name: str, message: str) -> str:
-    """Prefix a message with its object, unless the message already begins with that object."""
-    subject = f"{kind} {name}"
-    return message if message.startswith((f"{subject} ", f"{subject}:")) else f"{subject}: {message}"

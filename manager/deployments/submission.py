@@ -33,7 +33,6 @@ from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.earlier_images import downgrade_warnings, with_earlier_images
 from manager.deployments.judging.notes import confirm_notes
 from manager.deployments.judging.way_out import way_out
-from manager.deployments.plan_text import with_subject
 from manager.deployments.planner import Planner
 from manager.deployments.releases import (
     history,
@@ -319,7 +318,7 @@ def check(planned: Planned) -> None:
     """Raise one ShoalError for all the reasons why a plan must not be carried out."""
     errors: list[ShoalError] = [each.as_conflict() for each in planned.obstacles]
     if planned.refusals:
-        lines = (with_subject(each.kind, each.name, each.message) for each in planned.refusals[:_MAX_TOLD])
+        lines = (f"{each.kind} {each.name}: {each.message}" for each in planned.refusals[:_MAX_TOLD])
         errors.append(InvalidArgument("\n".join(lines)).coded(ErrorCode.DEPLOYMENT_REFUSED))
     if not planned.deployment.allow_empty_volumes:
         errors += (each.as_conflict() for each in planned.empty_volumes)

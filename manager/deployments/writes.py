@@ -12,7 +12,6 @@ from cluster.values.task_output import with_quote
 from manager.controller.plan import Change
 from manager.deployments.context import Context, Standing
 from manager.deployments.kinds.payloads import without_content
-from manager.deployments.plan_text import with_subject
 from manager.deployments.steps import kind_of
 from manager.rbac import check_changes, record_changes
 from manager.rbac.scoped import scoped
@@ -63,7 +62,7 @@ class Write(Change):
         except ShoalError as error:
             tx.undo()
             hidden = self.back and caller.stacks  # an undo sees all stacks, and a team must not
-            text = with_subject(step.object_kind, step.name, _TAKEN if hidden else str(error))
+            text = f"{step.object_kind} {step.name}: {_TAKEN if hidden else error}"
             state = StepState.STUCK if self.back else StepState.FAILED
             tx.update(replace(without_content(step), state=state, error=text[:_MAX_TEXT]))
 
