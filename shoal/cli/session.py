@@ -39,7 +39,8 @@ _OF_THE_CLUSTER = frozenset(
         *("swarm update", "volume acknowledge", "volume export", "volume failover", "volume import"),
         *("volume inspect", "volume ls", "volume repair", "volume resize", "volume restore"),
         *("volume verify", "restore set-aside", "cancel", "releases", "compose", "env", "status"),
-        *("maintenance", "canary"),
+        *("maintenance", "canary", "notify"),
+        *("backup cancel", "backup check", "backup now", "backup rm", "backup status"),
     }
 )
 """Any manager may answer these commands. Every other one is about the node that the user has named."""

@@ -171,6 +171,7 @@ def test_the_shop_on_bare_machines(hosts: Group, tmp_path: Path) -> None:
         lost = lose_the_database(hosts, reader)
         follow(reader, between("$ visit $other / --retry", "shoal playground start"))
         lost.start()
+        lost.run("until shoal node ls; do sleep 1; done")  # `playground start` waits for shoald, too
         hosts.run(f"mkdir -p {reader.run('echo $folder').strip()}")
         follow(reader, between("shoal playground start", "shoal playground down"))
 

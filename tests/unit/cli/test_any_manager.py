@@ -43,7 +43,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.server.asked.append(f"{self.command} {self.path.rpartition('/')[2]}")
         if self.server.dying and "/services" in self.path:
             return
-        if self.server.refusal and "/services" in self.path:
+        if self.server.refusal and ("/services" in self.path or "/shoal/" in self.path):
             self.send_response(503)
             self.end_headers()
             self.wfile.write(json.dumps({"message": self.server.refusal}).encode())
@@ -185,9 +185,21 @@ def test_a_manager_without_a_leader_is_left_only_for_a_better_one(pair: tuple[Ma
 
 
 @pytest.mark.parametrize(
+    "line", ["backup now", "backup status", "backup check", "backup cancel", "notify ls"]
+)
+def test_backups_and_notifications_go_to_another_manager(pair: tuple[Manager, Manager], line, capsys) -> None:
+    pair[1].refusal = "the second manager's answer"
+    pair[0].path.unlink()
+    with pytest.raises(SystemExit):
+        main(["--host", ",".join(each.host for each in pair), *line.split()])
+    assert pair[1].refusal in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
     "line",
     [
         "ps",
+        "backup ls",
         "info",
         "swarm leave",
         "network ls",
