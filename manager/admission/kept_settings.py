@@ -76,7 +76,8 @@ def with_project_settings(
     labels = stored.labels or {}
     spec = with_open_labels(spec, {label: labels[label] for label in derived if label in labels})
     return spec, [
-        f"service {spec.name} keeps {what} {', '.join(names)}: only `shoal deploy` changes them"
+        f"service {spec.name} keeps {what} {', '.join(names)}, because only `shoal deploy` can change these "
+        "settings"
         for what, names in (
             ("the project's deployed files at", paths),
             ("the network aliases", aliases),

@@ -121,7 +121,8 @@ class StackDeployment:
                 self._preview()  # it names file and line
             raise
         told = "\n".join(self._stack.warnings)
-        warnings = [each for each in release.warnings if each.partition(": ")[2] not in told]
+        # The file's own warnings are already printed, with a place instead of a subject before the colon.
+        warnings = [each for each in release.warnings if (each.partition(": ")[2] or each) not in told]
         print_warnings(*dict.fromkeys((*warnings, *self._inner_volumes())))
         joined = release.number <= self._newest  # an earlier command has begun the same
         earlier = {(step.kind, step.name) for step in release.steps if joined and step.written}
