@@ -26,6 +26,8 @@ _NAME = re.compile(r"[a-z0-9]+(?:-[a-z0-9]+)*(?:-\*)?")
 _TOP = re.compile(rf"^{X_SHOAL}\b", re.MULTILINE)
 _DECLARATION = re.compile(rf"^[^#\n]*?\b{KEY}\s*:", re.MULTILINE)
 _ANY, _ALL = "-*", "-all"
+_WORD = re.compile(r"[^\W_]+")
+_SUBSTITUTION = re.compile(r"\$\{[^${}]*\}")
 
 
 class _Declared(TypedDict, total=False):
@@ -58,6 +60,8 @@ class Environment:
     """All environments of a pattern get the values that the cluster keeps for this stack."""
     others: tuple[str, ...] = ()
     """These are the names of the project's other environments, as their files have them."""
+    common_words: frozenset[str] = frozenset()
+    """Every environment gets these words from the main file, so they contain this one's name by chance."""
 
     @property
     def previews(self) -> str:
@@ -71,6 +75,7 @@ class Environment:
 
     def owns(self, name: str) -> bool:
         """Tell whether something of this name is this environment's, and no other's."""
+        name = _WORD.sub(lambda word: "/" if word[0] in self.common_words else word[0], name)
         if self.is_production or _mentions(name, self.stack):
             return True
         if self.name in self.project:  # production's `devblog_db` does not belong to the environment `dev`
@@ -145,10 +150,11 @@ class Environments:
         env_files = tuple(each for each in paths if each.is_file())
         given = self._settings(key, env_files)
         usual_stack = project if name in PRODUCTION else f"{project}-{name.replace(_ANY, _ALL)}"
+        stack = Namespace(given.get("stack") or usual_stack).name
         return Environment(
             name,
             project,
-            Namespace(given.get("stack") or usual_stack).name,
+            stack,
             folder / given["file"] if "file" in given else self._override(stems),
             env_files,
             given.get("host", ""),
@@ -156,6 +162,7 @@ class Environments:
             bool(key),
             f"{project}-{stem}{_ALL}" if key.endswith(_ANY) and key != name else "",
             tuple(each for each in self._names() if each not in (stem, name) and not _alike(each, name)),
+            _words_containing(name, self._usual.files[0]) - set(_WORD.findall(stack)),
         )
 
     def of_stack(self, stack: str) -> str:
@@ -242,6 +249,19 @@ def _declarations(path: Path) -> list[Node]:
                 f"{path.name}: `{KEY}` must be directly under `{X_SHOAL}`: check the indentation and spaces"
             )
     return nodes
+
+
+def _words_containing(name: str, main_file: Path) -> frozenset[str]:
+    """Return the file's literal words that contain an environment's name, as `latest` contains `test`."""
+    if name in PRODUCTION or name in _WORD.findall(main_file.name):  # such a file is the environment's own
+        return frozenset()
+    sections = (node for root in documents(main_file) for key, node in root.items.items() if key != X_SHOAL)
+    words = set()
+    for section in sections:
+        for node in section.within():
+            text = node.value if isinstance(node.value, str) else " ".join(node.items)
+            words.update(_WORD.findall(_SUBSTITUTION.sub("/", text)))
+    return frozenset(word for word in words if name in word and word != name)
 
 
 def _alike(one: str, other: str) -> bool:

@@ -36,7 +36,7 @@ def check_own(work: Translation, environment: Environment) -> None:
             ):
                 work.refuse(
                     node,
-                    f"other environments could share this {part[:-1]}, because its name does not contain "
+                    f"other environments could share this {part[:-1]}, because it is not named after "
                     f"{environment.name}: leave `name` out, or write `${{COMPOSE_PROJECT_NAME}}_{key}` in "
                     "its override file",
                 )

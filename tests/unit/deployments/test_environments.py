@@ -195,6 +195,17 @@ def test_an_environment_owns_only_what_is_named_after_it(environment, name, owne
     assert Environment(environment, "devblog", f"devblog-{environment}").owns(name) is owned
 
 
+@pytest.mark.parametrize("folder", ["/srv/latest", "/srv/testimonials", "${ROOT:-/srv}/contest_files"])
+async def test_a_longer_word_in_the_main_file_does_not_name_an_environment(shoal, live, folder):
+    main_file = SHOP.replace("env_file", f"volumes: ['{folder}:/files'], env_file")
+    write(**{"compose.yml": main_file, ".env.test": "DB=test\n"})
+    assert "may share the node's folder" in await refused(shoal, f"{DEPLOY} -e test")
+    write(**{"compose.test.yaml": "services: {web: {volumes: ['/srv/testfiles:/files']}}"})
+    await ok(shoal, f"{DEPLOY} -e test")
+    (mount,) = live.view.by_name(Service, "shop-test_web").spec.task_template.mounts
+    assert mount.source == "/srv/testfiles"
+
+
 async def test_staging_does_not_share_productions_volume(shoal, live):
     mounts = "volumes: ['db:/db', '/srv/files:/files'], env_file"
     write(**{"compose.yml": SHOP.replace("env_file", mounts) + "volumes: {db: {name: data}}"})
