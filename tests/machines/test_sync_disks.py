@@ -223,10 +223,12 @@ def a_primary_that_fails_unwatched(service: Service) -> None:
     primary, secondary, _ = service.settled()
     write = f"echo $n | dd status=none of={HOME}/_data/line$n conv=fsync"
     service.lines += 1
-    primary.run("systemctl kill --kill-whom=main --signal=STOP shoald")
+    for machine in (primary, secondary):  # the secondary would report the failed disk and take over at once
+        machine.run("systemctl kill --kill-whom=main --signal=STOP shoald")
     primary.run(f"{BREAK}; n={service.lines}; {write}; {MEND}")
     assert "ds:Inconsistent/UpToDate" in primary.run("cat /proc/drbd")
     service.trio.isolate(primary)
+    secondary.run("systemctl kill --kill-whom=main --signal=CONT shoald")
     primary.run(f"n=0; ({write}; touch /root/answered) >/dev/null 2>&1 &")
     soon("the link is given up", lambda: "cs:WFConnection" in primary.run("cat /proc/drbd"))
     primary.run("sleep 3; test ! -e /root/answered; drbdsetup events2 --now all | grep suspended:no-data")
