@@ -20,7 +20,7 @@ from tests.support.cluster import docker_cli, eventually
 SEED = "ci"
 MORE_SECONDS = 5.0
 
-pytestmark = [pytest.mark.playground, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(300)]
 
 
 def test_every_kind_of_fault() -> None:

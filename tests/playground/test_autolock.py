@@ -12,7 +12,12 @@ from tests.support.autolock import keyring, locked_on_disk, tls_key
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.shapes import shape
 
-pytestmark = [pytest.mark.playground, pytest.mark.story("engines"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.playground,
+    pytest.mark.long,
+    pytest.mark.story("engines"),
+    pytest.mark.timeout(600),
+]
 
 LOCKED = (
     "Swarm is encrypted and needs to be unlocked before it can be used. Please use "

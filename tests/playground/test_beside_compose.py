@@ -28,7 +28,7 @@ from tests.support.shapes import ONE_HOST
 from tests.support.shared_clusters import SharedClusters
 from tests.support.shoal_command import shoal
 
-pytestmark = [pytest.mark.playground, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(600)]
 
 COMPOSE = Path(sys.prefix, "tools", "compose", "bin", "docker-compose")
 MANUAL = ROOT / "docs/reference/compose-commands.md"

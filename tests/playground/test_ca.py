@@ -17,7 +17,7 @@ from tests.support.cluster import Cluster, Json, eventually, playground
 from tests.support.expiring import HOUR, expire, identity
 from tests.support.shapes import shape
 
-pytestmark = [pytest.mark.playground, pytest.mark.story("nodes"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.story("nodes"), pytest.mark.timeout(600)]
 
 MANAGERS = ("host1", "host2", "host3")
 PORT = 8888

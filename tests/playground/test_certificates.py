@@ -32,6 +32,7 @@ from tests.support.shoal_command import shoal
 
 pytestmark = [
     pytest.mark.playground,
+    pytest.mark.long,
     pytest.mark.timeout(400),
     pytest.mark.skipif(not all(map(program, PROGRAMS)), reason=f"setup/tests unpacks {', '.join(PROGRAMS)}"),
     pytest.mark.skipif(ssh.server() is None, reason="there is no sshd to log in by: setup/tests unpacks one"),
@@ -219,7 +220,6 @@ def test_from_staging_to_an_authority_that_demands_a_binding(cluster: Cluster, i
     assert (end < datetime.now(UTC) + timedelta(days=7)) == profiles
 
 
-@pytest.mark.long
 def test_the_authority_has_a_certificate_renewed_early(cluster: Cluster, internet: Internet) -> None:
     if "renewalInfo" not in internet.get(STAGING, "/dir"):
         pytest.skip("this Pebble has no ARI")

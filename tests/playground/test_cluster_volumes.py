@@ -18,7 +18,7 @@ from tests.support.csi_driver import PASSWORD
 from tests.support.leader import leader
 from tests.support.shapes import THREE_MANAGERS
 
-pytestmark = pytest.mark.playground
+pytestmark = [pytest.mark.playground, pytest.mark.long]
 
 SOCKET = "/run/disk.sock"
 HELLO = ("--", "sh", "-c", "date >> /data/starts; sleep infinity")

@@ -11,7 +11,7 @@ import pytest
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.shapes import shape
 
-pytestmark = pytest.mark.playground
+pytestmark = [pytest.mark.playground, pytest.mark.long]
 
 DROP = "table ip fault {{ chain c {{ type filter hook input priority 10; {rule}; }}; }}"
 

@@ -16,6 +16,7 @@ from tests.support.expiring import expire
 
 pytestmark = [
     pytest.mark.playground,
+    pytest.mark.long,
     pytest.mark.skipif(
         not browser_program(), reason="needs Chromium and its driver: install chromium-driver"
     ),

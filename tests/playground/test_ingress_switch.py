@@ -14,7 +14,7 @@ from tests.manual.reader import at_a_host
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.haproxy import daemon_with_haproxy
 
-pytestmark = pytest.mark.playground
+pytestmark = [pytest.mark.playground, pytest.mark.long]
 
 SERVE = (
     "mkdir -p /www/cgi-bin; cd /www/cgi-bin; "
@@ -126,7 +126,6 @@ def test_a_port_that_the_firewall_closes_is_named(cluster: Cluster) -> None:
     eventually("it serves", lambda: states(cluster)["host2"] == ("serving", ""))
 
 
-@pytest.mark.long
 def test_a_node_serves_and_logs_after_a_reboot_without_a_manager(cluster: Cluster) -> None:
     change(cluster, Enabled=True, AccessLog=True)
     cluster.playground.stop_daemon("host1")

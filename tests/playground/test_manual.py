@@ -81,6 +81,7 @@ def manual_cluster(docker_command: None, tmp_path_factory: pytest.TempPathFactor
 ELSEWHERE = (ON_THE_MACHINE, IN_A_CLONE, BUILDING, WEB_APPLICATION, TUTORIAL, DISASTERS)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("page", [page for page in pages() if page not in ELSEWHERE and typed(page)])
 def test_a_page_at_a_node(manual_cluster: Cluster, page: str, tmp_path: Path) -> None:
     reader = at_a_host(manual_cluster.playground, tmp_path)

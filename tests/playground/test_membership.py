@@ -10,7 +10,12 @@ import pytest
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.shapes import shape
 
-pytestmark = [pytest.mark.playground, pytest.mark.story("engines"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.playground,
+    pytest.mark.long,
+    pytest.mark.story("engines"),
+    pytest.mark.timeout(600),
+]
 
 
 @pytest.fixture(scope="module")

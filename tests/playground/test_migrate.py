@@ -17,7 +17,7 @@ from tests.manual.blocks import block
 from tests.manual.reader import at_a_host
 from tests.support.cluster import Cluster, playground
 
-pytestmark = [pytest.mark.playground, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(400)]
 KEY = bytes(32)
 RECORDED = Path(__file__).parents[1] / "unit" / "migrate" / "dockerd-29.json"
 

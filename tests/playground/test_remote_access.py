@@ -15,7 +15,7 @@ from tests.support.cluster import eventually, playground
 from tests.support.laptop import Laptop
 from tests.support.shapes import shape
 
-pytestmark = [pytest.mark.playground, pytest.mark.timeout(600), pytest.mark.story("laptop")]
+pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(600), pytest.mark.story("laptop")]
 
 
 @pytest.fixture(scope="module")

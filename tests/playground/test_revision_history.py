@@ -13,7 +13,7 @@ from tests.manual.reader import at_a_host
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.shifted_clock import ShiftedClock
 
-pytestmark = pytest.mark.playground
+pytestmark = [pytest.mark.playground, pytest.mark.long]
 
 HOUR = 3600
 SERVICES = 200

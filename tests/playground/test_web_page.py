@@ -19,6 +19,7 @@ from tests.support.web_page import agree, field, follow, press, text
 
 pytestmark = [
     pytest.mark.playground,
+    pytest.mark.long,
     pytest.mark.skipif(
         not browser_program(), reason="needs Chromium and its driver: install chromium-driver"
     ),

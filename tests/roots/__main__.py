@@ -22,7 +22,8 @@ CACHE = Path("/var/cache/shoal/roots")
 *_DEMO, TEST = block("README.md", "sudo apt-get install make").text.splitlines()
 FIRST = "\n".join(_DEMO)
 SOME_TESTS = (
-    "test_secrets or test_system_addresses or test_certificates.py or test_remote_access or test_monitoring"
+    "test_secrets or test_system_addresses or test_monitoring"
+    " or test_the_cluster_gets_certificates or test_a_run_makes_hosts_a_cluster"
 )
 """Some pure and some real tests, among them those of the unpacked programs. All tests take an hour."""
 BEGINS = "Starting 3 hosts"

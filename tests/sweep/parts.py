@@ -142,6 +142,35 @@ PARTS = (
         ),
     ),
     Part(
+        "administration",
+        _tier_3(
+            "tests",
+            "chaos/test_chaos.py",
+            "playground/test_autolock.py",
+            "playground/test_ca.py",
+            "playground/test_certificates.py",
+            "playground/test_cluster_volumes.py",
+            "playground/test_doctor.py",
+            "playground/test_fault_reports.py",
+            "playground/test_ingress_switch.py",
+            "playground/test_membership.py",
+        ),
+    ),
+    Part(
+        "clients",
+        _tier_3(
+            "tests/playground",
+            "clients/test_ansible_modules.py",
+            "test_beside_compose.py",
+            "test_migrate.py",
+            "test_remote_access.py",
+            "test_revision_history.py",
+            "test_web_page.py",
+        ),
+        (CHROMIUM,),
+    ),
+    Part("manual", _tier_3("tests/playground", "test_manual.py")),
+    Part(
         "accidents",
         _tier_3(
             "tests/playground/accidents",

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.cluster import Cluster, playground
 
-pytestmark = pytest.mark.playground
+pytestmark = [pytest.mark.playground, pytest.mark.long]
 
 HERE = Path(__file__).parent
 BIN = Path(sys.executable).parent
