@@ -34,6 +34,7 @@ from bench.report import hardware, spread, table
 from bench.volume_loads import database, files
 from bench.web import failures, under_load
 from cluster.errors import ShoalError
+from tests.suite.processor import stolen_seconds
 from tests.support.acme_server import CADDY
 from tests.support.haproxy import path_with_haproxy
 from tests.support.images import build_image
@@ -179,17 +180,19 @@ def measure(options: Options, dockerd: peer.Daemon) -> str:
     begun, day, sections = time.monotonic(), datetime.now(UTC), []
     shoal = " and ".join(f"{name} {peer.version(name, '--version')}" for name in ("crun", "conmon"))
     client = peer.version("docker", "--version")
+    stolen = stolen_seconds()
     with load_averages() as loads:
         for title, section in SECTIONS.items():
             sections.append(f"## {title}\n\n{section(options)}")
             print(sections[-1], flush=True)
+    steal = (stolen_seconds() - stolen) / (time.monotonic() - begun) / (os.cpu_count() or 1)
     about = (
         f"- Machine: {hardware()}.",
         f"- Shoal runs containers with {shoal}; {dockerd.name} with {dockerd.runtime}. "
         f"The client is docker {client}.",
         f"- The run took {(time.monotonic() - begun) / 60:.0f} minutes on {day:%Y-%m-%d}. The load average "
         f"was {loads[0]:.1f} at its start; with the run's own load, its median was "
-        f"{statistics.median(loads):.1f}.",
+        f"{statistics.median(loads):.1f}. CPU steal time was {steal:.0%}.",
     )
     return "\n\n".join([*sections, "## Hardware and versions", "\n".join(about)])
 

@@ -26,7 +26,7 @@ from tests.suite import cpu_budget, durations, failures, lists, stalls, tiers
 from tests.suite.background import IDLE, in_background
 from tests.suite.lists import Entry
 from tests.suite.outcomes import Outcomes
-from tests.suite.processor import idle_seconds
+from tests.suite.processor import idle_seconds, stolen_seconds
 from tests.suite.tiers import Group, Kind, Tiers
 from tests.support.leftovers import Leftovers
 
@@ -210,7 +210,7 @@ def run(
     with ExitStack() as stack:
         ends = {}
         for number, stage in enumerate(stages):
-            begun, idle = time.monotonic(), idle_seconds()
+            begun, idle, stolen = time.monotonic(), idle_seconds(), stolen_seconds()
             print(f"== {stage.title}", flush=True)
             for each in (stage, *takewhile(lambda each: each.niceness, stages[number + 1 :])):
                 if each not in ends:
@@ -220,7 +220,8 @@ def run(
             report(stage, outcomes)
             took = f"{time.monotonic() - begun:.0f} s{' more' if stage.niceness else ''}"
             unused = f"{idle_seconds() - idle:.0f} s of processor time unused"
-            print(f"== {stage.title}: {took}, {unused}, exit status {result.status}", flush=True)
+            steal = f"{stolen_seconds() - stolen:.0f} s of steal time"
+            print(f"== {stage.title}: {took}, {unused}, {steal}, exit status {result.status}", flush=True)
             results.append(result)
     return results
 

@@ -45,3 +45,9 @@ def idle_seconds() -> float:
     """Return how long the machine's processors have had nothing to do, all together (proc_stat(5))."""
     idle, iowait = Path("/proc/stat").read_text().split()[4:6]
     return (int(idle) + int(iowait)) / os.sysconf("SC_CLK_TCK")
+
+
+def stolen_seconds() -> float:
+    """Return how long a virtual machine's processors have waited for its host (proc_stat(5))."""
+    steal = Path("/proc/stat").read_text().split()[8]
+    return int(steal) / os.sysconf("SC_CLK_TCK")
