@@ -12,8 +12,8 @@ from cluster.extensions.registry import OPTIONS
 from shoal.client.engine.requests import Engine
 from tests.support.cluster import Cluster, eventually
 from tests.support.htpasswd import HASHES
-from tests.support.releases import FIRST, FOURTH, THIRD, MixedCluster, since
-from tests.support.shoal_command import shoal
+from tests.support.releases import FIFTH, FIRST, FOURTH, THIRD, MixedCluster, since
+from tests.support.shoal_command import attempt, shoal
 
 PORT, PAGE, SECRET, PASSPHRASE = 8080, "a page", "a secret", "a long passphrase"
 SITE = "web.example.org"
@@ -24,6 +24,15 @@ services:
   app: {image: busybox, environment: ["WORD=${WORD}"], deploy: {replicas: 0}}
   db: {image: busybox, command: sleep infinity, init: true, volumes: ["posts:/data"]}
 volumes: {posts: {}}
+"""
+NOTICE = "Back at noon"
+_FORUM = """
+services:
+  app:
+    image: busybox
+    env_file: .env
+    deploy: {replicas: 0}
+    x-shoal: {http: {host: forum.test, port: 80, compress: true}}
 """
 WORKING = {
     "shoal.allow": "80=web",
@@ -116,6 +125,8 @@ def fill(old: MixedCluster) -> str:
         _built(old)
     if old.release in since(FOURTH):
         _deployed(old)
+    if old.release in since(FIFTH):
+        _in_maintenance(old)
     for name, count in (("web", 2), ("working", 1), ("nonsense", 1)):
         old.running(name, count, seconds=60)
     for name in _with_data(old):
@@ -152,6 +163,15 @@ def _deployed(old: MixedCluster) -> None:
             old.old_shoal("deploy", "--yes", "--resolve-image", "never", "-p", "blog")
 
 
+def _in_maintenance(old: MixedCluster) -> None:
+    """Store what 0.4.0 brought: a stack's inputs, a route's response option, and maintenance mode."""
+    with tempfile.TemporaryDirectory() as folder, chdir(folder):
+        Path("compose.yml").write_text(_FORUM)
+        Path(".env").write_text("THEME=dark\n")
+        old.old_shoal("deploy", "--yes", "--resolve-image", "never", "-p", "forum")
+        old.old_shoal("maintenance", "on", "-p", "forum", "--message", NOTICE)
+
+
 def _check_releases(cluster: MixedCluster, folder: Path) -> None:
     """Check that today's code goes back to the stack's first release, and still has its value."""
     with chdir(folder):
@@ -182,6 +202,9 @@ def check_data(cluster: MixedCluster, token: str, folder: Path) -> None:
         )
         found = cluster.enter(cluster.replaced(name, task), "cat /data/file /run/secrets/key /page")
         assert found == f"{name}\n{SECRET}{PAGE}"
+    if cluster.release in since(FIFTH):
+        with chdir(folder):
+            assert NOTICE in attempt(cluster, "status", "-p", "forum").stdout
     if cluster.release in since(FOURTH):
         _check_releases(cluster, folder)
     if cluster.release in since(THIRD):

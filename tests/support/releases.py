@@ -15,9 +15,9 @@ from cluster.objects.formats import Format
 from shoal.tools.install.collisions import PACKAGES
 from tests.support.cluster import Cluster, eventually, playground
 
-RELEASES = ("d44a6e9", "4b1d2732", "d3b3c1fd", "54f37b9a")
+RELEASES = ("d44a6e9", "4b1d2732", "d3b3c1fd", "54f37b9a", "d36179e8")
 """The releases' commits, the oldest first. Each release has its own format, which names its version."""
-FIRST, SECOND, THIRD, FOURTH = RELEASES[:4]
+FIRST, SECOND, THIRD, FOURTH, FIFTH = RELEASES[:5]
 FORMATS = {release: Format(number) for number, release in enumerate(RELEASES, 1)}
 VERSIONS = {release: format.release.split()[0] for release, format in FORMATS.items()}
 CACHE = Path("/var/cache/shoal/releases")

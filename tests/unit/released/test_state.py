@@ -33,8 +33,8 @@ from manager.stacks.migration import migrate
 from manager.stacks.records import all_stacks
 from manager.store import Store, Transaction, View
 from manager.store.format import cluster_format
-from tests.support.released_state import PAGE, PASSPHRASE, PASSWORDS, SECRET, WORDS, WORKING
-from tests.support.releases import FORMATS, FOURTH, RELEASES, THIRD, since
+from tests.support.released_state import NOTICE, PAGE, PASSPHRASE, PASSWORDS, SECRET, WORDS, WORKING
+from tests.support.releases import FIFTH, FORMATS, FOURTH, RELEASES, THIRD, since
 from tests.unit.released.record_state import STATE
 
 PLACE = ManagerAddresses("192.0.2.11:2377", "192.0.2.11")
@@ -93,6 +93,12 @@ async def test_state_and_backup_of_a_release_open_whole(release: str, tmp_path: 
             check_what_the_third_brought(view)
         if release in since(FOURTH):
             check_what_the_fourth_brought(view)
+        if release == FOURTH:  # later formats keep these values in the stack
+            assert [(each.stack, each.values) for each in view.all(Variables)] == [
+                ("blog", {"WORD": WORDS[-1]})
+            ]
+        if release in since(FIFTH):
+            check_what_the_fifth_brought(view)
         check_finalizing(view, release)
 
 
@@ -107,9 +113,22 @@ def check_finalizing(view: View, release: str) -> None:
     expected = {
         THIRD: {"shop": ("plain", {})},
         FOURTH: {"shop": ("safe", {}), "blog": ("safe", {"WORD": WORDS[-1]})},
+        FIFTH: {"shop": ("safe", {}), "blog": ("safe", {"WORD": WORDS[-1]}), "forum": ("safe", {})},
     }
     assert {each.id: (each.defaults, each.variables) for each in tx.all(Stack)} == expected.get(release, {})
     assert all(each.project.marks and each.project.origin for each in tx.all(Stack))
+
+
+def check_what_the_fifth_brought(view: View) -> None:
+    assert view.get(Stack, "blog").variables == {"WORD": WORDS[-1]}
+    forum = view.get(Stack, "forum")
+    assert forum.maintenance.message == NOTICE
+    assert [list(each.feeds) for each in forum.inputs["forum_app"].inputs if each.kind == "env-file"] == [
+        ["THEME"]
+    ]
+    assert view.by_name(Service, "forum_app").spec.labels["shoal.http.compress"] == "true"
+    (claim,) = view.all(DataClaim)
+    assert claim.mark is not None
 
 
 def check_what_the_fourth_brought(view: View) -> None:
@@ -123,7 +142,6 @@ def check_what_the_fourth_brought(view: View) -> None:
         for step in view.all(DeploymentStep)
         if step.service and step.service.name == "blog_app"
     } == {number: [f"WORD={word}"] for number, word in enumerate(WORDS, 1)}
-    assert [(each.stack, each.values) for each in view.all(Variables)] == [("blog", {"WORD": WORDS[-1]})]
     assert [(each.service_name, each.source, each.used) for each in view.all(DataClaim)] == [
         ("blog_db", "blog_posts", True)
     ]
