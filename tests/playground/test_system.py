@@ -7,6 +7,7 @@ import pytest
 
 from tests.compatibility.shapes import Seen, recorded, undescribed
 from tests.support.cluster import Cluster
+from tests.support.leader import leader
 
 pytestmark = pytest.mark.playground
 
@@ -88,7 +89,7 @@ def test_all_that_can_be_asked(cluster: Cluster) -> None:
         ("GET /networks/{id}", "bridge"),
         ("GET /networks/{id}", "nothing"),
         ("GET /nodes", ""),
-        ("GET /nodes/{id}", "host1"),
+        ("GET /nodes/{id}", leader(cluster, "host1")),  # the recorded node is a leader
         ("GET /swarm", ""),
         ("GET /swarm/unlockkey", ""),
         ("GET /services", ""),

@@ -125,10 +125,12 @@ def test_exec(engine: Cluster) -> None:
     terminal.type("tty; exit 6\n")
     terminal.until("/dev/pts/")
     assert terminal.end() == 6
-    left = Terminal(engine, "exec", "-it", "box", "sh", "-c", "sleep 1; echo still > /tmp/here; sleep 50")
+    script = "until [ -e /tmp/detached ]; do sleep 0.2; done; echo still > /tmp/here; sleep 50"
+    left = Terminal(engine, "exec", "-it", "box", "sh", "-c", script)
     eventually("it runs", lambda: "echo still" in engine.docker("top", "box"))
     left.type("\x10\x11")
     left.end()
+    engine.docker("exec", "box", "touch", "/tmp/detached")
     eventually("it goes on", lambda: engine.attempt("exec", "box", "cat", "/tmp/here").stdout == "still\n")
     api = engine.client().api
     made = api.exec_create("box", ["sleep", "100"])["Id"]
