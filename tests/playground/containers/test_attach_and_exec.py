@@ -127,7 +127,7 @@ def test_exec(engine: Cluster) -> None:
     assert terminal.end() == 6
     script = "until [ -e /tmp/detached ]; do sleep 0.2; done; echo still > /tmp/here; sleep 50"
     left = Terminal(engine, "exec", "-it", "box", "sh", "-c", script)
-    eventually("it runs", lambda: "echo still" in engine.docker("top", "box"))
+    eventually("it runs", lambda: "sh -c until" in engine.docker("top", "box"))
     left.type("\x10\x11")
     left.end()
     engine.docker("exec", "box", "touch", "/tmp/detached")
