@@ -247,8 +247,9 @@ def main() -> int:
     possible = set().union(*modules.values())
     before, begun, busy = Leftovers.find(), time.monotonic(), cpu_budget.busy_seconds()
     with stalls.reported() as reports:
-        results = run(plan(options.tier or (1, 2), possible, options.beside), more, flaky, skips)
-        held = stalls.read(reports)
+        with stalls.StealWatch(reports).running() as contended:
+            results = run(plan(options.tier or (1, 2), possible, options.beside), more, flaky, skips)
+        held = stalls.read(reports, contended)
     for each in held:
         print(f"stall{'' if each.fails else ', tolerated'}: {each}", flush=True)
     print(f"== stalls: {len(held)}", flush=True)

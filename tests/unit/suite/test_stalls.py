@@ -1,5 +1,6 @@
 """A step that computes for long is reported with its place; one that waits, or is paced, is not."""
 
+import json
 import subprocess
 import sys
 
@@ -40,3 +41,16 @@ def test_only_a_long_computation_in_one_step_is_reported():
     assert stall.fails
     assert [stall._replace(seconds=(0.11,) * times).fails for times in (1, 2, 3)] == [False, False, True]
     assert "shoal.example:serve > shoal.example:compute" in str(stall)
+
+
+def test_only_steps_during_steal_time_have_the_higher_limit(tmp_path):
+    reports, stolen = tmp_path / "reports", 50.0
+    watch = stalls.StealWatch(reports, lambda: stolen)
+    intervals = [("before", 0.3, 0), ("during", 0.3, 2), ("very long", 1.1, 2), ("after", 0.3, 0.05)]
+    for place, seconds, steal in intervals:
+        with reports.open("a") as file:
+            print(json.dumps({"program": "shoald", "seconds": seconds, "stack": [place]}), file=file)
+        stolen += steal
+        watch.end_interval()
+    fails = {each.stack[0]: each.fails for each in stalls.read(reports, watch.contended)}
+    assert fails == {"before": True, "during": False, "very long": True, "after": True}
