@@ -96,7 +96,7 @@ STAGES = (
         (*BOTH_PROCESSORS, "--timeout=3600"),  # a test may wait for the whole stage before it
         IDLE,
     ),
-    Stage("tests on hosts", (*groups(Kind.PLAYGROUND, 1, 2), *groups(Kind.KERNEL, 1, 2)), modules_at_once(4)),
+    Stage("tests on hosts", (*groups(Kind.PLAYGROUND, 1, 2), *groups(Kind.KERNEL, 1, 2)), modules_at_once(3)),
     Stage(
         "tests outside of CI",
         tuple(Group(3, kind) for kind in (Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE, Kind.MACHINES)),

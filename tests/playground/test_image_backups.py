@@ -10,6 +10,8 @@ from tests.support.shoal_command import shoal
 
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(600)]
 
+RESTIC_SECONDS = 300
+"""restic runs at low priority, so the tests beside this one slow it down the most."""
 COMPOSE = """
 name: shop
 services:
@@ -60,10 +62,19 @@ def test_data_and_built_images_come_back(tmp_path: Path) -> None:
         in_db(original, "echo an order > /data/orders")
         eventually("the node has reported the volume", lambda: "shop_data" in shoal(original, "volume", "ls"))
         shoal(original, "backup", "setup", *store, "--schedule=0 0 29 2 *", "--check-schedule=0 0 29 2 *")
-        shoal(original, "backup", "now")
+        shoal(original, "backup", "now", timeout=RESTIC_SECONDS)
     with playground(hosts=1, managers=0) as cluster:
         address = cluster.address("host1")
-        said = shoal(cluster, "backup", "restore", "cluster", *store, "--advertise-addr", address)
+        said = shoal(
+            cluster,
+            "backup",
+            "restore",
+            "cluster",
+            *store,
+            "--advertise-addr",
+            address,
+            timeout=RESTIC_SECONDS,
+        )
         assert said.count("restoring image") == len(references) == 3
         listed = cluster.curl("host1", "GET", "/shoal/images")[1]
         assert {each["Reference"] for each in listed if each["Copies"]} == references
@@ -72,6 +83,8 @@ def test_data_and_built_images_come_back(tmp_path: Path) -> None:
         cluster.docker("service", "rollback", "shop_web")
         assert served(cluster) == "one"
 
-        said = shoal(cluster, "backup", "restore", "stack", "shop", "--repository", *store)
+        said = shoal(
+            cluster, "backup", "restore", "stack", "shop", "--repository", *store, timeout=RESTIC_SECONDS
+        )
         assert "restoring image" not in said
         assert served(cluster) == "two"
