@@ -13,6 +13,7 @@ from tests.apps.stores import DB, STORES
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(600)]
 
 
+@pytest.mark.long
 def test_the_dump_has_the_orders_that_were_acknowledged_before_it(shop: Shop) -> None:
     shop.verify()
     before = {entry.number for entry in shop.ledger.entries(DB.name)}
@@ -29,6 +30,7 @@ def test_the_dump_has_the_orders_that_were_acknowledged_before_it(shop: Shop) ->
     assert before <= {int(word) for word in text.split() if word.isdecimal()}
 
 
+@pytest.mark.long
 def test_a_partition_of_5_s_leaves_the_stores_running(shop: Shop) -> None:
     host, begun = exposed(shop), time.time_ns()
     with cut_off(shop, host):
@@ -39,6 +41,7 @@ def test_a_partition_of_5_s_leaves_the_stores_running(shop: Shop) -> None:
     assert shop.instances(begun) == {store.name: 1 for store in STORES}
 
 
+@pytest.mark.long
 def test_after_a_reboot_the_stores_go_on_with_their_own_data(shop: Shop) -> None:
     host = exposed(shop)
     with powered_off(shop, host):

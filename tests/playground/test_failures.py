@@ -75,6 +75,7 @@ def test_the_leader_loses_power_and_comes_back(healthy: Cluster, image: str) -> 
     assert eventually("it serves the port", lambda: fetched(cluster, old, 8080))
 
 
+@pytest.mark.long
 def test_followed_logs_go_on_when_another_manager_leads(healthy: Cluster) -> None:
     old = leader(healthy, "host1")
     host = next(host for host in healthy.hosts if host != old)
@@ -170,6 +171,7 @@ def test_a_minority_refuses_writes_and_converges_after_the_heal(healthy: Cluster
     )
 
 
+@pytest.mark.long
 def test_nodes_that_lose_only_each_others_packets_are_named(healthy: Cluster) -> None:
     """All of them are ready, as each reaches the leader."""
     one, other = (host for host in healthy.hosts if host != leader(healthy, "host1"))
@@ -238,6 +240,7 @@ def test_containers_and_connections_outlive_the_daemon(healthy: Cluster, image: 
     assert fetched(cluster, host, 8080)
 
 
+@pytest.mark.long
 def test_a_nodes_address_changes_while_it_runs(healthy: Cluster, image: str) -> None:
     """As with DHCP: it is back at the new address before it counts as down, and then at the old one again."""
     cluster = healthy
@@ -330,6 +333,7 @@ def test_a_worker_loses_power(archive: Path) -> None:
         assert "host3" in cluster.spread(cluster.running("web", 6))
 
 
+@pytest.mark.long
 def test_a_stack_starts_in_order_though_the_leader_dies(healthy: Cluster) -> None:
     """With a hook, a job that goes before, and a service that is alive long before it is ready."""
     cluster, old = healthy, leader(healthy, "host1")

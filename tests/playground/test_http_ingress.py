@@ -76,6 +76,7 @@ def ask(cluster: Cluster, host: str, name: str, path: str = "/", *options: str) 
     return int(status), text.strip()
 
 
+@pytest.mark.long
 def test_the_ingress_serves_where_the_hosts_cloud_network_has_its_subnet(cluster: Cluster) -> None:
     (task,) = cluster.run(
         "shop",
@@ -176,6 +177,7 @@ def test_the_first_request_waits_for_the_first_task(cluster: Cluster) -> None:
     assert ask(cluster, "host2", "rare.example.org") == (200, "awake")
 
 
+@pytest.mark.long
 def test_a_service_grows_with_its_requests(cluster: Cluster) -> None:
     labels = {"http.host": "web", "http.port": "80", "scale.max": "3", "scale.requests": "10"}
     said = (word for name, text in labels.items() for word in ("--label", f"shoal.{name}={text}"))
@@ -235,6 +237,7 @@ def test_a_version_that_answers_with_errors_is_rolled_back(cluster: Cluster) -> 
     assert ask(cluster, "host2", "web", path)[0] == 200
 
 
+@pytest.mark.long
 def test_the_manual(cluster: Cluster, tmp_path: Path) -> None:
     page = {"srv/index.html": "hello\n"}
     command = replace(DEFAULT_CONFIG, cmd=("httpd", "-f", "-p", "80", "-h", "/srv"))
@@ -264,6 +267,7 @@ def test_the_manual(cluster: Cluster, tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.long
 def test_a_restart_of_shoald_fails_no_request(cluster: Cluster) -> None:
     labels = ("--label", "shoal.http.host=web", "--label", "shoal.http.port=80")
     cluster.run("shop", *labels, "--constraint", "node.hostname==host1", image=f"{OPEN}/test/web:1")
@@ -279,6 +283,7 @@ def test_a_restart_of_shoald_fails_no_request(cluster: Cluster) -> None:
     eventually("another takes its place", lambda: ask(cluster, "host2", "other")[0] == 200)
 
 
+@pytest.mark.long
 def test_an_update_fails_no_request_while_the_leader_dies(cluster: Cluster) -> None:
     (leader,) = (name for name, node in cluster.nodes().items() if node["ManagerStatus"].get("Leader"))
     others = [host for host in cluster.hosts if host != leader]

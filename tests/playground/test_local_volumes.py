@@ -76,6 +76,7 @@ def served(cluster: Cluster) -> bool:
     return cluster.from_client("curl", "-s", "-m", "1", url).stdout.strip() == "ok"
 
 
+@pytest.mark.long
 def test_the_same_container_goes_on_after_a_partition_and_a_task_without_data_is_replaced(
     cluster: Cluster,
 ) -> None:
@@ -143,6 +144,7 @@ def boot(cluster: Cluster, host: str) -> None:
     cluster.playground.start(host)
 
 
+@pytest.mark.long
 def test_a_machine_that_stops_stops_its_tasks_in_order_and_they_come_back(cluster: Cluster) -> None:
     hook = ("--label", 'shoal.container.pre-stop=sh -c "echo hook >>/d/db"')
     policy = ("--stop-signal", "SIGUSR1", "--stop-grace-period", "1m", "--restart-condition", "on-failure")
@@ -172,6 +174,7 @@ def test_a_machine_that_stops_stops_its_tasks_in_order_and_they_come_back(cluste
         assert status["ContainerStatus"]["ExitCode"] == code
 
 
+@pytest.mark.long
 def test_a_stopping_node_is_up_until_its_writers_have_stopped_and_no_longer(cluster: Cluster) -> None:
     """The hook outlasts the time after which a node without a session is down."""
     slow = ("--label", "shoal.container.pre-stop=sleep 13", "--stop-grace-period", "1m")
@@ -198,6 +201,7 @@ def last_run(cluster: Cluster, host: str) -> str:
 
 
 @pytest.mark.parametrize("daemon", ["runs", "is stopped"])
+@pytest.mark.long
 def test_a_machine_that_stops_stops_its_plain_containers_and_their_policies_hold(
     cluster: Cluster, daemon: str
 ) -> None:
@@ -237,6 +241,7 @@ def test_a_machine_that_stops_stops_its_plain_containers_and_their_policies_hold
         cluster.attempt("volume", "rm", "plain", "mounted", host=host)
 
 
+@pytest.mark.long
 def test_a_crash_loop_stays_with_its_volume_and_so_does_a_service_that_is_made_anew(cluster: Cluster) -> None:
     script = (
         "cd /d; echo run >> runs; [ $(wc -l < runs) -gt 6 ] || exit 1; echo lasts | tee index.html; sleep 1d"
@@ -254,6 +259,7 @@ def test_a_crash_loop_stays_with_its_volume_and_so_does_a_service_that_is_made_a
     assert cluster.host_of(anew) == host, "though the other worker has less to do"
 
 
+@pytest.mark.long
 def test_after_a_short_delay_the_task_starts_elsewhere_and_top_says_where_its_data_is(
     cluster: Cluster,
 ) -> None:

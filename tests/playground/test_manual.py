@@ -54,6 +54,7 @@ def read(reader: Reader, page: str) -> None:
             raise AssertionError(f"{block.place}: {error}") from None
 
 
+@pytest.mark.long
 def test_the_page_about_the_playground(docker_command: None, tmp_path: Path) -> None:
     """After the demo, but for its registry: the hosts have the image."""
     with playground() as cluster:
@@ -92,6 +93,7 @@ def test_a_page_at_a_node(manual_cluster: Cluster, page: str, tmp_path: Path) ->
         manual_cluster.clear()
 
 
+@pytest.mark.long
 def test_the_page_about_building(manual_cluster: Cluster, tmp_path: Path) -> None:
     """The reader has the plugin buildx, a key for npm and an agent for ssh."""
     if (plugin := buildx()) is None:
@@ -111,6 +113,7 @@ def test_the_page_about_building(manual_cluster: Cluster, tmp_path: Path) -> Non
         manual_cluster.clear()
 
 
+@pytest.mark.long
 def test_the_page_about_a_web_application(manual_cluster: Cluster, tmp_path: Path) -> None:
     """Scripts stand for Django and PostgreSQL. Each needs its secrets, and the migration its database."""
     has_secrets = '#!/bin/sh -e\n[ "$PGPASSWORD" = "$(cat /run/secrets/db_password)" ]\n[ "$SECRET_KEY" ]\n'
@@ -151,6 +154,7 @@ def serve_a_repository(cluster: Cluster, folder: Path) -> None:
     assert cluster.playground.run("host1", ["sh", "-c", known]).returncode == 0
 
 
+@pytest.mark.long
 def test_the_page_about_the_simulator(tmp_path: Path) -> None:
     reader = in_the_clone(tmp_path)
     try:

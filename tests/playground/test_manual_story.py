@@ -17,7 +17,12 @@ from tests.support import registries
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.registries import PASSWORD, USER
 
-pytestmark = [pytest.mark.playground, pytest.mark.story("machines"), pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.playground,
+    pytest.mark.long,
+    pytest.mark.story("machines"),
+    pytest.mark.timeout(900),
+]
 
 REGISTRY, AUTHORITY = "registry.example.org", "ca.example.org"
 OTHERS = ("host2", "host3")

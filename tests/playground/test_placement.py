@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.cluster import Cluster, eventually
 
-pytestmark = pytest.mark.playground
+pytestmark = [pytest.mark.playground, pytest.mark.long]
 
 
 @pytest.mark.parametrize(

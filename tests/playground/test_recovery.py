@@ -54,6 +54,7 @@ def containers(cluster: Cluster, host: str) -> set[str]:
     return {container["Id"] for container in cluster.client(host).api.containers()}
 
 
+@pytest.mark.long
 def test_health_names_the_silent_and_the_next_step(hosts: Cluster) -> None:
     for host in MANAGERS:  # each asks the others itself
         found = health(hosts, host)
@@ -79,6 +80,7 @@ def test_health_names_the_silent_and_the_next_step(hosts: Cluster) -> None:
     assert "not a swarm manager" in refusal.stderr
 
 
+@pytest.mark.long
 def test_a_dead_manager_is_replaced(hosts: Cluster) -> None:
     hosts.playground.kill("host3")
     eventually("host3 is missed", lambda: roles(hosts)["host3"] == "unreachable")
@@ -109,6 +111,7 @@ def readdress(cluster: Cluster, host: str, old: str, new: str) -> None:
     cluster.playground.restart_daemon(host)
 
 
+@pytest.mark.long
 def test_a_manager_comes_up_at_another_address(hosts: Cluster) -> None:
     old, new = hosts.address("host2"), "192.0.2.122"
     before = hosts.nodes()["host2"]

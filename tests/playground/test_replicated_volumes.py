@@ -16,6 +16,7 @@ from worker.runtime.spawn import find
 
 pytestmark = [
     pytest.mark.playground,
+    pytest.mark.long,
     pytest.mark.skipif(find("rsync") is None, reason="such volumes need rsync: `make setup` installs it"),
 ]
 
@@ -228,7 +229,6 @@ def newer(cluster: Cluster, than: int) -> bool:
     return False
 
 
-@pytest.mark.long
 def test_a_move_goes_on_under_another_leader(fragile: Cluster, counter: Json) -> None:
     old = fragile.host_of(counter)
     leader = next(
@@ -295,7 +295,6 @@ def test_a_volume_that_was_filled_before_its_service_starts_with_that_content(fr
         fragile.docker("service", "rm", "seeded")
 
 
-@pytest.mark.long
 def test_without_a_direct_way_copies_go_through_whoever_leads_and_a_node_that_rejoins_keeps_its_data(archive):
     with playground(**shape(hosts=3, managers=2), daemon_args=("--volume-port=0",)) as cluster:
         cluster.load(archive)

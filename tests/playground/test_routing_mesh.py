@@ -74,6 +74,7 @@ def under_load(
     return [failure for url in urls for failure in new[url]["failures"]], held["events"]
 
 
+@pytest.mark.long
 def test_restarts_of_daemons_disturb_no_request(web: Cluster) -> None:
     tasks = {task["ID"] for task in web.running("web", 4)}
 
@@ -88,6 +89,7 @@ def test_restarts_of_daemons_disturb_no_request(web: Cluster) -> None:
     assert {task["ID"] for task in web.running("web", 4)} == tasks
 
 
+@pytest.mark.long
 def test_a_change_of_the_leader_disturbs_no_request(web: Cluster) -> None:
     assert under_load(web, lambda: kill_leader(web)) == ([], [])
 
@@ -116,6 +118,7 @@ def test_a_drain_fails_no_request(web: Cluster) -> None:
     assert all(task["NodeID"] != node for task in web.running("web", 4))
 
 
+@pytest.mark.long
 def test_tasks_move_to_a_node_that_is_back_and_no_request_fails(web: Cluster) -> None:
     web.docker("node", "update", "--availability", "drain", "host3")
     eventually("host3 has no containers", lambda: not web.client("host3").api.containers(), seconds=60)
@@ -169,6 +172,7 @@ def on_host3(cluster: Cluster) -> list[Json]:
     return [t for t in cluster.tasks("web", **{"desired-state": "running"}) if t.get("NodeID") == node]
 
 
+@pytest.mark.long
 def test_connections_that_idle_for_two_hours_live(web: Cluster) -> None:
     found = idle_connections.measure(web.playground, seconds=4.0)
     assert {name for name, _ in found["timeouts"]} >= {"host1", "asker", "server"}
@@ -176,6 +180,7 @@ def test_connections_that_idle_for_two_hours_live(web: Cluster) -> None:
     assert found["lives"] == {"mesh": True, "service's address": True}
 
 
+@pytest.mark.long
 def test_tasks_that_come_and_go_with_the_load_fail_no_request(web: Cluster) -> None:
     scaled = {"max": 4, "min": 2, "connections": 1, "down-after": "1s"}
     labels = [f"--label=shoal.scale.{name}={value}" for name, value in scaled.items()]

@@ -194,6 +194,7 @@ def test_both_commands_make_the_same_stack_and_an_unchanged_one_restarts_nothing
     assert cluster.docker("network", "ls", "-q", "--filter", "label=com.docker.stack.namespace=s") == ""
 
 
+@pytest.mark.long
 def test_removed_and_deployed_again_at_once(cluster: Cluster, files: Path) -> None:
     (files / "small.yml").write_text(RICH.partition("  once:")[0])
     for _ in range(5):
@@ -208,6 +209,7 @@ def test_removed_and_deployed_again_at_once(cluster: Cluster, files: Path) -> No
     cluster.running("s_everywhere", 3)
 
 
+@pytest.mark.long
 def test_a_changed_network_and_device_reach_the_tasks_and_go_back(cluster: Cluster) -> None:
     def ended(what: str, body: Json) -> None:
         status, release = cluster.curl("host1", "POST", f"/shoal/stacks/c/{what}", body)
@@ -332,6 +334,7 @@ def test_mistakes_in_files_are_told_with_their_place(cluster: Cluster, files: Pa
 
 
 @pytest.mark.usefixtures("web_image")
+@pytest.mark.long
 def test_credentials_are_refreshed_without_a_restart(cluster: Cluster, tmp_path: Path) -> None:
     def login(password: str) -> None:
         secret = base64.b64encode(f"{USER}:{password}".encode()).decode()
@@ -442,6 +445,7 @@ def test_a_migration_runs_once_for_each_change_and_guards_the_application(
     assert application() == before
 
 
+@pytest.mark.long
 def test_two_services_swap_host_names_and_ports(cluster: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "swap.yml"
 
@@ -486,6 +490,7 @@ services:
 """
 
 
+@pytest.mark.long
 def test_a_deployment_that_stopped_forgets_no_restart(cluster: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "restarts.yml"
     words = ("stack", "deploy", "--resolve-image=never", str(file), "r")

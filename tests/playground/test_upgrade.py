@@ -449,6 +449,7 @@ def test_the_command_upgrades_a_release_after_an_upgrade_was_taken_back(operator
     finalize_and_move_into_an_image(operator)
 
 
+@pytest.mark.long
 def test_the_command_upgrades_a_release_whose_replicated_volume_stays_whole(operator: Operator) -> None:
     start_counter(operator.cluster)
     upgrade_every_machine_in_turn_while_containers_run(operator)

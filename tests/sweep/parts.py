@@ -169,7 +169,24 @@ PARTS = (
         ),
         (CHROMIUM,),
     ),
-    Part("manual", _tier_3("tests/playground", "test_manual.py")),
+    Part("manual", _tier_3("tests/playground", "test_manual.py", "test_manual_story.py")),
+    Part(
+        "further-stories",
+        _tier_3(
+            "tests",
+            "apps/test_everyday.py",
+            "host/netplane/test_cloud.py",
+            "host/netplane/test_faults.py",
+            "host/playground/test_lifecycle.py",
+            "playground/clients/test_logs_over_nodes.py",
+            "playground/clients/test_swarms.py",
+            "playground/test_http_ingress.py",
+            "playground/test_local_volumes.py",
+            "playground/test_placement.py",
+            "playground/test_recovery.py",
+            "playground/test_stacks.py",
+        ),
+    ),
     Part(
         "accidents",
         _tier_3(

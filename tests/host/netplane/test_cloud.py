@@ -27,7 +27,7 @@ from tests.support.cluster import eventually
 from tests.support.network_lab import REPOSITORY, Host, Lab, await_file
 from tests.support.releases import THIRD, code_of
 
-pytestmark = pytest.mark.host
+pytestmark = [pytest.mark.host, pytest.mark.long]
 
 RESOLVER, CLIENT, DATABASE = "10.0.0.2", "10.0.0.77", "10.0.1.50"
 _STUB = """

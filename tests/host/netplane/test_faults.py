@@ -22,7 +22,7 @@ from tests.host.netplane.lab_cluster import APP, INGRESS, Cluster
 from tests.support.cluster import DEFAULT_SECONDS, eventually
 from tests.support.network_lab import Host, Lab, PlaneDied, PlaneError
 
-pytestmark = pytest.mark.host
+pytestmark = [pytest.mark.host, pytest.mark.long]
 
 SPEC = SandboxSpec(
     id="box",

@@ -18,7 +18,7 @@ from shoal.tools.playground.playground import Playground
 from tests.host.playground import remains
 from tests.host.playground.conftest import STANDIN, settings
 
-pytestmark = pytest.mark.host
+pytestmark = [pytest.mark.host, pytest.mark.long]
 
 
 def test_down_leaves_nothing(folder: Path) -> None:

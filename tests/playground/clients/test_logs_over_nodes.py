@@ -14,7 +14,7 @@ from tests.playground.clients.coverage import covers
 from tests.support.cluster import Cluster, docker_cli, eventually, playground
 from tests.support.shapes import THREE_HOSTS
 
-pytestmark = pytest.mark.playground
+pytestmark = [pytest.mark.playground, pytest.mark.long]
 
 FIVE = "for i in 1 2 3 4 5; do echo line $i of $(hostname); done; exec sleep infinity"
 TICK = "i=0; while :; do i=$((i+1)); echo tick $i of $(hostname); sleep 0.2; done"

@@ -11,7 +11,12 @@ import pytest
 from tests.playground.clients.coverage import covers
 from tests.support.cluster import Cluster, eventually, playground
 
-pytestmark = [pytest.mark.playground, pytest.mark.story("engines"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.playground,
+    pytest.mark.long,
+    pytest.mark.story("engines"),
+    pytest.mark.timeout(600),
+]
 
 NS = 1_000_000_000
 HOUR = 3600 * NS
