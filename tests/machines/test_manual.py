@@ -52,10 +52,13 @@ def test_an_upgrade_from_the_clone(cluster: Cluster) -> None:
     before = cluster.tasks()
     commit = "git -c user.name=me -c user.email=me@example.org commit --quiet --all --message new"
     server = "/srv/shoal.git"
+    # `git pull` needs a branch, which a checkout of a release's tag does not have.
     cluster.manager.run(
-        f"git clone --quiet --bare {CLONE} {server}; git -C {CLONE} remote set-url origin {server};"
-        f"git clone --quiet {server} new; cd new;"
-        f"echo '# new' >>shoal/__init__.py; {commit}; git push --quiet"
+        f"cd {CLONE}; git checkout --quiet -B tested; git clone --quiet --bare . {server};"
+        f"git remote set-url origin {server}; git push --quiet --set-upstream origin tested"
+    )
+    cluster.manager.run(
+        f"git clone --quiet {server} new; cd new;echo '# new' >>shoal/__init__.py; {commit}; git push --quiet"
     )
     cluster.manager.type(block("docs/how-to/upgrade.md", "git pull").text, CLONE)
     assert cluster.manager.run(LAST_LINE) == "# new"
