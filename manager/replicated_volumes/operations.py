@@ -91,7 +91,7 @@ def _converted_since(view: View, volume: ReplicatedVolume, folder: Folder, node_
     """Tell whether a node owns a sync volume as an async one, which it became after the managers' backup."""
     cluster = view.cluster()
     later = cluster is not None and cluster.generation > 0 and folder.owned > volume.generation
-    trusted = node_id in holders(volume) or (volume.sync is not None and volume.sync.parted)
+    trusted = is_holding_machine(view, volume, node_id) or (volume.sync is not None and volume.sync.parted)
     return later and trusted and exists(volume)
 
 
@@ -174,7 +174,7 @@ def _has_the_data(view: View, volume: ReplicatedVolume, folder: Folder, node_id:
         return True
     task = using(view, volume)
     idle = task is None or task.status.state < TaskState.STARTING
-    trusted = any(each == node_id or _same(view, each, node_id) for each in holders(volume))
+    trusted = is_holding_machine(view, volume, node_id)
     return folder.owned > volume.generation and idle and (trusted or volume.rediscovered)
 
 
@@ -197,6 +197,14 @@ def holders(volume: ReplicatedVolume) -> set[str]:
     if volume.sync is not None:  # any node that reports files is among its `overtaken`
         return {*_having(volume), volume.sync.secondary}
     return {*_having(volume), *volume.receivers, *volume.overtaken}
+
+
+def is_holding_machine(view: View, volume: ReplicatedVolume, node_id: str) -> bool:
+    """Tell whether the managers gave the data to a node's machine, under this node ID or an earlier one.
+
+    The machine that restores the managers gets a new ID, so the backup knows only its earlier one.
+    """
+    return any(each == node_id or _same(view, each, node_id) for each in holders(volume))
 
 
 def mounted(view: View, volume: ReplicatedVolume, node_id: str) -> Mounted:

@@ -55,6 +55,29 @@ def test_a_volume_outlives_its_managers_and_its_cluster_and_leaves_with_its_node
         stage(trio)
 
 
+def test_restored_managers_learn_of_a_conversion_from_their_own_machine(trio: Trio) -> None:
+    """The backup lists no copy on another node, and the restore gives the volume's owner a new node ID."""
+    first, *others = trio.machines
+    for machine in others:
+        first.run(f"docker node update --role worker --availability pause {machine.name}")
+    _deploy(trio, "{copies: 0}")
+    _until("the task writes", lambda: _lines(trio))
+    _stop(trio)
+    for machine in others:
+        first.run(f"docker node update --availability active {machine.name}")
+    first.run(f"echo a long passphrase >/root/passphrase; shoal cluster backup {PASSPHRASE} /root/state")
+    _convert(trio, "-o replication=sync -o size=128m", SYNC)
+    _fill(trio)
+    assert _primary(trio) is first
+    lines = _lines(trio)
+    _stop(trio)
+    first.run(f"shoal restore managers --force {PASSPHRASE} --advertise-addr {first.address} /root/state")
+    _until("the managers know of the conversion", lambda: _volume(trio)["Replication"] == "sync")
+    _deploy(trio, SYNC)
+    _check_data(trio, lines)
+    _until("the copies are in sync", lambda: _in_sync(trio))
+
+
 def test_the_manual_makes_a_volume(trio: Trio) -> None:
     (file,) = (each for each in blocks("docs/how-to/sync-volumes.md") if each.file)
     machine = trio.managers[0]

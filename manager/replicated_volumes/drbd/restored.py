@@ -14,7 +14,7 @@ from cluster.volumes.sync import Report
 from manager.replicated_volumes import sync_records as records
 from manager.replicated_volumes.decide import gone, with_folder
 from manager.replicated_volumes.nodes import reached
-from manager.replicated_volumes.operations import exists, holders
+from manager.replicated_volumes.operations import exists, is_holding_machine
 from manager.replicated_volumes.sync_records import members, mirror
 from manager.store import View
 
@@ -54,7 +54,7 @@ def converted(
 ) -> ReplicatedVolume:
     """Return an async volume's record with a mirror, if a report shows that it got one after the backup."""
     later = report.epoch > max(volume.generation, volume.mirror_ended) and records.cluster_generation(view)
-    trusted = node_id in holders(volume)
+    trusted = is_holding_machine(view, volume, node_id)
     if not (later and trusted and exists(volume)) or (new := adopted(view, node_id, report, now)) is None:
         return volume
     return replace(

@@ -10,7 +10,7 @@ from manager.replicated_volumes import decide, operations
 from manager.replicated_volumes import sync_records as records
 from manager.replicated_volumes.drbd.by_hand import by_hand
 from manager.replicated_volumes.outage import blocked
-from tests.unit.sync_volumes.managers import ASYNC, GIB, GOOD, OF_A, Managers, from_backup, node
+from tests.unit.sync_volumes.managers import ASYNC, GIB, GOOD, OF_A, OF_B, Managers, from_backup, node
 from worker.sync_volumes import steps
 
 LATE = 1 << 40
@@ -182,3 +182,29 @@ async def test_a_left_behind_copy_is_offered_only_after_a_report_from_outside_of
     assert not (await m.report("b", disk="outdated")).check
     await force(m)
     assert m.volume.node_id == "b"
+
+
+async def rejoin(m, old_id, new_id):
+    """`shoal restore managers` gives the restoring machine a new node ID."""
+    await m.set(old_id)
+    await m.put(replace(node(old_id), id=new_id))
+
+
+async def test_an_owner_with_a_new_id_tells_restored_managers_of_a_conversion_to_sync():
+    m = await from_backup()
+    await rejoin(m, "a", "a2")
+    primary, secondary = OF_A | {"twin": "c"}, OF_B | {"twin": "a"}  # c never had an async copy
+    for _ in range(2):
+        await m.report("c", **secondary)
+        order = await m.report("a2", **primary)
+    assert (order.role, order.formatted, order.set_aside) == ("primary", True, False)
+    assert m.pair[:2] == ("a2", "c")
+    assert not blocked(m.store.view().by_id(Node), m.volume)
+
+
+async def test_an_owner_with_a_new_id_tells_restored_managers_of_a_conversion_to_async(m):
+    await m.restore()
+    await rejoin(m, "a", "a2")
+    later = Folder("data", present=True, owned=m.volume.generation + 9)
+    volume = operations.reported(m.store.view(), m.volume, later, "a2")
+    assert (volume.sync, volume.node_id, volume.generation) == (None, "a2", later.owned)
