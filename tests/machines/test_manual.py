@@ -87,6 +87,7 @@ def upgrade(cluster: Cluster, release: str, mark: str) -> None:
     for machine in cluster.machines:
         trust(cluster.manager, machine)
     printed = cluster.manager.type(f"shoal upgrade --login ann {release}")
+    assert "WARNING" not in printed
     assert printed.splitlines()[-1] == "upgraded: machine2, machine1"
     left = "find /var/tmp -name 'shoal-upgrade*'"
     assert cluster.run(f"{LAST_LINE}; {left}") == [mark, mark]

@@ -23,7 +23,7 @@ from shoal.earlier.upgrade.changes import Stored, changes
 from shoal.earlier.upgrade.hasty_successor import successor_warning
 from shoal.earlier.upgrade.releases import Release, gone_back_to
 from shoal.earlier.upgrade.unprotected import unprotected
-from shoal.tools.upgrade import machine
+from shoal.tools.upgrade import machine, replaced_tasks
 from shoal.tools.upgrade.order import Machine, Wait, machines, next_step, of_managers
 
 TIMEOUT_SECONDS = 120.0
@@ -62,7 +62,8 @@ def upgrade(
 
     The command installs FILE on each node over ssh, at the address that `docker node inspect` shows.
     Containers keep running. It continues with the next node once the upgraded node and all managers are
-    available. If a node is unhealthy, the upgrade stops.
+    available. If a node is unhealthy, the upgrade stops. If any of a node's tasks stopped during its upgrade,
+    the command prints a warning.
 
     You can downgrade until you run `shoal cluster finalize`. A downgrade is refused if the cluster has
     settings that the older version of Shoal does not support; the error lists them.
@@ -109,7 +110,10 @@ def upgrade(
         eprint(line)
     key = session.engine.get("/swarm/unlockkey")["UnlockKey"]
 
+    ran_before: dict[str, dict[str, str]] = {}
+
     def install(each: Machine) -> None:
+        ran_before[each.id] = replaced_tasks.running_on(session.engine, each.id)
         eprint(f"{each.name}: {'going back' if back else 'upgrading'}")
         with activity(f"installing on {each.name}", logged=False):
             machine.install(file, each.address, login)
@@ -117,7 +121,15 @@ def upgrade(
             with suppress(ShoalError):  # it did not restart; or it stays locked, which is seen
                 machine.unlock(key, each.address, login)
 
-    run(lambda: _look(session.engine, ids), install)
+    def report(each: Machine) -> None:
+        try:
+            lost = replaced_tasks.warning(session.engine, each.id, each.name, ran_before[each.id])
+        except ShoalError as error:
+            lost = f"WARNING: could not check whether the tasks on {each.name} kept running: {error}"
+        if lost:
+            eprint(lost)
+
+    run(lambda: _look(session.engine, ids), install, returned=report)
     done = f"back at {name}" if back else "upgraded"
     eprint(f"{done}: {', '.join(each.name for each in plan.machines)}")
     for line in way_back:
@@ -206,8 +218,10 @@ def run(
     *,
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
+    returned: Callable[[Machine], None] = lambda _: None,
 ) -> None:
-    """Upgrade machine after machine, until all are done or one is unhealthy.
+    """Upgrade machine after machine, until all are done or one is unhealthy. `returned` is called for each
+    upgraded machine when the cluster is healthy again.
 
     Raises:
         ShoalError: says which, why, and which ones are left as they were.
@@ -215,9 +229,13 @@ def run(
     seen = look()
     left = {each.id: each.name for each in seen.machines}
     latest = ""
+    awaited: Machine | None = None
     until = clock()  # a cluster that is not well is left alone
     while True:
         step = next_step(seen.machines, seen.managers, left)
+        if awaited is not None and not isinstance(step, Wait):
+            returned(awaited)
+            awaited = None
         if step is None:
             return
         if isinstance(step, Wait):
@@ -229,7 +247,7 @@ def run(
                 install(step)
             except ShoalError as error:
                 raise ShoalError(_stopped(step.name, str(error), left.values())) from error
-            latest, until = step.name, clock() + TIMEOUT_SECONDS
+            latest, awaited, until = step.name, step, clock() + TIMEOUT_SECONDS
             del left[step.id]
         try:
             seen = look()

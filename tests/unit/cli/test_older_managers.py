@@ -39,6 +39,7 @@ def wheel(engine: FakeEngine, tmp_path: Path) -> str:
     for path in (FORMAT, "/shoal/overview"):
         engine.on("GET", path, NO_ROUTE)
     engine.on("GET", "/nodes", [NODE])
+    engine.on("GET", "/tasks", [])
     engine.on("GET", "/shoal/cluster/health", {"Managers": [], "Quorum": {"MayFail": 0}})
     engine.on("GET", "/swarm/unlockkey", {"UnlockKey": ""})
     engine.on("GET", "/services", [{"Spec": {"Name": "web", "Labels": {"shoal.priority": "5"}}}])

@@ -1,6 +1,8 @@
 """Going back names each setting that the earlier release would pass over, and stops unless told."""
 
+import json
 import random
+import re
 from pathlib import Path
 
 import msgspec
@@ -150,6 +152,7 @@ class Upgrade:
             for name in "ab"
         ]
         fake.on("GET", "/nodes", nodes)
+        fake.on("GET", "/tasks", [])
         fake.on("GET", "/shoal/overview", {"Nodes": nodes})
         fake.on("GET", "/shoal/cluster/health", {"Managers": [], "Quorum": {"MayFail": 0}})
         fake.on("GET", "/shoal/cluster/format", {"Format": 2, "Nodes": [n | {"Format": 3} for n in nodes]})
@@ -187,6 +190,23 @@ def test_it_goes_back_unasked_to_a_release_that_knows_all_that_is_set(upgrade: U
     upgrade.state = released.SECOND
     status, said = upgrade()
     assert (status, said.splitlines()[-1]) == (0, "back at 0.2.0: b, a")
+
+
+def test_tasks_that_stopped_during_a_nodes_turn_are_reported(upgrade: Upgrade) -> None:
+    """On b, a task of web is replaced, a job ends, and a service is removed. On a, all tasks keep running."""
+
+    def tasks(call) -> list[dict]:
+        (node,) = json.loads(call.query["filters"])["node"]
+        services = ["db"] if "b" in upgrade.installed and node == "b" else ["db", "web", "job", "removed"]
+        running = [{"ID": node + id, "ServiceID": id, "Status": {"State": "running"}} for id in services]
+        return [each | {"JobIteration": {}} if each["ServiceID"] == "job" else each for each in running]
+
+    upgrade.engine.on("GET", "/tasks", tasks)
+    upgrade.engine.on("GET", "/services", [{"ID": id, "Spec": {"Name": id}} for id in ("db", "web", "job")])
+    status, said = upgrade("--allow-unprotected")
+    assert (status, upgrade.installed) == (0, ["b", "a"])
+    assert re.findall(r"stopped on (\w+) during its upgrade: (.*?)\.", said) == [("b", "web")]
+    assert said.index("stopped on b") < said.index("a: going back"), "in time to spare the next node"
 
 
 @pytest.mark.parametrize("release", released.since(released.FOURTH))

@@ -48,6 +48,16 @@ def test_one_after_the_other_each_when_the_last_is_back() -> None:
     assert world.now >= 14
 
 
+def test_a_machine_is_examined_when_it_is_back_and_before_the_next_one_starts() -> None:
+    world, examined = World(away=7), []
+
+    def returned(each: Machine) -> None:
+        examined.append((each.name, world.now, len(world.installed)))
+
+    run(world.look, world.install, clock=lambda: world.now, sleep=world.sleep, returned=returned)
+    assert examined == [("host2", 7, 1), ("host1", 14, 2)]
+
+
 def test_it_stops_at_the_first_that_does_not_come_back() -> None:
     world = World(away=TIMEOUT_SECONDS + 10)
     with pytest.raises(ShoalError, match=r"stopped at host2: no engine answers\nnot upgraded: host1"):
