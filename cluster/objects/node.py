@@ -181,6 +181,8 @@ class NodeDescription(Record, frozen=True, metaclass=Adaptable):
     crashes: tuple[ProcessCrashes, ...] = ()
     data_hours: dict[str, int] = {}
     """Tasks could write to the most recently used of `data_marks` for about so many hours."""
+    restarting: bool = False
+    """The node has announced a restart of shoald, during which its containers keep running."""
 
     def csi_driver(self, name: str) -> CSIDriver | None:
         """Return the node's CSI driver of that name, or None."""

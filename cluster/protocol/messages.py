@@ -359,6 +359,10 @@ class Ping(Message, frozen=True, tag="ping"):
     """Another machine claims to be this node: the agent answers with a heartbeat at once."""
 
 
+class RestartAck(Message, frozen=True, tag="restart_ack"):
+    """The node's `NodeDescription.restarting` is committed, so any later leader waits for the restart too."""
+
+
 class IdentityTaken(Message, frozen=True, tag="identity_taken"):
     """The agent is refused, because the machine at the IP `holder` runs as this node."""
 
@@ -407,6 +411,7 @@ ManagerMessage = (
     | Removed
     | Ping
     | IdentityTaken
+    | RestartAck
 )
 
 

@@ -20,7 +20,9 @@ GRACE = 1
 """After a change of leader, nodes get this many more periods to find the new one: agents retry at intervals
 of at most one period or one second."""
 RESTART = 10 * SECOND
-"""A node whose connection was closed, as when its daemon restarts, has at least this long to come back."""
+"""A node whose connection was closed, as when its daemon crashes, has at least this long to come back."""
+ANNOUNCED_RESTART = 60 * SECOND
+"""A node that announced its daemon's restart has this long, which is enough on a slow or busy machine."""
 
 
 def heartbeat_period(cluster: Cluster | None, nodes: int) -> int:
@@ -114,6 +116,10 @@ class Liveness:
     def restarting(self, node_id: str, now: int) -> None:
         """Extend the deadline of a node that closed its session with the leader before this one."""
         self._extend(node_id, now + RESTART)
+
+    def announced_restart(self, node_id: str, now: int) -> None:
+        """Extend the deadline of a node that has announced a restart of its daemon."""
+        self._extend(node_id, now + ANNOUNCED_RESTART)
 
     def _extend(self, node_id: str, deadline: int) -> None:
         if node_id in self._periods:

@@ -20,6 +20,7 @@ from cluster.protocol.messages import (
     Leaving,
     ManagersChanged,
     Removed,
+    RestartAck,
     RoleChanged,
     StatusAck,
     StatusReport,
@@ -96,6 +97,8 @@ class Term:
         self._missed: dict[str, int] = {}
         """These nodes have not connected in this term, nor in so many ns of the ones before."""
         self._liveness.starting(node_id, clock.monotonic())
+        for node in self._view.all(Node):
+            self._await_restart(node)
         self._withdrawals.inherit(self._view, self._index, clock.monotonic())
         self._descriptions = DescriptionWriter(store, clock)
         self.sessions = Sessions()
@@ -181,11 +184,12 @@ class Term:
 
     def closed(self, session: Session) -> None:
         """Remove a session that ended. Its node is down only if no other session begins in time."""
+        node = self._view.get(Node, session.node_id)
         if self.sessions.get(session.node_id) is session:
             self.sessions.drop(session)
             self._liveness.parted(session.node_id, self._clock.monotonic())
+            self._await_restart(node)
         self.inquiries.closed(session)
-        node = self._view.get(Node, session.node_id)
         expected = session.node_id if node is not None and _ready(node) else ""
         self._proceed(lambda rounds: rounds.closed(session.id, expected))
 
@@ -392,6 +396,11 @@ class Term:
                 session.close(Removed(message=REMOVED))
         elif session is not None and isinstance(event.old, Node) and event.old.spec.role != node.spec.role:
             session.send(RoleChanged(role=node.spec.role.value))
+        if _restarts(event.new) and not _restarts(event.old):
+            if session is None:  # the daemon stopped waiting for the acknowledgement
+                self._await_restart(node)
+            else:
+                session.send(RestartAck())
         if session is not None and isinstance(event.old, Node):
             before, now = event.old.description.encryption.method, node.description.encryption.method
             if event.old.containers != node.containers or before != now:
@@ -399,6 +408,11 @@ class Term:
             ingress = ingress_of(self._view.cluster())
             if _http_role(ingress, event.old) != _http_role(ingress, node):
                 self.sessions.touch_tasks((node.id,))  # its ports and keys may be others
+
+    def _await_restart(self, node: Node | None) -> None:
+        """Give a node without a session more time if it has announced a restart of its daemon."""
+        if node is not None and node.description.restarting:
+            self._liveness.announced_restart(node.id, self._clock.monotonic())
 
     def _managers_maybe_changed(self) -> None:
         managers = manager_addresses(self._view)
@@ -454,6 +468,10 @@ class Term:
 
 def _ready(node: Node) -> bool:
     return node.status.state == NodeState.READY
+
+
+def _restarts(obj: object) -> bool:
+    return isinstance(obj, Node) and obj.description.restarting
 
 
 def _http_role(ingress: Ingress, node: Node) -> tuple[bool, int, int]:

@@ -38,7 +38,7 @@ from shoal.daemon.settings.reloading import Reloading
 from shoal.daemon.shutdown import shut_down
 from shoal.daemon.swarm.node import SwarmNode
 from shoal.daemon.swarm.parts import SwarmParts
-from shoal.daemon.systemd import Systemd, machine_stops
+from shoal.daemon.systemd import Systemd, daemon_restarts, machine_stops
 from worker.build.builder import Builder
 from worker.containers.containers import Containers
 from worker.crashes import HAPROXY, CrashLog
@@ -113,6 +113,8 @@ class Daemon:
             if self._machine_stops or await asyncio.to_thread(machine_stops):
                 self._machine_stops = True
                 await shut_down(swarm, self._standalone)
+            elif swarm.agents.has_session and await asyncio.to_thread(daemon_restarts):
+                await swarm.agents.announce_restart()
             await stop.wait()
 
     def _handle_signals(self) -> asyncio.Event:

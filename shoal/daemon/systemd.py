@@ -26,15 +26,26 @@ _ANSWER_SECONDS = 20
 
 def machine_stops() -> bool:
     """Return whether systemd is shutting the machine down. This blocks."""
-    command = ("systemctl", "is-system-running")
+    return _ask("whether the machine stops", "is-system-running") == ["stopping"]
+
+
+def daemon_restarts() -> bool:
+    """Return whether systemd is stopping shoald in order to start it again. This blocks."""
+    # The job's line has its number, unit, type and state.
+    return "restart" in _ask("whether shoald restarts", "list-jobs", "--no-legend", "shoald.service")
+
+
+def _ask(question: str, *arguments: str) -> list[str]:
+    """Return the words that systemctl prints; none without systemd."""
+    command = ("systemctl", *arguments)
     try:
         done = subprocess.run(command, capture_output=True, timeout=_ANSWER_SECONDS, check=False)
     except FileNotFoundError:
-        return False
+        return []
     except (OSError, subprocess.TimeoutExpired) as error:
-        log.warning("can't ask systemd whether the machine stops", extra={"error": str(error)})
-        return False
-    return done.stdout.strip() == b"stopping"
+        log.warning("can't ask systemd %s", question, extra={"error": str(error)})
+        return []
+    return done.stdout.decode(errors="replace").split()
 
 
 class Systemd:

@@ -2,12 +2,21 @@
 
 import pytest
 
+from tests.machines.cluster import WEB, fetch
 from tests.machines.machine import Machine
 from tests.machines.trio import Trio
+from tests.support.cluster import eventually
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(1800)]
 
 ECHO_REQUESTS = "nstat --ignore --noupdate --zeros IcmpInEchos | awk '/Icmp/ {print $2}'"
+LEADER = "docker node ls --format '{{.Hostname}} {{.ManagerStatus}}' | awk '/Leader/ {print $1}'"
+ALL_TASKS = "docker service ps --format '{{.ID}} {{.DesiredState}}' web"
+SLOW_START = """
+mkdir -p /etc/systemd/system/shoald.service.d
+printf '[Service]\\nExecStartPre=/bin/sleep 15\\n' >/etc/systemd/system/shoald.service.d/slow.conf
+systemctl daemon-reload
+"""
 
 
 def test_a_power_cut_keeps_only_what_was_synced_and_a_block_stops_one_direction(trio: Trio) -> None:
@@ -26,6 +35,24 @@ def test_a_power_cut_keeps_only_what_was_synced_and_a_block_stops_one_direction(
     trio.start()
     assert third.run("cat /root/synced /root/unsynced").split() == ["new", "old"]
     trio.wait_until_ready()
+
+
+def test_a_slow_restart_of_shoald_replaces_no_task(trio: Trio) -> None:
+    """First a follower restarts, and then the leader, whose successor must wait for it."""
+    trio.ask(
+        "docker service create --no-resolve-image --quiet --name web --replicas 3 --publish 80:80"
+        " web httpd -f -h /srv"
+    )
+    before = trio.ask(ALL_TASKS)
+    trio.run(SLOW_START)
+    leader = trio.named(trio.ask(LEADER))
+    for machine in (trio.others(leader)[0], leader):
+        assert machine.run(WEB), "it has a task"
+        machine.run("systemctl restart shoald")
+        trio.wait_until_ready()
+        assert trio.ask(ALL_TASKS) == before
+    answers = set()
+    eventually("all tasks answer", lambda: answers.add(fetch(leader)) or len(answers - {""}) == 3, 60, 0.2)
 
 
 def _hears(receiver: Machine, sender: Machine) -> bool:

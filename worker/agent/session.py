@@ -18,6 +18,7 @@ from cluster.protocol.messages import (
     ManagerMessage,
     ManagersChanged,
     Removed,
+    RestartAck,
     SessionRedirect,
 )
 from cluster.seams import MILLISECOND, SECOND, Clock, Random
@@ -50,6 +51,8 @@ MAX_MISSED, HANG_TIMEOUT = 3, 7 * SECOND
 LEAVE_SECONDS = 1.0
 LEAVE_TIMEOUT = 2 * SECOND
 """A leaving node waits this long for a session that is being opened, as after its demotion."""
+RESTART_ACK_TIMEOUT = 5 * SECOND
+"""A restarting daemon waits this long for the leader to store its announcement. Up to 0.4.0, none answers."""
 POLL = 20 * MILLISECOND
 """The agent polls at this interval while it waits for a session."""
 FORMER_MANAGERS = 16
@@ -115,6 +118,7 @@ class Session:
         self._period = 0  # of the heartbeat that is waited for, ns
         self._next_period = 0
         self._handling = False
+        self._restart_acknowledged = False
 
     @property
     def connected(self) -> bool:
@@ -152,6 +156,13 @@ class Session:
             with suppress(SessionClosed, TimeoutError):
                 async with asyncio.timeout(LEAVE_SECONDS):
                     await self._channel.send(Leaving())
+
+    async def restart_acknowledged(self) -> bool:
+        """Wait briefly for the leader to acknowledge this node's restart, and return whether it did."""
+        deadline = self._clock.monotonic() + RESTART_ACK_TIMEOUT
+        while self.connected and not self._restart_acknowledged and self._clock.monotonic() < deadline:
+            await self._clock.sleep(POLL)
+        return self._restart_acknowledged
 
     async def run(self) -> None:
         """Keep a session until cancelled."""
@@ -257,6 +268,9 @@ class Session:
                 self._heard = self._clock.monotonic()
                 if isinstance(message, HeartbeatAck):
                     self._next_period = message.period or self._next_period
+                    continue
+                if isinstance(message, RestartAck):
+                    self._restart_acknowledged = True
                     continue
                 if isinstance(message, SessionRedirect):
                     self.leader = message.leader

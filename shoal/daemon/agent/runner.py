@@ -99,7 +99,7 @@ class AgentRunner:
         self._mark_reports = MarkReports(engine.volumes, clock)
         self._database_runs = DatabaseRuns(engine.data_root)
         self._disk_full = ""
-        self._stopping = self._volumes_closed = False
+        self._stopping = self._volumes_closed = self._restarting = False
         self.volume_port: NodePort | None = None
         """Other nodes reach this node's replicated volumes at this port."""
         self.teams: Callable[[], frozenset[str]] = frozenset
@@ -330,6 +330,19 @@ class AgentRunner:
             task.cancel()
         await agent.halted()
 
+    async def announce_restart(self) -> None:
+        """Ask the managers to keep this node's tasks while shoald restarts.
+
+        This waits until the request is stored, because the leader may be the manager that stops next.
+        """
+        agent, session = self._agent, self._session
+        if agent is None or session is None:
+            return
+        self._restarting = True
+        await _tell_briefly(agent)
+        if not await session.restart_acknowledged():
+            log.warning("the managers did not acknowledge the restart: if it is slow, they replace the tasks")
+
     async def stop(self) -> None:
         """Stop the agent; containers keep running."""
         await cancel_and_wait(*self._tasks)
@@ -447,6 +460,7 @@ class AgentRunner:
             database_runs=self._database_runs.report,
             disk_full=self._disk_full,
             stopping=self._stopping,
+            restarting=self._restarting,
             volumes_closed=self._volumes_closed,
             unbounded_logs=unbounded(self._engine.runtime.defaults.log),
             csi_drivers=self._engine.csi.described,

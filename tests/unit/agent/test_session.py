@@ -18,6 +18,7 @@ from cluster.protocol.messages import (
     ManagerAddress,
     ManagerMessage,
     Removed,
+    RestartAck,
     SessionRedirect,
     Welcome,
 )
@@ -29,6 +30,7 @@ from worker.agent.session import (
     HANG_TIMEOUT,
     LEAVE_TIMEOUT,
     MAX_GUESSES,
+    RESTART_ACK_TIMEOUT,
     Session,
     former_managers,
 )
@@ -176,6 +178,20 @@ async def test_it_is_told_also_while_the_session_is_opened_anew(world: World) ->
     first, second = (channel for channel in world.channels if channel.address == "a")
     assert Leaving() not in first.sent
     assert second.sent[-1] == Leaving()
+    await stop(world, running)
+
+
+@pytest.mark.parametrize("answers", [True, False], ids=["leader", "leader of 0.4.0"])
+async def test_a_restart_waits_briefly_for_the_leader(world: World, answers: bool) -> None:
+    assert not await world.session.restart_acknowledged(), "without a session there is nobody to wait for"
+    running = await start(world)
+    waiting = asyncio.create_task(world.session.restart_acknowledged())
+    await world.clock.advance(SECOND)
+    assert not waiting.done()
+    if answers:
+        next(each for each in world.channels if each.address == "a").frames.put_nowait(RestartAck())
+    await world.clock.advance(SECOND if answers else RESTART_ACK_TIMEOUT)
+    assert waiting.result() is answers
     await stop(world, running)
 
 

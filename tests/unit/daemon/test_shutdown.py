@@ -10,7 +10,7 @@ import pytest
 
 from cluster.seams import SECOND, SystemClock
 from shoal.daemon.shutdown import time_limit
-from shoal.daemon.systemd import Systemd, machine_stops
+from shoal.daemon.systemd import Systemd, daemon_restarts, machine_stops
 
 
 def test_the_longest_grace_period_counts_and_an_endless_one_has_no_limit() -> None:
@@ -28,6 +28,20 @@ def test_only_systemds_shutdown_is_one(
         (tmp_path / "systemctl").write_text(f"#!/bin/sh\necho {state}; exit 1\n")
         (tmp_path / "systemctl").chmod(0o755)
     assert machine_stops() is (state == "stopping")
+
+
+@pytest.mark.parametrize(
+    ("jobs", "expected"),
+    [("912 shoald.service restart running", True), ("912 shoald.service stop running", False), ("", False)],
+)
+def test_only_systemds_restart_job_is_a_restart(
+    jobs: str, expected: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert not daemon_restarts(), "there is no systemd"
+    (tmp_path / "systemctl").write_text(f"#!/bin/sh\necho {jobs}\n")
+    (tmp_path / "systemctl").chmod(0o755)
+    assert daemon_restarts() is expected
 
 
 async def test_systemd_is_asked_for_more_time_again_and_again(tmp_path: Path) -> None:
