@@ -99,7 +99,9 @@ class Databases:
     def _inside(self, kind: str, script: str) -> str:
         """Run a script in a server's container, which needs no daemon in this way."""
         enter = f"nsenter --target {self._processes[kind]} --mount --pid --ipc --net"
-        return self._writer.run(f"{enter} env PATH=/usr/local/bin:/usr/bin:/bin sh -ec {shlex.quote(script)}")
+        # The image has env only in /bin, which Debian 13 leaves out of its services' PATH.
+        shell = "/bin/env PATH=/usr/local/bin:/usr/bin:/bin sh"
+        return self._writer.run(f"{enter} {shell} -ec {shlex.quote(script)}")
 
 
 def _mirrored(writer: Machine) -> bool:
