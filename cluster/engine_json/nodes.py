@@ -6,7 +6,7 @@ from cluster.api.spec_json import spec_json
 from cluster.engine_json.base import Json, meta, omitempty
 from cluster.objects import CSIDriver, Node
 from cluster.pki.root_ca import split
-from cluster.states import Role
+from cluster.states import NodeState, Role
 
 
 def node_json(node: Node, *, leader: bool = False, reachability: str = "unknown") -> Json:
@@ -40,7 +40,8 @@ def node_json(node: Node, *, leader: bool = False, reachability: str = "unknown"
     if description.csi_drivers:
         result["Description"]["CSIInfo"] = [_driver_json(each) for each in description.csi_drivers]
     result["Status"] = {"State": node.status.state.value, "Addr": node.status.address}
-    result["Status"] |= omitempty(Message=node.status.message)
+    is_restarting = description.restarting and node.status.state is NodeState.READY
+    result["Status"] |= omitempty(Message="shoald is restarting" if is_restarting else node.status.message)
     if node.manager_status is not None and node.role is Role.MANAGER:
         result["ManagerStatus"] = {
             **omitempty(Leader=leader),

@@ -32,8 +32,8 @@ def warning(engine: Engine, node_id: str, hostname: str, before: Mapping[str, st
         listed += f" and {len(names) - MAX_NAMED} more"
     return (
         f"WARNING: tasks of these services stopped on {hostname} during its upgrade: {listed}. "
-        f"`shoal service ps {names[0]}` shows the reason and any replacement. If the node was marked as "
-        "down, its shoald restarted too slowly. To allow two minutes, run "
+        f"`shoal service ps {names[0]}` shows any replacement. Unless these services were changed or crashed "
+        "meanwhile, shoald restarted too slowly and the node was marked as down. To allow two minutes, run "
         "`shoal swarm update --dispatcher-heartbeat 40s` before you upgrade further nodes. Afterwards, "
         "restore the previous value (the default is `0s`)."
     )

@@ -1,5 +1,6 @@
 """A node that announces its daemon's restart is down after a minute, under this leader or the next."""
 
+from cluster.engine_json.nodes import node_json
 from cluster.objects import Node, NodeDescription
 from cluster.protocol.messages import DescriptionChanged, RestartAck
 from cluster.seams import SECOND
@@ -36,6 +37,15 @@ async def test_the_leader_waits_for_a_minute(cluster: Cluster) -> None:
     async with running(cluster):
         await disconnect(await announce(cluster))
         await assert_down_after(cluster, 60)
+
+
+async def test_the_nodes_status_shows_the_restart_until_the_node_is_down(cluster: Cluster) -> None:
+    await cluster.nodes("n1")
+    async with running(cluster):
+        await disconnect(await announce(cluster))
+        assert node_json(cluster.get(Node, "n1"))["Status"]["Message"] == "shoald is restarting"
+        await assert_down_after(cluster, 60)
+        assert node_json(cluster.get(Node, "n1"))["Status"]["Message"] == "heartbeat failure"
 
 
 async def test_the_next_leader_waits_too(cluster: Cluster) -> None:
