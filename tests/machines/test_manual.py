@@ -77,16 +77,21 @@ print(Path(old.name).absolute())
 """
 
 
+def run_upgrade(cluster: Cluster, release: str) -> str:
+    """Run `shoal upgrade` on the manager, as a user with sudo on both machines, and return its output."""
+    cluster.run(f"id ann || {ANN}; echo 'ann ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ann")
+    for machine in cluster.machines:
+        trust(cluster.manager, machine)
+    return cluster.manager.type(f"shoal upgrade --login ann {release}")
+
+
 def upgrade(cluster: Cluster, release: str, mark: str) -> None:
     """Upgrade both machines by ssh, so also the one where it is typed; containers go on.
 
     `mark`: how the release's main module ends.
     """
     before = cluster.tasks()
-    cluster.run(f"id ann || {ANN}; echo 'ann ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ann")
-    for machine in cluster.machines:
-        trust(cluster.manager, machine)
-    printed = cluster.manager.type(f"shoal upgrade --login ann {release}")
+    printed = run_upgrade(cluster, release)
     assert "WARNING" not in printed
     assert printed.splitlines()[-1] == "upgraded: machine2, machine1"
     left = "find /var/tmp -name 'shoal-upgrade*'"
@@ -97,6 +102,36 @@ def upgrade(cluster: Cluster, release: str, mark: str) -> None:
 
 def test_an_upgrade_from_a_manager(cluster: Cluster) -> None:
     upgrade(cluster, cluster.manager.run(f"python3 - <<'END'{NEWER}END"), "# newer")
+
+
+SLOW_START = "/etc/systemd/system/shoald.service.d/slow.conf"
+
+
+def test_an_upgrade_warns_of_replaced_tasks_and_its_advice_keeps_them(cluster: Cluster) -> None:
+    """The worker's shoald needs longer to restart than the minute that the managers wait for it."""
+
+    def wheel(mark: str) -> str:
+        return cluster.manager.run(f"python3 - <<'END'{NEWER.replace('# newer', mark)}END")
+
+    cluster.worker.run(
+        f"mkdir -p $(dirname {SLOW_START}); printf '[Service]\\nExecStartPre=/bin/sleep 65\\n' >{SLOW_START};"
+        "systemctl daemon-reload"
+    )
+    on_manager, on_worker = cluster.tasks()
+    printed = run_upgrade(cluster, wheel("# too slow"))
+    (warning,) = (line for line in printed.splitlines() if "WARNING" in line)
+    assert "stopped on machine2 during its upgrade: web." in warning
+    cluster.check()
+    assert cluster.tasks()[0] == on_manager
+    assert cluster.tasks()[1] != on_worker
+
+    list_tasks, allow_longer, default_heartbeat = re.findall("`(.*?)`", warning)
+    assert "Shutdown" in cluster.manager.run(list_tasks)
+    cluster.manager.run(allow_longer)
+    upgrade(cluster, wheel("# in time"), "# in time")
+    cluster.manager.run(f"shoal swarm update --dispatcher-heartbeat {default_heartbeat}")
+    cluster.worker.run(f"rm {SLOW_START}; systemctl daemon-reload")
+    cluster.check()
 
 
 REPACKED = f"""

@@ -48,11 +48,20 @@ def test_a_slow_restart_of_shoald_replaces_no_task(trio: Trio) -> None:
     leader = trio.named(trio.ask(LEADER))
     for machine in (trio.others(leader)[0], leader):
         assert machine.run(WEB), "it has a task"
-        machine.run("systemctl restart shoald")
+        _restart_shoald(machine, observer=trio.others(machine)[0])
         trio.wait_until_ready()
         assert trio.ask(ALL_TASKS) == before
     answers = set()
     eventually("all tasks answer", lambda: answers.add(fetch(leader)) or len(answers - {""}) == 3, 60, 0.2)
+
+
+def _restart_shoald(machine: Machine, observer: Machine) -> None:
+    """Restart shoald, and check that another manager shows the restart for as long as it lasts."""
+    message = f"docker node inspect --format '{{{{.Status.Message}}}}' {machine.name} || true"
+    machine.run("systemctl restart --no-block shoald")
+    eventually("the restart is shown", lambda: observer.run(message) == "shoald is restarting", 60, 1)
+    machine.run("while systemctl list-jobs | grep --quiet shoald; do sleep 1; done")
+    eventually("the restart is over", lambda: "restarting" not in observer.run(message), 60, 1)
 
 
 def _hears(receiver: Machine, sender: Machine) -> bool:

@@ -88,6 +88,7 @@ def _machines(debian: str) -> list[Part]:
             *_manual(
                 "test_an_upgrade_from_the_clone",
                 "test_an_upgrade_from_a_manager",
+                "test_an_upgrade_warns_of_replaced_tasks_and_its_advice_keeps_them",
                 "test_upgrades_from_a_manager_with_debian_packages",
             ),
         ),
