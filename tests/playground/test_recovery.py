@@ -43,6 +43,13 @@ def roles(cluster: Cluster, host: str = "host1") -> dict[str, str]:
     return {manager["Hostname"]: manager["Role"] for manager in health(cluster, host)["Managers"]}
 
 
+def own_node_state(cluster: Cluster) -> tuple[str, str]:
+    """Return the hostname and the state that the managers have for host1's current node."""
+    api = cluster.client("host1").api
+    node = api.inspect_node(api.info()["Swarm"]["NodeID"])
+    return node["Description"].get("Hostname", ""), node["Status"]["State"]
+
+
 def whole(cluster: Cluster, host: str = "host1") -> bool:
     """All three managers take part."""
     found = roles(cluster, host)
@@ -183,6 +190,7 @@ def test_one_survivor_of_a_lost_majority_goes_on_and_the_others_come_back(hosts:
     assert command in told.stdout
 
     hosts.docker(*command.split()[1:])
+    assert own_node_state(hosts) == ("host1", "ready")
     assert roles(hosts) == {"host1": "leader"}
     assert hosts.client().api.configs()[0]["Spec"]["Name"] == "kept"
     hosts.client().api.create_config("new", b"x")
@@ -232,6 +240,7 @@ def test_a_cluster_is_restored_from_a_backup(hosts: Cluster, tmp_path: Path) -> 
     assert restored.returncode == 0, restored.stderr
     info = hosts.client().api.info()["Swarm"]
     assert info["Cluster"]["ID"] == cluster_id
+    assert own_node_state(hosts) == ("host1", "ready")
     assert roles(hosts) == {"host1": "leader"}
     assert hosts.client().api.configs() == []
     await_abandoned(hosts, deployment)

@@ -68,7 +68,6 @@ from shoal.backup.volumes import claimed_data, list_volumes
 from worker.volumes.store import check_name
 
 NO_RESTORE = "no restore is under way"
-READY_SECONDS = 60.0
 
 
 class Restorer:
@@ -245,7 +244,6 @@ class Restorer:
                 "autolock is on, so this manager requires the unlock key after each restart. Save the key "
                 "that `docker swarm unlock-key` prints"
             )
-        await self._await_own_node()
         if not asked.state_only:
             return await self._run(plan, plan.run, asked, proposal.warnings)
         everyone = [each.spec.name for each in state.all(Service)]
@@ -455,17 +453,6 @@ class Restorer:
         return await restore_volume(
             self._swarm, self._source.repository, part, name, node, self._report, force=self._force
         )
-
-    async def _await_own_node(self) -> None:
-        deadline = time.monotonic() + READY_SECONDS
-        while time.monotonic() < deadline:
-            try:
-                if await ready_nodes(self._proxy):
-                    return
-            except ShoalError as error:
-                if error.status < 500:
-                    raise
-            await asyncio.sleep(0.3)
 
 
 async def abort(swarm: ThisNode) -> list[str]:

@@ -45,6 +45,8 @@ STATE_LOST = (
 
 READY_TIMEOUT = 5 * SECOND
 """How long init and join wait for the managers to count this node as ready."""
+RESTORE_READY_TIMEOUT = 60 * SECOND
+"""A restore waits longer, because its next steps put volumes on this node and need the node's hostname."""
 
 
 class NodeState(NamedTuple):
@@ -184,6 +186,7 @@ class SwarmNode:
             if request.force_new_cluster and self._member.membership is not None:  # a fresh node founds one
                 node_id = await self._recovery.force_new_cluster(request)
                 self._clones.confirm()
+                await self._member.agents.connected(READY_TIMEOUT)
                 return node_id
             self._must_be_outside()
             request.check()
@@ -301,9 +304,11 @@ class SwarmNode:
     async def restore(
         self, request: RestoreRequest, file: Path, prepare: Prepare | None = None
     ) -> Membership:
-        """Become the only manager of the cluster in that backup."""
+        """Become the only manager of the cluster in that backup, and wait until this node is ready."""
         self._clones.check()
-        return await self._recovery.restore(request, file, prepare)
+        membership = await self._recovery.restore(request, file, prepare)
+        await self._member.agents.connected(RESTORE_READY_TIMEOUT)
+        return membership
 
     async def unlock(self, text: str) -> None:
         """Start a manager that autolock keeps from starting. Raises InvalidUnlockKey, InvalidArgument."""
