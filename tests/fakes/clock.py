@@ -2,6 +2,12 @@
 
 import asyncio
 import heapq
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+THREAD_SECONDS = 0.0005
+"""`settle` waits this long for a busy thread."""
 
 
 class ManualClock:
@@ -52,13 +58,26 @@ class ManualClock:
 async def settle(rounds: int = 50) -> None:
     """Let every ready task run to its next wait, for at most `rounds` turns of the loop.
 
-    It returns after three idle turns in a row, which have also polled the sockets. A loop that has used
-    threads gets all turns, since a thread may be about to answer.
+    It returns after three idle turns in a row, which have also polled the sockets. A thread that is at work
+    may be about to answer, so the loop first leaves the processor to it for a moment.
     """
     state = vars(asyncio.get_running_loop())  # asyncio has no public way to ask whether a loop is idle
     idle_turns = 0
     for _ in range(rounds):
         await asyncio.sleep(0)
-        idle_turns = 0 if state["_ready"] or state.get("_default_executor") else idle_turns + 1
+        if idle_turns == 1 and _is_busy(state.get("_default_executor")):
+            time.sleep(THREAD_SECONDS)
+        idle_turns = 0 if state["_ready"] else idle_turns + 1
         if idle_turns == 3:
             return
+
+
+def _is_busy(executor: ThreadPoolExecutor | None) -> bool:
+    """Return whether a job is queued or running. An idle thread waits in the executor's `_worker`."""
+    if executor is None:
+        return False
+    if not executor._work_queue.empty():
+        return True
+    frames = sys._current_frames()
+    running = (frames[thread.ident] for thread in executor._threads if thread.ident in frames)
+    return any(frame.f_code.co_name != "_worker" for frame in running)
