@@ -6,9 +6,9 @@ import ssl
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from cluster.errors import InvalidArgument
+from cluster.pki.private_keys import load_private_key
 from cluster.pki.tls_files import load_chain
 from cluster.seams import SECOND
 
@@ -20,7 +20,7 @@ _UNREADABLE = (ValueError, TypeError, x509.InvalidVersion, UnsupportedAlgorithm)
 _AS_HAPROXY = "DEFAULT:@SECLEVEL=2"  # the level that distributions give OpenSSL
 _MAX_CHECKED = 4096
 _checked: dict[bytes, x509.Certificate] = {}
-"""Checking an RSA key takes some 50 ms. Good bundles are known by their digests, so that no key is kept."""
+"""A check takes milliseconds. Good bundles are known by their digests, so that no key is kept."""
 
 
 def rewritten(pem: bytes) -> bytes:
@@ -52,7 +52,7 @@ def _check(pem: bytes) -> x509.Certificate:
         certificate = x509.load_pem_x509_certificates(pem)[0]
         if key is None:
             raise InvalidArgument("it holds no private key: put the certificate and its key into one file")
-        if load_pem_private_key(key[0], password=None).public_key() != certificate.public_key():
+        if load_private_key(key[0]).public_key() != certificate.public_key():
             raise InvalidArgument("its key does not belong to its first certificate")
     except _UNREADABLE as error:
         raise InvalidArgument(f"it holds no certificate with a key that can be read: {error}") from error

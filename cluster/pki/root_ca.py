@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from cluster.errors import InvalidArgument
+from cluster.pki.private_keys import load_private_key
 from cluster.seams import SECOND
 
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
@@ -56,7 +57,7 @@ def load_all(pem: bytes) -> list[x509.Certificate]:
 def load_key(pem: bytes) -> PrivateKey:
     """Load a CA's key. Raises InvalidArgument if it can't be read, or nodes don't accept its type."""
     try:
-        key = serialization.load_pem_private_key(pem, password=None)
+        key = load_private_key(pem)
     except _UNREADABLE as error:
         raise InvalidArgument(
             f"the CA key can't be read ({error}): give it as PEM, without a passphrase"
