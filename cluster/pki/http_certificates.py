@@ -8,7 +8,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 
 from cluster.errors import InvalidArgument
-from cluster.pki.root_ca import load_private_key
+from cluster.pki.private_keys import load_private_key
 from cluster.pki.tls_files import load_chain
 from cluster.seams import SECOND
 

@@ -10,9 +10,9 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
-from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 
 from cluster.errors import InvalidArgument
+from cluster.pki.private_keys import load_private_key
 from cluster.seams import SECOND
 
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
@@ -52,33 +52,6 @@ def load_all(pem: bytes) -> list[x509.Certificate]:
         return x509.load_pem_x509_certificates(pem)
     except _UNREADABLE as error:
         raise InvalidArgument(f"the certificate can't be read: {error}") from error
-
-
-def load_private_key(pem: bytes) -> PrivateKeyTypes:
-    """Load a key that has no passphrase. Raises ValueError, TypeError, UnsupportedAlgorithm.
-
-    cryptography's own validation of an RSA key tests its factors for primality, which takes a tenth of a
-    second or more for 4096 bits, on the event loop that also sends Raft's heartbeats. Damage to a key file
-    breaks the equations between the key's numbers (RFC 8017, section 3.2), so those are checked instead.
-    """
-    key = serialization.load_pem_private_key(pem, password=None, unsafe_skip_rsa_key_validation=True)
-    if isinstance(key, rsa.RSAPrivateKey) and not _is_consistent(key.private_numbers()):
-        raise ValueError("the RSA key is damaged")
-    return key
-
-
-def _is_consistent(key: rsa.RSAPrivateNumbers) -> bool:
-    p, q, public = key.p, key.q, key.public_numbers
-    if min(p, q, public.e) < 3 or p * q != public.n or public.n % 2 == 0:
-        return False
-    return (
-        key.dmp1 == key.d % (p - 1)
-        and key.dmq1 == key.d % (q - 1)
-        and public.e * key.dmp1 % (p - 1) == 1
-        and public.e * key.dmq1 % (q - 1) == 1
-        and key.iqmp < p
-        and key.iqmp * q % p == 1
-    )
 
 
 def load_key(pem: bytes) -> PrivateKey:

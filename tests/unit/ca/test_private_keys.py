@@ -11,7 +11,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from cluster.errors import InvalidArgument
 from cluster.pki.http_certificates import certificate_of
-from cluster.pki.root_ca import load_key, load_private_key
+from cluster.pki.private_keys import load_private_key
+from cluster.pki.root_ca import load_key
 from tests.support.certificates import certificate
 
 KEY = rsa.generate_private_key(65537, 2048)
