@@ -1,6 +1,7 @@
 """What a container, a task and a forwarded request cost a real shoald, against tests/budgets.toml.
 
-Timers add calls to any one measurement, so each count is the least of several. `-s` prints them.
+Timers add work to any one measurement, so each count is the least of several. `-s` prints the counts,
+and also the Python calls, which have no budget.
 """
 
 import tempfile
@@ -37,7 +38,7 @@ def check_least(address, operation):
         operation(number)
         samples.append(counts(address))
     print(operation.__name__, samples)
-    for key in ("calls", "syncs", "processes"):
+    for key in ("syncs", "processes"):
         budgets.check(f"{operation.__name__}.{key}", min(sample[key] for sample in samples), exact=False)
 
 

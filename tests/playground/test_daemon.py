@@ -10,7 +10,7 @@ import pytest
 
 from shoal.tools.playground.boxes import default_daemon
 from tests.guarantees.hosts import daemon_pid, manager_pid
-from tests.support import module_counts
+from tests.support import loaded_libraries
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.leftovers import Leftovers
 
@@ -159,15 +159,15 @@ def fetched(cluster: Cluster, host: str) -> str:
 def _modules(cluster: Cluster, host: str, program: str, pid: int) -> list[str]:
     cluster.playground.run(host, ["kill", "-USR2", str(pid)])
     log = cluster.playground.host(host).log
-    told = re.compile(rf"^{module_counts.MARK} {program} (\[.*\])$", re.MULTILINE)
+    told = re.compile(rf"^{loaded_libraries.MARK} {program} (\[.*\])$", re.MULTILINE)
     return json.loads(eventually(f"{program} names its modules", lambda: told.findall(log.read_text()))[0])
 
 
-def test_idle_daemons_load_no_more_modules_than_their_budgets() -> None:
-    with playground(hosts=2, managers=1, daemon=module_counts.TELLING_DAEMON) as cluster:
-        for budget, host, program, pid, libraries in (
-            ("worker", "host2", "shoald", daemon_pid, SHOALDS_LIBRARIES),
-            ("managers_host", "host1", "shoald", daemon_pid, SHOALDS_LIBRARIES),
-            ("manager", "host1", "manager", manager_pid, LIBRARIES),
+def test_idle_daemons_load_no_library_of_an_optional_feature() -> None:
+    with playground(hosts=2, managers=1, daemon=loaded_libraries.TELLING_DAEMON) as cluster:
+        for host, program, pid, libraries in (
+            ("host2", "shoald", daemon_pid, SHOALDS_LIBRARIES),
+            ("host1", "shoald", daemon_pid, SHOALDS_LIBRARIES),
+            ("host1", "manager", manager_pid, LIBRARIES),
         ):
-            module_counts.check(budget, _modules(cluster, host, program, pid(cluster, host)), libraries)
+            loaded_libraries.check(program, _modules(cluster, host, program, pid(cluster, host)), libraries)

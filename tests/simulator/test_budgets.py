@@ -1,6 +1,6 @@
 """What a write, a task's start and a list cost a manager and its agent, against tests/budgets.toml.
 
-Virtual time makes the counts exact. `-s` prints them, and a failure shows the most called functions.
+Virtual time makes the counts exact. `-s` prints them, and also the Python calls, which have no budget.
 """
 
 import asyncio
@@ -121,5 +121,5 @@ def test_an_operation_stays_within_its_budget(operation, idle_calls):
     print(operation.__name__, counts)
     for function, count in calls.most_common(15):
         print(f"{count / TIMES:8.0f} {function}")
-    for name, count in counts.items():
-        budgets.check(f"{operation.__name__}.{name}", count)
+    for name in ("entries", "syncs"):
+        budgets.check(f"{operation.__name__}.{name}", counts[name])

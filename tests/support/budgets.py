@@ -1,4 +1,4 @@
-"""Budgets of counts: what an operation may cost in calls, entries, syncs, processes or modules."""
+"""Budgets of counts: what an operation may cost in Raft entries, syncs or processes."""
 
 import tomllib
 from pathlib import Path
@@ -11,7 +11,7 @@ SLACK = 0.25
 def check(name: str, count: int, *, exact: bool = True) -> None:
     """Fail if the count is over its budget, or so far below it that costs could creep back unseen.
 
-    `name` is the budget's table and key, as in `service_create.calls`. A count that is not `exact`
+    `name` is the budget's table and key, as in `service_create.syncs`. A count that is not `exact`
     can be lower on a busy machine, which does more in one batch.
     """
     table, key = name.split(".")

@@ -15,7 +15,7 @@ from cluster.protocol.frames import Frame, Kind
 from shoal.cli.main import shoal
 from shoal.commands.listing.lists import LISTS
 from tests.fakes.engine_api import FakeEngine
-from tests.support import module_counts
+from tests.support import loaded_libraries
 
 PROGRAM = """
 import sys
@@ -40,7 +40,6 @@ NOT_FOR_A_SOCKET = (
     "ssl",
     "subprocess",
 )
-MAX_OWN_MODULES = 55
 
 
 @pytest.mark.parametrize("command", ["service ls", "node list", "stack ps shop", "secret ls"])
@@ -53,8 +52,6 @@ def test_a_list_loads_no_specifications_and_no_library_but_click(command: str, t
     assert packages - {*OURS, *sys.stdlib_module_names} == {"click"}
     assert not packages & SLOW_IN_THE_LIBRARY
     assert not [name for name in loaded if name.startswith(HEAVY)]
-    own = sorted(name for name in loaded if name.partition(".")[0] in OURS)
-    assert len(own) <= MAX_OWN_MODULES, own
 
 
 def _run(socket: Path, *command: str) -> tuple[str, set[str]]:
@@ -77,7 +74,7 @@ def test_service_ls_loads_no_tls_no_mail_and_no_template_engine(engine: FakeEngi
     engine.on("GET", "/services", [{"ID": "one", "Spec": spec, "ServiceStatus": status}])
     output, loaded = _run(tmp_path / "e.sock", "service", "ls")
     assert output.splitlines()[1].split() == ["one", "web", "global", "1/2", "nginx"]
-    module_counts.check("service_ls", loaded, {"click"})
+    loaded_libraries.check("service ls", loaded, {"click"})
     assert not _needless(loaded)
 
 

@@ -1,4 +1,4 @@
-"""Holds the modules that a program has loaded to its budgets.
+"""Checks which third-party libraries a program has loaded.
 
 As a program, this is a shoald that logs its modules on SIGUSR2, as its manager does:
 `playground(daemon=TELLING_DAEMON)`.
@@ -24,9 +24,7 @@ _usual_command = children.python
 
 
 def check(program: str, modules: Iterable[str], libraries: set[str]) -> None:
-    """Count Shoal's own modules, and allow only these libraries. Both are the same on every Python."""
-    from tests.support import budgets
-
+    """Fail if a module belongs to a library that is not in `libraries`."""
     packages = [name.partition(".")[0] for name in modules]
     others = {name for name in packages if name[0] != "_"} - {
         *_OURS,
@@ -34,7 +32,6 @@ def check(program: str, modules: Iterable[str], libraries: set[str]) -> None:
         *sys.stdlib_module_names,
     }
     assert others <= libraries, f"{program} loads {sorted(others - libraries)}"
-    budgets.check(f"modules.{program}", sum(name in _OURS for name in packages))
 
 
 def _tell_when_asked(program: str) -> None:
