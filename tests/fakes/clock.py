@@ -41,6 +41,16 @@ class ManualClock:
         heapq.heappush(self._sleepers, (self._passed + nanoseconds, self._number, future))
         await future
 
+    def skip(self, nanoseconds: int) -> bool:
+        """Let time pass without a turn of the loop, if nothing could happen in it. Return whether it did."""
+        end = self._passed + nanoseconds
+        while self._sleepers and self._sleepers[0][2].done():
+            heapq.heappop(self._sleepers)
+        if (self._sleepers and self._sleepers[0][0] <= end) or not is_idle():
+            return False
+        self._passed = end
+        return True
+
     async def advance(self, nanoseconds: int) -> None:
         """Let time pass, waking sleepers one after the other; what they do first runs to its next wait."""
         end = self._passed + nanoseconds
@@ -70,6 +80,12 @@ async def settle(rounds: int = 50) -> None:
         idle_turns = 0 if state["_ready"] else idle_turns + 1
         if idle_turns == 3:
             return
+
+
+def is_idle() -> bool:
+    """Return whether no other task is ready to run, and none of the loop's threads is at work."""
+    state = vars(asyncio.get_running_loop())
+    return not state["_ready"] and not _is_busy(state.get("_default_executor"))
 
 
 def _is_busy(executor: ThreadPoolExecutor | None) -> bool:

@@ -57,7 +57,7 @@ from manager.removals.stack_controller import StackController
 from manager.scheduler import Scheduler
 from manager.store import Transaction, View
 from manager.versions import VersionCollector
-from tests.fakes.clock import ManualClock, settle
+from tests.fakes.clock import ManualClock, is_idle, settle
 from tests.unit.api.manager import Api, knowing, start
 from worker.agent.execution.port_rules import PortRules, Sockets, is_observed
 from worker.agent.execution.ports import why_closed
@@ -107,6 +107,7 @@ class Live:
         self.volumes: dict[str, list[NodeVolume]] = {}
         """The nodes have these local volumes, as far as removals go."""
         self._began: dict[str, int] = {}
+        self._port_rules: dict[str, tuple[Task, PortRules]] = {}
         self._running: list[asyncio.Task[None]] = []
 
     @property
@@ -136,16 +137,27 @@ class Live:
         self._running = []
 
     async def run(self, seconds: float) -> None:
+        """Let time pass. The controllers run only at their next timer, or when a node has news.
+
+        The nodes are still asked at every tick, because a test's hooks may depend on the time.
+        """
         for _ in range(max(1, int(seconds * SECOND / _TICK))):
-            await self.clock.advance(_TICK)
-            await self.store.batch([lambda tx, id=task.id: self._act(tx, id) for task in self.view.all(Task)])
-            await self.store.batch([self._move] if self.view.count(DataMove) else [])
-            await self.store.batch([self._clear] if self.view.count(StackRemoval) else [])
-            await settle()
-            for task in self._running:
-                if task.done():
-                    task.result()
+            if not self.clock.skip(_TICK):
+                await self.clock.advance(_TICK)
+            await self._report()
+            if not is_idle():
+                await settle()
             self.each_tick()
+        await settle()
+        for task in self._running:
+            if task.done():
+                task.result()
+
+    async def _report(self) -> None:
+        """Write what the nodes report of their tasks, moves and removals."""
+        await self.store.update_retrying(lambda tx: [self._act(tx, task.id) for task in self.view.all(Task)])
+        await self.store.batch([self._move] if self.view.count(DataMove) else [])
+        await self.store.batch([self._clear] if self.view.count(StackRemoval) else [])
 
     @asynccontextmanager
     async def ticking(self) -> AsyncIterator[None]:
@@ -219,6 +231,13 @@ class Live:
             running_at = task.running_at or (now if status.state is TaskState.RUNNING else 0)
             tx.update(replace(task, status=status, running_at=running_at))
 
+    def _rules_of(self, task: Task) -> PortRules:
+        """The rules are costly to derive, and hold until the task changes."""
+        known = self._port_rules.get(task.id)
+        if known is None or known[0] is not task:
+            known = self._port_rules[task.id] = task, PortRules(task)
+        return known[1]
+
     def _status(self, task: Task) -> TaskStatus:
         image = task.spec.image
         if task.desired_state.stops:
@@ -241,7 +260,7 @@ class Live:
         listens = "deaf" not in image and ("slow" not in image or age > 25)
         ports = (81 if "on81" in image else 80,) * listens
         listening, loopback = ((), ports) if "local" in image else (ports, ())
-        rules = PortRules(task)
+        rules = self._rules_of(task)
         missing = rules.missing(Sockets(frozenset(listening), frozenset(loopback)))
         if missing is not None and (missing.limit is None or age * SECOND < missing.limit):
             return TaskStatus(
