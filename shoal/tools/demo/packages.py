@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from cluster.errors import Unavailable
@@ -60,16 +61,18 @@ def download(names: Sequence[str], cache: Path, *, libraries: bool = False) -> l
 def _fetch(names: Sequence[str], folder: Path, *, libraries: bool) -> None:
     """Fill the folder. It comes into being whole, whatever ends this program."""
     with tempfile.TemporaryDirectory(prefix=".", dir=folder.parent) as scratch:
+        # Container images turn apt's binary cache off, and every call would parse all package lists again.
+        options = ("-o", f"Dir::Cache::pkgcache={Path(scratch, 'pkgcache.bin').absolute()}")
         problem = ""
         for attempt in range(2):
             if attempt:  # the system's lists are missing, or older than what the servers have
                 subprocess.run(["apt-get", "update", "-qq"], capture_output=True, check=False)
             try:
-                chosen = choose(names, _catalogue, libraries=libraries)
+                chosen = choose(names, partial(_catalogue, options), libraries=libraries)
             except Unavailable as error:
                 problem = str(error)
                 continue
-            command = ["apt-get", "download", "-qq", "-o", "APT::Sandbox::User=root", *chosen]
+            command = ["apt-get", "download", "-qq", "-o", "APT::Sandbox::User=root", *options, *chosen]
             run = subprocess.run(command, cwd=scratch, capture_output=True, text=True, check=False)
             if run.returncode == 0:
                 whole = Path(scratch, "whole")
@@ -109,8 +112,8 @@ def choose(names: Sequence[str], catalogue: Catalogue, *, libraries: bool) -> li
     return sorted(chosen)
 
 
-def _catalogue(names: Collection[str]) -> Mapping[str, Package]:
-    command = ["apt-cache", "show", "--no-all-versions", *sorted(names)]
+def _catalogue(options: Sequence[str], names: Collection[str]) -> Mapping[str, Package]:
+    command = ["apt-cache", "show", "--no-all-versions", *options, *sorted(names)]
     return parse(subprocess.run(command, capture_output=True, text=True, check=False).stdout)
 
 
