@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.images import busybox_rootfs
+from tests.support.restic_keys import lower_key_cost
 from tests.support.shoal_command import shoal
 
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(600)]
@@ -62,6 +63,7 @@ def test_data_and_built_images_come_back(tmp_path: Path) -> None:
         in_db(original, "echo an order > /data/orders")
         eventually("the node has reported the volume", lambda: "shop_data" in shoal(original, "volume", "ls"))
         shoal(original, "backup", "setup", *store, "--schedule=0 0 29 2 *", "--check-schedule=0 0 29 2 *")
+        lower_key_cost(tmp_path / "repository", "a long passphrase")
         shoal(original, "backup", "now", timeout=RESTIC_SECONDS)
     with playground(hosts=1, managers=0) as cluster:
         address = cluster.address("host1")

@@ -29,6 +29,7 @@ def run_one(arguments: tuple[int, Names, Names]) -> "tuple[int, str, str, float,
     from tests.simulator.scenario import simulate
 
     seed, kinds, parts = arguments
+    gc.freeze()  # or each collection would look at all modules
     gc.disable()  # a tenth faster, and once after each seed is enough
     result = simulate(seed, kinds=kinds, parts=parts)
     gc.collect()

@@ -53,8 +53,8 @@ def code_of(release: str, cache: Path = CACHE) -> Path:
         subprocess.run(["tar", "-x", "-C", fresh], input=archive.stdout, check=True)
         (described := fresh / f"shoal-{VERSIONS[release]}.dist-info").mkdir()
         (described / "METADATA").write_text(_METADATA.format(VERSIONS[release]))
-        # The manager is not root, so it could not keep what it compiles.
-        subprocess.run([sys.executable, "-m", "compileall", "-q", fresh], check=True)
+        if cache == CACHE:  # managers run this copy, and without root they can't keep what they compile
+            subprocess.run([sys.executable, "-m", "compileall", "-q", fresh], check=True)
         try:
             fresh.rename(folder)
         except OSError:

@@ -97,10 +97,18 @@ async def test_the_autoscaler_goes_on() -> None:
 
 @pytest.mark.parametrize("family", FAMILIES)
 async def test_the_api_explains_the_service(api: Api, family: str) -> None:
-    for number, labels in enumerate(nonsense(family)):
-        mode = MODES[family == "schedule"]
-        await api.put(Service(id=f"s{number}", spec=replace(spec(labels, mode), name=f"s{number}")))
-        await api.ok("GET", f"/shoal/services/s{number}/explain")
+    mode = MODES[family == "schedule"]
+    services = [
+        Service(id=f"s{number}", spec=replace(spec(labels, mode), name=f"s{number}"))
+        for number, labels in enumerate(nonsense(family))
+    ]
+    for service in services:  # one at a time, because each answer looks for the problems of all services
+        await api.put(service)
+        await api.ok("GET", f"/shoal/services/{service.id}/explain")
+        await api.manager.store.update(lambda tx, id=service.id: tx.delete(Service, id))
+    for service in services:
+        await api.put(service)
+    await api.ok("GET", "/shoal/services/s0/explain")
     await api.ok("GET", "/shoal/overview")
     await api.ok("GET", "/services?status=1")
 

@@ -22,6 +22,7 @@ from shoal.backup.retention import kept
 from shoal.backup.run import Run
 from shoal.backup.settings import open_store
 from shoal.commands.backups.backup import backup_status
+from tests.support.restic_keys import lower_key_cost
 from tests.unit.backup.runs import DAY, HOUR, MINUTE, STORE, Contents, Sink, confirm
 
 
@@ -110,6 +111,7 @@ async def test_older_backups_outlive_broken_ones_in_a_real_repository(tmp_path):
     with pytest.raises(NoRepository):
         await open_store(store, tmp_path)
     await Repository(store).create()
+    lower_key_cost(tmp_path / "repository", store.passphrase)
     with pytest.raises(WrongPassphrase):
         await open_store(replace(store, passphrase="another one"), tmp_path)
     opened, times = await open_store(store, tmp_path), itertools.count(DAY)

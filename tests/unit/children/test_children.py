@@ -57,6 +57,8 @@ def test_code_that_is_not_installed_runs_its_own(tmp_path: Path) -> None:
 
 def unguarded(source: str) -> list[int]:
     """The lines that start Python without isolated mode."""
+    if "sys.executable" not in source and "python" not in source:
+        return []
     found = []
     for node in ast.walk(ast.parse(source)):
         if not isinstance(node, ast.List | ast.Tuple) or not node.elts:

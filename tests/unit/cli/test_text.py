@@ -229,10 +229,13 @@ OWN_WAYS = {
 
 def ways_out(source: str) -> Iterator[str]:
     """Yield what in the source writes to standard output or error by itself."""
+    last_words = {name.rpartition(".")[2] for name in (*WAYS_OUT, "stdout", "stderr")}
     nodes = list(ast.walk(ast.parse(source)))
     parents = {child: node for node in nodes for child in ast.iter_child_nodes(node)}
     for node in nodes:
         if not isinstance(node, ast.Name | ast.Attribute):
+            continue
+        if (node.id if isinstance(node, ast.Name) else node.attr) not in last_words:
             continue
         name, whole = ast.unparse(node), ast.unparse(parents[node])
         if name.removeprefix("click.") in WAYS_OUT and whole not in HARMLESS:

@@ -70,7 +70,7 @@ async def serving(folder: Path) -> AsyncIterator[Served]:
         served.ends.put_nowait(end)
         return web.Response(status=204)
 
-    runner = web.ServerRunner(web.Server(handle))
+    runner = web.ServerRunner(web.Server(handle), shutdown_timeout=0.1)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
     served = Served(*await asyncio.open_connection(*runner.addresses[0]))

@@ -15,6 +15,7 @@ from tests.apps.stack import soon
 from tests.manual.reader import at_a_host
 from tests.support.cluster import playground
 from tests.support.haproxy import daemon_with_haproxy
+from tests.support.restic_keys import lower_key_cost
 
 logger = logging.getLogger(__name__)
 logger.setLevel(logging.INFO)
@@ -75,9 +76,10 @@ class Scene:
         self.shell(
             "echo 'a long passphrase' > repository.pass\n"
             f"shoal backup setup {self.share}/shoal --shared --passphrase-file repository.pass"
-            f" --schedule {_NEVER} --check-schedule {_NEVER}\n"
-            "shoal backup now"
+            f" --schedule {_NEVER} --check-schedule {_NEVER}"
         )
+        lower_key_cost(Path(self.share, "shoal"), "a long passphrase")
+        self.shell("shoal backup now")
         self._in_backup = self._whole_writes()
 
     def _drain(self) -> None:
