@@ -129,9 +129,7 @@ def test_the_life_of_an_encrypted_network(fragile: Cluster) -> None:
     assert 4788 in ports
     assert 4789 not in ports
 
-    # Rotation, and then a restart of the daemon, under traffic. On a busy machine the restart can outlast the
-    # default heartbeats, and the managers would rightly replace the task that is being pinged.
-    cluster.docker("swarm", "update", "--dispatcher-heartbeat", "30s")
+    # Rotation, and then a restart of the daemon, under traffic.
     with lossless(cluster, one, address(two, "vault")):
         assert cluster.curl("host2", "POST", "/shoal/networks/rotate-keys")[0] == 200
         eventually("new keys are in force", lambda: in_force(cluster, 2))
@@ -141,7 +139,6 @@ def test_the_life_of_an_encrypted_network(fragile: Cluster) -> None:
         cluster.playground.restart_daemon("host1")
     assert devices(cluster, "host1") == before
     cluster.wait_ready(3)
-    cluster.docker("swarm", "update", "--dispatcher-heartbeat", "1s")
 
     # A node, and its manager, that is cut off while keys are rotated has the new ones once it is back.
     cluster.playground.partition("host3")
