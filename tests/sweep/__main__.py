@@ -7,7 +7,7 @@ import sys
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
 
-from tests.sweep import results, running
+from tests.sweep import fingerprints, results, running
 from tests.sweep.parts import PARTS, Part
 from tests.sweep.results import Result, State
 
@@ -24,24 +24,24 @@ def resume(parts: Sequence[Part], again: bool) -> None:
             sys.exit(
                 "A part of another sweep still runs in this clone. Wait for it: its log is in build/sweep."
             )
-        tree = results.current_tree()
-        states = {part: results.load(part.name, tree).state for part in parts}
+        trees = fingerprints.current(parts)
+        states = {part: results.load(part.name, trees[part.name]).state for part in parts}
         due = [part for part in parts if again or states[part] != State.PASSED]
         if len(due) < len(parts):
             print(f"== already passed: {len(parts) - len(due)} of {len(parts)}; AGAIN=1 runs them again")
         for number, part in enumerate(sorted(due, key=lambda part: states[part] == State.FAILED), 1):
             print(f"== part {number} of {len(due)}, {part.name}: {part.command}", flush=True)
-            result = running.run(part, tree, lock.fileno())
-            tree = results.current_tree()
-            if tree != result.tree:
+            result = running.run(part, trees[part.name], lock.fileno())
+            trees = fingerprints.current(due)
+            if (tree := trees[part.name]) != result.tree:
                 result = Result(tree, State.NOT_RUN, f"{result.state}, but the files changed while it ran")
             results.save(part.name, result)
 
 
 def report(parts: Sequence[Part]) -> dict[str, Result]:
     """Print the commands that repeat the failures, and the table."""
-    tree = results.current_tree()
-    found = {part.name: results.load(part.name, tree) for part in parts}
+    trees = fingerprints.current(parts)
+    found = {part.name: results.load(part.name, trees[part.name]) for part in parts}
     for name, result in found.items():
         if result.state == State.FAILED:
             print(f"== {name} failed. To repeat the failure:")

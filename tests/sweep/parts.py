@@ -22,6 +22,8 @@ class Part(NamedTuple):
     needs: tuple[Need, ...] = ()
     setup: str = ""
     """Fills caches. Its time does not count against the budget."""
+    files: tuple[str, ...] = ()
+    """The test files that the command runs without naming them, or patterns for the pages that it reads."""
 
 
 def _program(name: str, package: str = "") -> Need:
@@ -33,6 +35,7 @@ QEMU_ARM = _program("qemu-system-aarch64", "qemu-system-arm")
 CHROMIUM = _program("chromedriver", "chromium-driver")
 MICROMAMBA = Need("micromamba", "command -v micromamba")
 CRIU = Need("a CRIU that passes `criu check`", 'test -n "$(./setup/criu)"')
+MANUAL = ("README.md", "docs/*.md")
 RUN = ".venv/bin/python -m tests.run"
 
 
@@ -112,7 +115,7 @@ PARTS = (
         _tier_3("tests/simulator", "test_seeds.py::test_a_database_recovers_in_a_further_seed"),
     ),
     Part("planted-bugs", _tier_3("tests/simulator", "test_seeds.py::test_a_planted_bug_is_seen")),
-    *(Part(f"rest{shard}", f"{RUN} --tier 2 --shard={shard}/2") for shard in (1, 2)),
+    *(Part(f"rest{shard}", f"{RUN} --tier 2 --shard={shard}/2", files=MANUAL) for shard in (1, 2)),
     Part("upgrades", _tier_3("tests/playground", "test_upgrade.py")),
     Part(
         "long-faults",
@@ -219,12 +222,18 @@ PARTS = (
     _disasters("wordpress"),
     _disasters("rabbitmq", MICROMAMBA),
     _disasters("sqlite"),
-    Part("criu", "make test-criu", (CRIU,)),
+    Part(
+        "criu",
+        "make test-criu",
+        (CRIU,),
+        files=("tests/playground/test_live_migration.py", "tests/playground/test_checkpoints.py"),
+    ),
     *(
         Part(
             f"minimal-debian{debian}",
             f".venv/bin/python -m tests.roots {suite} --output build/sweep/minimal-debian{debian}.txt",
             (DEBOOTSTRAP,),
+            files=("tests/roots/__main__.py", "tests/unit/monitoring/test_monitoring.py"),
         )
         for debian, suite in (("13", "trixie"), ("12", "bookworm"))
     ),

@@ -1,10 +1,6 @@
 """The sweep's results: one file for each part, so that those of several machines can be combined."""
 
 import json
-import os
-import subprocess
-import sys
-import tempfile
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
@@ -23,7 +19,7 @@ class State(StrEnum):
 
 
 class Result(NamedTuple):
-    """How a part ended. It holds only for the files that `tree` identifies."""
+    """How a part ended. It holds only for the files that `tree` identifies (fingerprints.py)."""
 
     tree: str
     state: State
@@ -32,17 +28,6 @@ class Result(NamedTuple):
     cpu_seconds: float = 0.0
     failures: Sequence[str] = ()
     lacks_tools: bool = False
-
-
-def current_tree() -> str:
-    """Return git's id of the clone's files as they are now, committed or not."""
-    with tempfile.TemporaryDirectory() as folder:
-        # With an index and a store of its own, root writes nothing into the user's repository.
-        environment = os.environ | {"GIT_INDEX_FILE": f"{folder}/index", "GIT_OBJECT_DIRECTORY": folder}
-        git = ("git", "-c", "core.compression=0")
-        if subprocess.call([*git, "add", "--all"], env=environment):
-            sys.exit("The sweep needs a clone that git can read: see git's message above.")
-        return subprocess.check_output([*git, "write-tree"], env=environment, text=True).strip()
 
 
 def log_of(name: str) -> Path:

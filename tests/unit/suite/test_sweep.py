@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.suite import cpu_budget, tiers
-from tests.sweep import results
+from tests.suite.sources import Sources
+from tests.sweep import fingerprints, results
 from tests.sweep.__main__ import FAILED, INCOMPLETE, INTERRUPTED, main
 from tests.sweep.parts import PARTS, Need, Part
 from tests.sweep.results import Result, State
@@ -78,6 +79,43 @@ def test_a_result_holds_until_a_file_changes_whether_committed_or_not(clone, cap
     assert main([], [GOOD]) == 0
     assert main(["--again"], [GOOD]) == 0
     assert ran() == ["good"] * 3
+
+
+@pytest.mark.parametrize(
+    ("page", "old", "new", "repeated"),
+    [
+        ("CHANGELOG.md", "Intro", "Preface", ["any"]),
+        ("guide.md", "Intro", "Preface", ["any", "page"]),
+        ("guide.md", "ls -l", "ls -a", ["any", "page"]),
+        ("guide.md", "echo one", "echo two", ["any", "page", "block"]),
+        ("guide.md", "ls -l\n```", "ls -l", ["any", "page", "block"]),
+    ],
+)
+def test_an_edit_to_prose_voids_only_the_parts_that_read_it(clone, page, old, new, repeated):
+    text = "Intro\n```bash\necho one\n```\n```bash\nls -l\n```\n"
+    Path("CHANGELOG.md").write_text(text)
+    Path("guide.md").write_text(text)
+    Path("tests").mkdir()
+    Path("tests/helper.py").write_text('block("guide.md", "echo")')
+    parts = [Part("any", "echo any >>build/ran")]
+    for name, code in {"page": 'open("guide.md")', "block": "import tests.helper", "none": ""}.items():
+        Path(f"tests/test_{name}.py").write_text(code)
+        parts.append(Part(name, f"echo {name} >>build/ran # tests/test_{name}.py::test_it"))
+    assert main([], parts) == 0
+    Path("build/ran").unlink()
+    Path(page).write_text(text.replace(old, new))
+    assert main([], parts) == 0
+    assert ran() == repeated
+
+
+def test_the_parts_of_tier_2_name_every_page_that_its_tests_read():
+    sources, modules = Sources(ROOT), tiers.modules(ROOT, tiers.Tiers.read().listed())
+    in_tier = [module for module, groups in modules.items() if any(group.tier == 2 for group in groups)]
+    read = set().union(*map(sources.excerpts, in_tier))
+    named = fingerprints.excerpts(next(part for part in PARTS if part.name == "rest1"), sources)
+    pages = [str(path.relative_to(ROOT)) for path in (*ROOT.glob("*.md"), *ROOT.glob("bench/*.md"))]
+    unnamed = [page for page in pages if not any(each.is_on(page) for each in named)]
+    assert [(each, page) for each in read for page in unnamed if each.is_on(page)] == []
 
 
 def test_a_part_does_not_pass_for_files_that_changed_while_it_ran(clone):
