@@ -8,8 +8,8 @@ import pytest
 from tests.support.cluster import Cluster, docker_cli, playground
 from tests.support.images import build_image
 from tests.support.registries import LOCKED, OPEN, push_web, start
-from tests.support.shapes import THREE_CALM_MANAGERS, THREE_MANAGERS
-from tests.support.shared_clusters import SharedClusters, shared_clusters
+from tests.support.shapes import THREE_CALM_MANAGERS, THREE_HOSTS, THREE_MANAGERS
+from tests.support.shared_clusters import SharedClusters, left_whole, shared_clusters
 from tests.support.story import earlier_steps
 
 __all__ = ["earlier_steps", "shared_clusters"]
@@ -87,13 +87,22 @@ def mended(shared_clusters: SharedClusters) -> Iterator[Cluster]:
 @pytest.fixture
 def healthy(mended: Cluster) -> Iterator[Cluster]:
     """For power loss and partitions: whole before and after each test, and nothing left in it."""
-    mended.wait_ready(3)
-    mended.mark()
-    yield mended
-    if off := [each.host.name for each in mended.playground.states() if each.state == "off"]:
-        mended.playground.start(*off)
-    mended.wait_ready(3)
-    mended.clear()
+    with left_whole(mended):
+        yield mended
+
+
+@pytest.fixture
+def two_workers(shared_clusters: SharedClusters) -> Iterator[Cluster]:
+    """Like `healthy`, but host1 is the only manager. The daemons log all they can."""
+    with shared_clusters.borrow(**THREE_HOSTS, log_level="debug") as cluster, left_whole(cluster):
+        yield cluster
+
+
+@pytest.fixture
+def one_host(shared_clusters: SharedClusters) -> Iterator[Cluster]:
+    """Like `healthy`, with one host. Its daemon may restart slowly, as nobody replaces its tasks."""
+    with shared_clusters.borrow(hosts=1, managers=1) as cluster, left_whole(cluster):
+        yield cluster
 
 
 @pytest.fixture(scope="module")

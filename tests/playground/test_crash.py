@@ -1,14 +1,11 @@
 """A daemon killed at any moment: every task converges, and nothing of those that ended stays behind."""
 
 import random
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.support.cluster import Cluster, eventually, playground
+from tests.support.cluster import Cluster, eventually
 from tests.support.remains import daemon_pid, end_daemon, nothing_is_left, remains
-from tests.support.shapes import TWO_HOSTS
 
 # Many waits in a row: on a busy machine each may take its time, and one that is in vain is to say so itself.
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(400)]
@@ -18,11 +15,9 @@ EACH_CASE = (0, 1, 2, 5)
 
 
 @pytest.fixture
-def doomed(archive: Path) -> Iterator[Cluster]:
-    """Two hosts; the second one's daemon gets killed."""
-    with playground(**TWO_HOSTS) as cluster:
-        cluster.load(archive)
-        yield cluster
+def doomed(two_workers: Cluster) -> Cluster:
+    """The daemon of host2 gets killed."""
+    return two_workers
 
 
 def sockets(cluster: Cluster, host: str) -> int:

@@ -44,22 +44,22 @@ def refused(cluster: Cluster, host: str, path: str) -> bool:
     return done.returncode != 0 and "Permission denied" in done.stderr
 
 
-def test_every_manager_has_given_up_root(cluster: Cluster) -> None:
-    for host in cluster.hosts:
-        assert_unprivileged(cluster, host)
-    assert f"user {ACCOUNT.uid}, no capabilities" in run(cluster, "host2", "shoal", "doctor", "--verbose")
+def test_every_manager_has_given_up_root(healthy: Cluster) -> None:
+    for host in healthy.hosts:
+        assert_unprivileged(healthy, host)
+    assert f"user {ACCOUNT.uid}, no capabilities" in run(healthy, "host2", "shoal", "doctor", "--verbose")
 
 
-def test_secrets_of_tasks_and_roots_files_are_closed_to_it(cluster: Cluster) -> None:
-    cluster.docker("secret", "create", "key", "-", stdin="s3cr3t")
-    (task,) = cluster.run("web", "--secret", "source=key,mode=0444")
-    host = cluster.host_of(task)
-    found = run(cluster, host, "find", "/run/shoal/containers/files", "-type", "f").split()
-    secrets = [path for path in found if run(cluster, host, "cat", path) == "s3cr3t"]
+def test_secrets_of_tasks_and_roots_files_are_closed_to_it(healthy: Cluster) -> None:
+    healthy.docker("secret", "create", "key", "-", stdin="s3cr3t")
+    (task,) = healthy.run("web", "--secret", "source=key,mode=0444")
+    host = healthy.host_of(task)
+    found = run(healthy, host, "find", "/run/shoal/containers/files", "-type", "f").split()
+    secrets = [path for path in found if run(healthy, host, "cat", path) == "s3cr3t"]
     assert secrets
     for path in (*secrets, "/etc/shadow"):
-        assert refused(cluster, host, path), path
-    assert not refused(cluster, host, "/etc/hosts")
+        assert refused(healthy, host, path), path
+    assert not refused(healthy, host, "/etc/hosts")
 
 
 def owners(directory: Path) -> set[tuple[int, int]]:
@@ -67,34 +67,34 @@ def owners(directory: Path) -> set[tuple[int, int]]:
     return {(path.lstat().st_uid, path.lstat().st_gid) for path in (directory, *directory.rglob("*"))}
 
 
-def test_state_that_is_roots_is_handed_over_at_the_next_start(fragile: Cluster) -> None:
+def test_state_that_is_roots_is_handed_over_at_the_next_start(healthy: Cluster) -> None:
     """As an upgrade of an older version finds it, and a restored backup."""
-    raft = fragile.playground.host("host2").data / "swarm" / "raft"
+    raft = healthy.playground.host("host2").data / "swarm" / "raft"
     assert owners(raft) == {tuple(ACCOUNT)}
-    fragile.playground.stop_daemon("host2")
-    run(fragile, "host2", "chown", "-R", "0:0", str(raft.parent))
-    run(fragile, "host2", "chmod", "-R", "go-rwx", str(raft.parent))
-    fragile.playground.restart_daemon("host2")
-    fragile.wait_ready(3)
+    healthy.playground.stop_daemon("host2")
+    run(healthy, "host2", "chown", "-R", "0:0", str(raft.parent))
+    run(healthy, "host2", "chmod", "-R", "go-rwx", str(raft.parent))
+    healthy.playground.restart_daemon("host2")
+    healthy.wait_ready(3)
     assert owners(raft) == {tuple(ACCOUNT)}
-    assert_unprivileged(fragile, "host2")
+    assert_unprivileged(healthy, "host2")
 
 
-def test_a_renewed_certificate_reaches_the_manager(fragile: Cluster) -> None:
+def test_a_renewed_certificate_reaches_the_manager(healthy: Cluster) -> None:
     """A demotion and promotion renew it twice, and take the state away between."""
-    home = fragile.playground.host("host3").data / "swarm"
+    home = healthy.playground.host("host3").data / "swarm"
     before = (home / "certificates/node.crt").read_bytes()
-    fragile.docker("node", "demote", "host3")
+    healthy.docker("node", "demote", "host3")
     eventually(
-        "no manager", lambda: fragile.playground.run("host3", ["pgrep", "-f", "--", "-m manager "]).returncode
+        "no manager", lambda: healthy.playground.run("host3", ["pgrep", "-f", "--", "-m manager "]).returncode
     )
     eventually("no state", lambda: not (home / "raft").exists())
-    fragile.docker("node", "promote", "host3")
-    fragile.wait_ready(3)
+    healthy.docker("node", "promote", "host3")
+    healthy.wait_ready(3)
     assert (home / "certificates/node.crt").read_bytes() != before
     assert owners((home / "certificates").resolve()) == {(0, ACCOUNT.gid)}
     assert owners(home / "raft") == {tuple(ACCOUNT)}
-    assert_unprivileged(fragile, "host3")
+    assert_unprivileged(healthy, "host3")
 
 
 @pytest.mark.long

@@ -5,14 +5,13 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from shoal.client.engine.requests import Json
 from tests.support.advice import advised_command
-from tests.support.cluster import Cluster, eventually, playground
+from tests.support.cluster import Cluster, eventually
 from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 
 pytestmark = pytest.mark.playground
@@ -22,23 +21,10 @@ ON_WORKERS = ("--constraint", "node.role==worker", "--restart-delay", "200ms")
 WRITER = ("--", "sh", "-c", "echo run >> /d/runs; echo ok > /d/index.html; exec httpd -f -h /d")
 
 
-@pytest.fixture(scope="module")
-def hosts(docker_command: None, archive: Path) -> Iterator[Cluster]:
-    """One manager and two workers: the leader is never the host that is lost."""
-    with playground(managers=1) as cluster:
-        cluster.load(archive)
-        yield cluster
-
-
 @pytest.fixture
-def cluster(hosts: Cluster) -> Iterator[Cluster]:
-    hosts.mark()
-    try:
-        yield hosts
-    finally:
-        hosts.playground.heal()
-        hosts.wait_ready(1)
-        hosts.clear()
+def cluster(two_workers: Cluster) -> Cluster:
+    """The leader is never the host that is lost."""
+    return two_workers
 
 
 def shoal(cluster: Cluster, *words: str, status: int = 0) -> str:

@@ -46,3 +46,9 @@ def test_after_a_failed_test_nobody_else_gets_the_cluster(running: list[object])
     with SharedClusters(session, Path()).borrow():
         session.testsfailed += 1
     assert running == []
+
+
+def test_nobody_else_gets_a_cluster_that_could_not_be_repaired(running: list[object]) -> None:
+    with pytest.raises(TimeoutError), SharedClusters(SimpleNamespace(testsfailed=0), Path()).borrow():
+        raise TimeoutError
+    assert running == []
