@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.suite import durations
-from tests.suite.tiers import Group
+from tests.suite.tiers import Group, Tiers
 
 # Properties are tested by how many examples, not by how fast, as the machine may be busy.
 settings.register_profile(
@@ -47,12 +47,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if hasattr(config, "workerinput"):
         groups = config.getoption("groups", None) or ""
         tiers = {Group.parse(group).tier for group in groups.split(",") if group}
-        recorded: Counter[str] = Counter()
-        for (tier, module), duration in durations.read().items():
-            if tier in tiers or not tiers:
-                recorded[module] += round(duration.seconds)
+        recorded = durations.seconds_in(tiers or (1, 2, 3))
         modules = {item: item.nodeid.partition("::")[0] for item in items}
-        seconds = {module: recorded.get(module, tests) for module, tests in Counter(modules.values()).items()}
-        sharing = {modules[item] for item in items if "session_cluster" in getattr(item, "fixturenames", ())}
-        places = {module: place for place, module in enumerate(durations.starting_order(seconds, sharing))}
-        items.sort(key=lambda item: places[modules[item]])
+        pool_of, seconds = Tiers.read().pool_of, Counter()
+        for module, tests in Counter(modules.values()).items():
+            seconds[pool_of(module)] += recorded.get(module, tests)
+        users = (item for item in items if "session_cluster" in getattr(item, "fixturenames", ()))
+        order = durations.starting_order(seconds, {pool_of(modules[item]) for item in users})
+        places = {pool: place for place, pool in enumerate(order)}
+        items.sort(key=lambda item: (places[pool_of(modules[item])], modules[item]))

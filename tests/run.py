@@ -27,6 +27,8 @@ from tests.suite.background import IDLE, in_background
 from tests.suite.lists import Entry
 from tests.suite.outcomes import Outcomes
 from tests.suite.processor import idle_seconds, stolen_seconds
+from tests.suite.shards import Shard
+from tests.suite.subset import Subset
 from tests.suite.tiers import Group, Kind, Tiers
 from tests.support.leftovers import Leftovers
 
@@ -43,14 +45,16 @@ class Stage(NamedTuple):
     groups: tuple[Group, ...]
     options: tuple[str, ...] = ()
     niceness: int = 0
-    """With IDLE it starts with the stage before it. Only work without real timeouts can bear that."""
+    """With IDLE it starts with the stage before it. That stage must leave much processor time unused."""
     command: tuple[str, ...] = ()
     """To run in place of pytest."""
 
     @property
     def real(self) -> bool:
         """Tell whether it runs on the machine's own clock, kernel and processes."""
-        return not self.niceness and not any(group.kind == Kind.PURE for group in self.groups)
+        return not self.niceness and not any(
+            group.kind in (Kind.PURE, Kind.SIMULATOR) for group in self.groups
+        )
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -75,35 +79,35 @@ def modules_at_once(count: int) -> tuple[str, ...]:
 
     The modules' order is tests/conftest.py's.
     """
-    return ("-n", str(count), "--dist", "loadfile", "--no-loadscope-reorder")
+    return ("-n", str(count), "--dist", "loadfile", "--no-loadscope-reorder", "-p", "tests.suite.pools")
 
 
-BOTH_PROCESSORS = ("-n", "2", "--dist", "worksteal")
+IN_PROCESS = (
+    *("--dist", "worksteal"),
+    # Else a later stage waits while pytest deletes thousands of temporary folders.
+    *("-o", "tmp_path_retention_policy=failed"),
+)
+PURE = Stage("pure tests", (Group(1, Kind.PURE), Group(1, Kind.SIMULATOR)), ("-n", "2", *IN_PROCESS))
+BACKGROUND = Stage(
+    "longer pure tests and the simulator",
+    (Group(2, Kind.PURE), *groups(Kind.SIMULATOR, 2, 3)),
+    # The third process uses the time for which clients sleep. A test may wait for the whole stage before it.
+    ("-n", "3", *IN_PROCESS, "--timeout=3600"),
+    IDLE,
+)
 STAGES = (
-    Stage(
-        "pure tests",
-        (*groups(Kind.PURE, 1, 2), Group(1, Kind.SIMULATOR)),
-        (
-            *("-n", "3", "--dist", "worksteal"),  # the third process uses the time for which tests sleep
-            # Else a later stage waits while pytest deletes thousands of temporary folders.
-            *("-o", "tmp_path_retention_policy=failed"),
-        ),
-    ),
+    PURE,
     Stage("tests that run alone", groups(Kind.ALONE, 1, 2)),
-    Stage(
-        "the simulator",
-        groups(Kind.SIMULATOR, 2, 3),
-        (*BOTH_PROCESSORS, "--timeout=3600"),  # a test may wait for the whole stage before it
-        IDLE,
-    ),
+    Stage("tests in the foreground", groups(Kind.FOREGROUND, 1, 2)),
+    BACKGROUND,
     Stage("tests on hosts", (*groups(Kind.PLAYGROUND, 1, 2), *groups(Kind.KERNEL, 1, 2)), modules_at_once(3)),
     Stage(
         "tests outside of CI",
-        tuple(Group(3, kind) for kind in (Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE, Kind.MACHINES)),
+        tuple(Group(3, kind) for kind in Kind if kind not in (Kind.PURE, Kind.SIMULATOR)),
         ("-vv",),  # each of these takes minutes
     ),
 )
-"""Deterministic tests come first."""
+"""The quick deterministic tests come first."""
 LEVELS = {(1,): "make test", (2,): "make test-rest"}
 """The runs that have a CPU budget, by their tiers."""
 CHOICES = ("SHOAL_MACHINES_DEBIAN", "SHOAL_TEST_FAST_PATH", "SEED", "FAULTS", "MEBIBYTES")
@@ -112,8 +116,13 @@ CHOICES = ("SHOAL_MACHINES_DEBIAN", "SHOAL_TEST_FAST_PATH", "SEED", "FAULTS", "M
 
 def plan(wanted: Sequence[int], possible: set[Group], beside: str = "") -> list[Stage]:
     """Return the stages of some tiers that may have tests; `beside` is a command to run in idle time."""
-    stages = []
-    for stage in STAGES:
+    stages, layout = [], STAGES
+    if possible.isdisjoint(groups(Kind.FOREGROUND, *wanted)):  # no stage leaves idle time to use
+        later = (group for group in BACKGROUND.groups if group.tier in wanted)
+        options = PURE.options if possible.isdisjoint(later) else BACKGROUND.options
+        together = PURE._replace(groups=PURE.groups + BACKGROUND.groups, options=options)
+        layout = (together, *(stage for stage in STAGES if stage not in (PURE, BACKGROUND)))
+    for stage in layout:
         if chosen := tuple(group for group in stage.groups if group.tier in wanted and group in possible):
             stages.append(stage._replace(groups=chosen))
     if beside:
@@ -226,7 +235,7 @@ def run(
     return results
 
 
-def main() -> int:
+def main(arguments: Sequence[str]) -> int:
     """Run the stages of the tiers; the exit status is the first failure's."""
     parser = argparse.ArgumentParser(epilog="Other arguments go on to pytest.", allow_abbrev=False)
     parser.add_argument(
@@ -234,7 +243,9 @@ def main() -> int:
     )
     parser.add_argument("--beside", default="", metavar="COMMAND", help="to run in the idle processor time")
     parser.add_argument("--record-durations", action="store_true", help="renew tests/durations.txt")
-    options, more = parser.parse_known_args()
+    parser.add_argument("--subset", type=Path, metavar="FILE", help="run what `make test-changed` has chosen")
+    parser.add_argument("--shard", type=Shard.parse, help="run a share of the modules, such as 2/3")
+    options, more = parser.parse_known_args(arguments)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # several processes import each test: it is compiled once
     for package in ("cluster", "manager"):  # a confined manager can't keep what it compiles
         compileall.compile_dir(package, quiet=1)
@@ -244,6 +255,11 @@ def main() -> int:
     named = {argument.partition("::")[0] for argument in more}
     if named and named <= modules.keys():
         modules = {module: modules[module] for module in named}
+    if options.subset:
+        modules = Subset.read(options.subset).narrow(modules)
+        more.append(f"--subset={options.subset}")
+    if options.shard:
+        more.append(f"--shard={options.shard}")
     possible = set().union(*modules.values())
     before, begun, busy = Leftovers.find(), time.monotonic(), cpu_budget.busy_seconds()
     with stalls.reported() as reports:
@@ -267,13 +283,13 @@ def main() -> int:
     listed += [f"# stall: {each}" for each in held if each.fails]
     listed += [f"# left over: {what}" for what in new]
     if all(each.status == NO_TESTS for each in results):
-        listed.append(f"# no test matches: {shlex.join(sys.argv[1:])}")
+        listed.append(f"# no test matches: {shlex.join(arguments)}")
     failures.report(listed, collected_in)
     return next((each.status for each in failed), FAILED if listed else 0)
 
 
 if __name__ == "__main__":
     try:
-        sys.exit(main())
+        sys.exit(main(sys.argv[1:]))
     except KeyboardInterrupt:
         sys.exit(130)

@@ -17,8 +17,8 @@ from tests.manual.reader import outside
 from tests.support.cluster import Cluster
 from tests.support.haproxy import daemon_with_haproxy
 
-# It runs alone: beside other clusters, its databases and health checks starve for processor time.
-pytestmark = [pytest.mark.playground, pytest.mark.realtime, pytest.mark.timeout(900)]
+# Beside other clusters, its databases and health checks starve for processor time.
+pytestmark = [pytest.mark.playground, pytest.mark.foreground, pytest.mark.timeout(900)]
 
 WITH_HAPROXY = """\
 shoal() {

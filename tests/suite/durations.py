@@ -4,6 +4,7 @@
 """
 
 import sys
+from collections import Counter
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -36,6 +37,15 @@ def read(path: Path = DURATIONS) -> dict[tuple[int, str], Duration]:
     return {(int(tier), module): Duration(float(wall), float(used)) for wall, used, tier, module in lines}
 
 
+def seconds_in(tiers: Collection[int]) -> Counter[str]:
+    """Return the recorded seconds of each module in some tiers."""
+    seconds: Counter[str] = Counter()
+    for (tier, module), duration in read().items():
+        if tier in tiers:
+            seconds[module] += round(duration.seconds)
+    return seconds
+
+
 def starting_order(seconds: Mapping[str, float], sharing: Collection[str]) -> list[str]:
     """Return the modules with the longest first, so that none is left alone at the end.
 
@@ -53,7 +63,7 @@ def table(durations: Durations, count: int | None = None) -> str:
     """Return a line for each module, or for the `count` slowest, beginning with the slowest."""
     rows = sorted(durations.items(), key=lambda row: (-round(row[1].seconds), row[0]))
     return "".join(
-        f"{wall:4.0f} {used:4.0f} {tier} {module}\n" for (tier, module), (wall, used) in rows[:count]
+        f"{wall:5.1f} {used:5.1f} {tier} {module}\n" for (tier, module), (wall, used) in rows[:count]
     )
 
 
@@ -67,7 +77,7 @@ def renew(measured: Path = MEASURED, path: Path = DURATIONS) -> None:
     """Record the real tests' last durations. Modules that did not run keep theirs, unless they are gone."""
     latest = {}
     for stage in sorted(measured.glob("*.txt"), key=lambda each: each.stat().st_mtime):
-        if "kernel" in stage.name or "playground" in stage.name:
+        if any(kind in stage.name for kind in ("kernel", "playground", "foreground", "alone")):
             latest |= read(stage)
     ran = {module for _, module in latest}
     tiers = {tier for tier, _ in latest}

@@ -20,6 +20,7 @@ class Kind(StrEnum):
     SIMULATOR = "simulator"
     KERNEL = "kernel"
     PLAYGROUND = "playground"
+    FOREGROUND = "foreground"
     ALONE = "alone"
     MACHINES = "machines"
 
@@ -28,6 +29,7 @@ _KINDS = {
     "machines": Kind.MACHINES,
     "alone": Kind.ALONE,
     "realtime": Kind.ALONE,
+    "foreground": Kind.FOREGROUND,
     "playground": Kind.PLAYGROUND,
     "host": Kind.KERNEL,
     "long": Kind.KERNEL,
@@ -60,6 +62,7 @@ class Tiers(msgspec.Struct, forbid_unknown_fields=True):
     later: list[str] = []
     repeats: list[str] = []
     outside_ci: dict[str, list[str]] = {}
+    pools: dict[str, list[str]] = {}
     features: dict[str, list[str]] = {}
     systems: dict[str, list[str]] = {}
     guarantees: dict[str, list[str]] = {}
@@ -69,12 +72,16 @@ class Tiers(msgspec.Struct, forbid_unknown_fields=True):
         return msgspec.toml.decode(path.read_bytes(), type=cls)
 
     def listed(self) -> dict[str, int]:
-        """Return the tier of each module and function that is not in its kind's usual tier."""
+        """Return the tier of each folder, module and function that is not in its kind's usual tier."""
         return (
             dict.fromkeys(self.quick, 1)
             | dict.fromkeys(self.later, 2)
             | dict.fromkeys(chain(self.repeats, *self.outside_ci.values()), 3)
         )
+
+    def pool_of(self, module: str) -> str:
+        """Return the first module of a module's pool. A module without a pool stands for itself."""
+        return next((modules[0] for modules in self.pools.values() if module in modules), module)
 
     def stories(self) -> list[str]:
         """Return the tests that stand for a stable feature, a stable system or a guarantee."""
@@ -87,7 +94,7 @@ def group_of(test: str, markers: Collection[str], listed: Mapping[str, int]) -> 
     unmarked = Kind.SIMULATOR if module.startswith("tests/simulator/") else Kind.PURE
     kind = next((kind for marker, kind in _KINDS.items() if marker in markers), unmarked)
     usual = {Kind.PURE: 1, Kind.MACHINES: 3}.get(kind, 2)
-    names = (test, test.partition("[")[0], module)
+    names = (test, test.partition("[")[0], module, module.rpartition("/")[0])
     return Group(next((listed[name] for name in names if name in listed), usual), kind)
 
 
@@ -99,6 +106,9 @@ def markers_in(source: str) -> set[str]:
 def named(name: str) -> dict[str, set[str]]:
     """Return the tests that a name of the list stands for, each with its markers."""
     module = name.partition("::")[0]
+    if not module.endswith(".py"):
+        paths = (TIERS.parents[1] / name).glob("test_*.py")
+        return {test: markers for path in paths for test, markers in named(f"{name}/{path.name}").items()}
     shared: set[str] = set()
     own = {}
     for node in ast.parse((TIERS.parents[1] / module).read_text()).body:

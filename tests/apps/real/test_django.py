@@ -6,8 +6,8 @@ from tests.apps.real.applications import Django
 from tests.apps.real.life import Life
 from tests.apps.real.project import on_new_cluster
 
-# Alone, because requests can fail in a drain on an overloaded machine (docs/reference/stability.md).
-pytestmark = [pytest.mark.playground, pytest.mark.alone, pytest.mark.long, pytest.mark.timeout(900)]
+# Requests can fail in a drain on an overloaded machine (docs/reference/stability.md).
+pytestmark = [pytest.mark.playground, pytest.mark.foreground, pytest.mark.long, pytest.mark.timeout(900)]
 
 
 def test_django_is_released_without_a_failed_request() -> None:

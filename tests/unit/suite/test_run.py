@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.run import Result, Stage, run
+from tests.run import Result, Stage, modules_at_once, run
 from tests.suite import durations, lists
 from tests.suite.background import IDLE, in_background
 from tests.suite.durations import Duration
 from tests.suite.lists import Entry
+from tests.suite.subset import Subset
 from tests.suite.tiers import Group, Kind
 
 TESTS = Path(__file__).parents[2]
@@ -120,7 +121,7 @@ def test_a_stage_runs_its_groups_only_and_records_their_processor_time() -> None
     assert run([stage], (), [], []) == [Result(0)]
     ((key, duration),) = durations.read(Path("build/durations/2-playground.txt")).items()
     assert key == (2, "tests/unit/test_a.py")
-    assert duration.processor_seconds >= 1
+    assert duration.processor_seconds >= 0.5
 
 
 def test_shards_together_run_each_module_once() -> None:
@@ -133,6 +134,33 @@ def test_shards_together_run_each_module_once() -> None:
         assert run([Stage("tried", (Group(1, Kind.PURE),))], [f"--shard={shard}"], [], []) == [Result(0)]
         shards.append({module for _, module in durations.read(Path("build/durations/1-pure.txt"))})
     assert shards == [{"tests/test_a.py", "tests/test_c.py"}, {"tests/test_b.py"}]
+
+
+def test_the_modules_of_a_pool_run_in_one_process() -> None:
+    Path("tests").mkdir()
+    Path("tests/tiers.toml").write_text('[pools]\none = ["tests/test_a.py", "tests/test_b.py"]')
+    for name in "abc":
+        Path(f"tests/test_{name}.py").write_text(
+            f"import os\ndef test_it(): os.symlink(str(os.getpid()), '{name}')"
+        )
+    stage = Stage("tried", (Group(1, Kind.PURE),), ("-p", "xdist.plugin", *modules_at_once(2)))
+    assert run([stage], (), [], []) == [Result(0)]
+    assert os.readlink("a") == os.readlink("b") != os.readlink("c")
+
+
+def test_a_subset_runs_its_functions_and_of_its_pure_modules_only_the_pure_tests() -> None:
+    Path("tests").mkdir()
+    Path("tests/tiers.toml").touch()
+    for name in "ab":
+        Path(f"tests/test_{name}.py").write_text(
+            "import pytest\ndef test_pure(): assert 0\n@pytest.mark.host\ndef test_real(): assert 0"
+        )
+    Path("tests/test_c.py").write_text("raise ImportError")
+    Subset(pure={"tests/test_a.py"}, whole={"tests/test_b.py::test_real"}).write(Path("subset.json"))
+    stage = Stage("tried", (Group(1, Kind.PURE), Group(2, Kind.KERNEL)))
+    (result,) = run([stage], ["--subset=subset.json"], [], [])
+    failed = [command.split()[-1] for command in result.repeat]
+    assert failed == ["tests/test_a.py::test_pure", "tests/test_b.py::test_real"]
 
 
 def test_a_test_that_no_stage_would_collect_fails_the_run(capfd: pytest.CaptureFixture[str]) -> None:
@@ -204,7 +232,7 @@ def test_durations_are_renewed_for_the_modules_that_ran(tmp_path: Path) -> None:
     durations.write({(2, "tests/kept.py"): Duration(9.2, 4)}, tmp_path / "last/2-kernel.txt")
     durations.renew(tmp_path / "last", path)
     assert list(durations.read(path).items()) == [
-        ((2, "tests/kept.py"), (9, 4)),
+        ((2, "tests/kept.py"), (9.2, 4)),
         ((1, "tests/kept.py"), (5, 1)),
     ]
 

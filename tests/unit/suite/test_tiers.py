@@ -29,14 +29,14 @@ def groups_of(name: str) -> set[Group]:
 
 def is_story(name: str) -> bool:
     return any(
-        group.tier < 3 and group.kind in (Kind.KERNEL, Kind.PLAYGROUND, Kind.ALONE)
+        group.tier < 3 and group.kind in (Kind.KERNEL, Kind.PLAYGROUND, Kind.FOREGROUND, Kind.ALONE)
         for group in groups_of(name)
     )
 
 
 def test_every_name_is_a_test() -> None:
-    names = sorted({*LISTED, *TIERS.stories()})
-    gone = [name for name in names if not (ROOT / name.partition("::")[0]).is_file() or not named(name)]
+    names = sorted({*LISTED, *TIERS.stories()}.union(*TIERS.pools.values()))
+    gone = [name for name in names if not (ROOT / name.partition("::")[0]).exists() or not named(name)]
     assert gone == [], "rename them in tests/tiers.toml"
     if with_parameters := [name for name in names if "[" in name]:
         subprocess.run([sys.executable, "-m", "pytest", "-m", "", "--co", *with_parameters], check=True)
@@ -111,6 +111,8 @@ def test_the_quick_tests_have_each_kind_that_shares_the_machine() -> None:
         ("tests/unit/test_a.py::test_a", "long", "2-kernel"),
         ("tests/simulator/test_a.py::test_a[1]", "", "2-simulator"),
         ("tests/unit/test_slow.py::test_a", "", "2-pure"),
+        ("tests/unit/slow/test_a.py::test_a", "", "2-pure"),
+        ("tests/apps/test_a.py::test_a", "playground foreground", "2-foreground"),
         ("tests/machines/test_a.py::test_a", "machines", "3-machines"),
         ("tests/host/test_slow.py::test_a", "host", "2-kernel"),
         ("tests/host/test_slow.py::test_story[a::b]", "host", "1-kernel"),
@@ -123,7 +125,7 @@ def test_the_quick_tests_have_each_kind_that_shares_the_machine() -> None:
 )
 def test_a_group_follows_from_markers_and_the_list(test: str, markers: str, group: str) -> None:
     listed = Tiers(
-        later=["tests/unit/test_slow.py"],
+        later=["tests/unit/test_slow.py", "tests/unit/slow"],
         outside_ci={"new": ["tests/playground/test_a.py::test_new"]},
         quick=["tests/host/test_slow.py::test_story", "tests/playground/test_a.py::test_a[1]"],
     ).listed()
@@ -131,16 +133,23 @@ def test_a_group_follows_from_markers_and_the_list(test: str, markers: str, grou
     assert Group.parse(group) in tiers.possible_groups(test.partition("::")[0], markers.split(), listed)
 
 
-def test_nothing_but_the_simulator_runs_beside_tests_that_run_alone() -> None:
-    stages = plan((1, 2, 3), {group for stage in STAGES for group in stage.groups}, "make unit-pythons")
-    assert [stage.command for stage in stages if stage.command] == [("make", "unit-pythons")]
+@pytest.mark.parametrize("lacking", [None, *Kind])
+def test_nothing_runs_beside_tests_that_run_alone_and_pure_tests_only_beside_the_foreground(lacking) -> None:
+    possible = {group for stage in STAGES for group in stage.groups if group.kind != lacking}
+    stages = plan((1, 2), possible, "make docs")
+    assert [stage.command for stage in stages if stage.command] == [("make", "docs")]
+    assert sorted(group for stage in stages for group in stage.groups) == sorted(
+        group for group in possible if group.tier < 3
+    )
     for number, stage in enumerate(stages):
-        if any(group.kind == Kind.ALONE for group in stage.groups):
+        kinds = {group.kind for group in stage.groups}
+        if kinds & {Kind.ALONE, Kind.FOREGROUND}:
             assert stage.real
             assert "-n" not in stage.options
-            for beside in takewhile(lambda each: each.niceness, stages[number + 1 :]):
-                assert {group.kind for group in beside.groups} == {Kind.SIMULATOR}
-                assert beside.niceness == IDLE
+        for beside in takewhile(lambda each: each.niceness, stages[number + 1 :]):
+            assert Kind.ALONE not in kinds
+            assert beside.niceness == IDLE
+            assert beside.command or kinds == {Kind.FOREGROUND}
 
 
 @pytest.mark.parametrize("wanted", [(1,), (2,), (1, 2)])
@@ -149,7 +158,8 @@ def test_a_plan_has_all_groups_of_its_tiers_and_one_stage_of_playgrounds(wanted:
     planned = {group: stage for stage in plan(wanted, possible) for group in stage.groups}
     assert planned.keys() == {group for group in possible if group.tier in wanted}
     assert len({planned[Group(tier, Kind.PLAYGROUND)] for tier in wanted}) == 1
-    assert next(iter(planned)).kind == Kind.PURE, "deterministic tests come first"
+    order = [group.kind for group in planned]
+    assert Kind.PURE not in order[order.index(Kind.PLAYGROUND) :], "deterministic tests come before the hosts"
 
 
 def test_ci_upgrades_from_the_oldest_and_the_newest_release() -> None:
