@@ -7,6 +7,8 @@
 # make unit-pythons  the same on the oldest and the newest Python; or PYTHONS=3.13
 # make unit-pythons-quick  of those, only the tests that depend most on the version of Python
 # sudo make test   the quick tests, and first what they need; or any of CI's tests, as by pytest's -k: SHOAL_TESTS=secrets
+# sudo make test-changed  those of CI's tests that the changes since the last upstream commit can affect; or SINCE=COMMIT
+# make list-changed  what test-changed would run, and why
 # sudo make test-rest  the other tests that CI runs (tests/tiers.toml)
 # sudo make test-all   the sweep before a release; resumes where it stopped. Some parts: PARTS="seeds drbd-*"; also passed ones: AGAIN=1
 # make sweep-status  which parts of the sweep have passed, failed or not run
@@ -41,7 +43,7 @@ VERSION_SENSITIVE := ca children client daemon files images manager tunnels rele
 # The oldest and the newest Python, but for that of .venv, on which `make unit` and `make test` run.
 PYTHONS ?= $(filter-out $(shell $(BIN)/python -c 'import sys; print("%d.%d" % sys.version_info[:2])'),3.11 3.14)
 
-.PHONY: install deb docker-cli setup tools demo tutorial unit pythons unit-pythons unit-pythons-quick test test-rest test-all sweep-status test-criu test-apps test-long test-roots test-machines check lint types client-types audit docs screenshots fuzz chaos chaos-engine simulate bench clean
+.PHONY: install deb docker-cli setup tools demo tutorial unit pythons unit-pythons unit-pythons-quick test test-rest test-changed list-changed test-all sweep-status test-criu test-apps test-long test-roots test-machines check lint types client-types audit docs screenshots fuzz chaos chaos-engine simulate bench clean
 
 demo:
 	@echo "Shoal's demo: a cluster of three hosts on this machine"
@@ -88,10 +90,16 @@ unit-pythons-quick: UNIT_TESTS = $(VERSION_SENSITIVE:%=tests/unit/%)
 unit-pythons-quick: unit-pythons
 
 test: setup
-	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run $(if $(SHOAL_TESTS),-k "$(SHOAL_TESTS)",--tier 1)
+	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run $(if $(SHOAL_TESTS),-k "$(SHOAL_TESTS)",--tier 1) $(SHARD:%=--shard=%)
 
 test-rest: setup
-	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run --tier 2 --beside "$(BESIDE)"
+	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run --tier 2 --beside "$(BESIDE)" $(SHARD:%=--shard=%)
+
+test-changed: setup
+	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.changed --since="$(SINCE)"
+
+list-changed: tools
+	@$(OWNED) $(BIN)/python -m tests.changed --since="$(SINCE)" --list
 
 # A misspelt PARTS would start hours of tests.
 test-all: GIVEN = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
