@@ -14,10 +14,14 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  test:
+  shard:
+    strategy:
+      fail-fast: false
+      matrix:
+        number: [1, 2, 3, 4]
     # A whole virtual machine: the tests make namespaces, mounts and packet rules.
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
         with:
@@ -27,4 +31,12 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
       - name: Stop the runner's Docker daemon, as the tests need only its client
         run: sudo systemctl stop docker.socket docker.service
-      - run: sudo env "PATH=$PATH" .ci/run
+      - run: sudo env "PATH=$PATH" .ci/run ${{ matrix.number }}/${{ strategy.job-total }}
+
+  # One result for branch protection. GitHub counts a skipped job as passed, so this job always runs.
+  test:
+    needs: shard
+    if: always()
+    runs-on: ubuntu-24.04
+    steps:
+      - run: test "${{ needs.shard.result }}" = success
