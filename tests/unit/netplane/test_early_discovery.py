@@ -38,8 +38,10 @@ def test_unready_replicas_find_each_other_and_ready_ones_get_the_virtual_ip(stac
     assert sorted(stack.resolve("tasks.db")[0]) == stack.backends() == [1, 2]
 
 
-def test_an_alias_of_several_services_still_means_them_all(stack: Stack) -> None:
-    stack.add("standby", "postgres", vip=101)
+@pytest.mark.parametrize("alias", ["postgres", "Postgres"])
+def test_an_alias_of_several_services_still_means_them_all(stack: Stack, alias: str) -> None:
+    stack.add("db", alias)
+    stack.add("standby", alias, vip=101)
     stack.task(1, STARTING)
     assert stack.resolve("postgres", asker=1) == [[1, 101]]
 
