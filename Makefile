@@ -42,6 +42,8 @@ VERSION_SENSITIVE := ca children client daemon files images manager tunnels rele
   cli/test_client.py cli/test_commands.py cli/test_start.py
 # The oldest and the newest Python, but for that of .venv, on which `make unit` and `make test` run.
 PYTHONS ?= $(filter-out $(shell $(BIN)/python -c 'import sys; print("%d.%d" % sys.version_info[:2])'),3.11 3.14)
+# The variables of the command line.
+GIVEN = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
 
 .PHONY: install deb docker-cli setup tools demo tutorial unit pythons unit-pythons unit-pythons-quick test test-rest test-changed list-changed test-all sweep-status test-criu test-apps test-long test-roots test-machines check lint types client-types audit docs screenshots fuzz chaos chaos-engine simulate bench clean
 
@@ -95,14 +97,16 @@ test: setup
 test-rest: setup
 	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.run --tier 2 --beside "$(BESIDE)" $(SHARD:%=--shard=%)
 
+# A misspelt SINCE would pass without a test.
+test-changed list-changed: UNKNOWN = $(filter-out SINCE PYTHON,$(GIVEN))
+test-changed list-changed: CHANGED = $(if $(UNKNOWN),$(error $@ takes SINCE=COMMIT, but not $(UNKNOWN)),-m tests.changed --since="$(SINCE)")
 test-changed: setup
-	@$(OWNED) ./setup/tests && $(BIN)/python -m tests.changed --since="$(SINCE)"
+	@$(OWNED) ./setup/tests && $(BIN)/python $(CHANGED)
 
 list-changed: tools
-	@$(OWNED) $(BIN)/python -m tests.changed --since="$(SINCE)" --list
+	@$(OWNED) $(BIN)/python $(CHANGED) --list
 
 # A misspelt PARTS would start hours of tests.
-test-all: GIVEN = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
 test-all: UNKNOWN = $(strip $(filter-out PARTS AGAIN DEBIAN PYTHON PYTHONS JOBS SHOAL_MACHINES,$(GIVEN)) $(filter-out AGAIN= AGAIN=0 AGAIN=1,AGAIN=$(AGAIN)))
 test-all: setup
 	$(if $(UNKNOWN),$(error test-all takes PARTS="NAME ..." and AGAIN=1, but not $(UNKNOWN)))

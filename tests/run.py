@@ -230,7 +230,8 @@ def run(
             took = f"{time.monotonic() - begun:.0f} s{' more' if stage.niceness else ''}"
             unused = f"{idle_seconds() - idle:.0f} s of processor time unused"
             steal = f"{stolen_seconds() - stolen:.0f} s of steal time"
-            print(f"== {stage.title}: {took}, {unused}, {steal}, exit status {result.status}", flush=True)
+            ending = "no test selected" if result.status == NO_TESTS else f"exit status {result.status}"
+            print(f"== {stage.title}: {took}, {unused}, {steal}, {ending}", flush=True)
             results.append(result)
     return results
 

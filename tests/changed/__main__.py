@@ -36,12 +36,17 @@ def choose(files: Sequence[str], modules: Mapping[str, set[Group]]) -> Subset | 
     """Print the reasons of each file, and return the chosen tests. None stands for all tests."""
     chooser = Chooser(Path.cwd(), modules, files)
     files_by_reasons: defaultdict[tuple[Reason, ...], list[str]] = defaultdict(list)
+    selects_all = False
     for file in files:
         reasons = chooser.reasons(file)
         if isinstance(reasons, Everything):
             print(f"{file}\n  selects all of CI's tests, because {reasons.text}")
-            return None
-        files_by_reasons[tuple(reasons)].append(file)
+            selects_all = True
+        else:
+            files_by_reasons[tuple(reasons)].append(file)
+    if selects_all:
+        print("== chosen: all of CI's tests. If a file is no part of Shoal, name it in .git/info/exclude")
+        return None
     in_ci = {module for module, groups in modules.items() if any(group.tier < 3 for group in groups)}
     pure = {module for module in in_ci if any(group.kind == Kind.PURE for group in modules[module])}
     subset, outside = Subset(), set()
@@ -71,7 +76,11 @@ def main(arguments: Sequence[str]) -> int:
     options = parser.parse_args(arguments)
     commit = base_commit(options.since)
     files = changed_files(commit)
-    print(f"== files changed since {commit[:9]}: {len(files)}", flush=True)
+    print(
+        f"== files changed since {options.since or 'the upstream'} ({commit[:9]}): {len(files)}", flush=True
+    )
+    if not options.since:
+        print("   Commits that this branch has pushed do not count. SINCE=origin/main includes them.")
     modules = tiers.modules(Path.cwd(), Tiers.read(Path("tests/tiers.toml")).listed())
     CHOSEN.unlink(missing_ok=True)
     subset = choose(files, modules)

@@ -1,10 +1,12 @@
 """Choose the tests that changed files can affect.
 
-A pure test is chosen if it loads a changed file, directly or not. Tests on real parts and the simulator load
-nearly all of Shoal, so imports say nothing about them: tests/affected.toml names those of each source folder.
+A test is chosen if its own code or its helpers import or name a changed file. A pure test is also chosen if
+it loads the file through other source files. Tests on real parts and the simulator load nearly all of Shoal
+in that way, so tests/affected.toml names those of each source folder.
 A file that no rule covers selects every test.
 """
 
+import os
 import re
 from collections.abc import Collection, Iterable, Iterator
 from fnmatch import fnmatchcase
@@ -77,11 +79,24 @@ class Chooser:
             return Everything("tests/affected.toml does not know it")
         listed = expand((pattern for row in rows for pattern in self._table.sources[row]), self._modules)
         reasons = [Reason("tests/affected.toml lists them", frozenset(listed))]
+        direct = self._direct_users(file)
+        reasons.append(Reason("they or their helpers name the file", direct))
         if users:
-            reasons.append(users._replace(only_pure=not is_of_tests))
+            reasons.append(Reason(users.text, users.tests - direct, only_pure=not is_of_tests))
         if file.endswith(".py"):
             reasons.append(Reason("they scan all code", self._scanners, only_pure=True))
         return reasons
+
+    def _direct_users(self, file: str) -> frozenset[str]:
+        """Return the modules whose test code imports a file, or has the name of a data file or script."""
+        code = set().union(*self._test_code.values())
+        if any(file in files for files in self._loaded.values()):
+            naming = {each for each in code if file in self._sources.imported_by(each)}
+        else:
+            name = re.compile(b"[/\"']" + re.escape(os.fsencode(PurePosixPath(file).name)) + rb"(?![\w.-])")
+            present = (each for each in code if (self._root / each).is_file())
+            naming = {each for each in present if name.search((self._root / each).read_bytes())}
+        return frozenset(module for module, files in self._test_code.items() if files & naming)
 
     def _users(self, file: str) -> Reason | None:
         """Return the modules that load a file. Data and scripts belong to the nearest subfolder with code."""
@@ -104,6 +119,12 @@ class Chooser:
     @cached_property
     def _loaded(self) -> dict[str, set[str]]:
         return {module: self._sources.loaded_by(module) for module in self._modules}
+
+    @cached_property
+    def _test_code(self) -> dict[str, set[str]]:
+        return {
+            module: self._sources.loaded_by(module, within=("tests/", "bench/")) for module in self._modules
+        }
 
     @cached_property
     def _loaded_folders(self) -> dict[str, set[str]]:

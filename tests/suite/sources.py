@@ -56,7 +56,7 @@ class Sources:
         self._parsed: dict[str, _Dependencies] = {}
         self._module_files: dict[str, list[str]] = {}
 
-    def loaded_by(self, file: str, within: str = "") -> set[str]:
+    def loaded_by(self, file: str, within: str | tuple[str, ...] = "") -> set[str]:
         """Return a file and all that it loads, directly or not. Only paths that begin with `within` count."""
         found, pending = {file}, [file]
         while pending:
@@ -66,6 +66,10 @@ class Sources:
             found.update(new)
             pending += new
         return found
+
+    def imported_by(self, file: str) -> frozenset[str]:
+        """Return the files that a file loads directly."""
+        return self._dependencies(file).files
 
     def excerpts(self, file: str) -> set[Excerpt]:
         """Return the parts of the manual that a test module or its helpers name."""

@@ -25,6 +25,9 @@ FILES = {
     "tests/support/lab.py": "import netplane.plane",
     "tests/host/test_names.py": "import tests.support.lab\npytestmark = pytest.mark.host",
     "tests/host/test_bridge.py": "import tests.support.lab\npytestmark = pytest.mark.host",
+    "netplane/names/wire.py": "",
+    "tests/host/packets.py": "import netplane.names.wire\nRECORDED = UNIT / 'plane/packet.bin'",
+    "tests/host/test_wire.py": "import tests.host.packets\npytestmark = pytest.mark.host",
     "tests/unit/plane/conftest.py": "from netplane.plane import start",
     "tests/unit/plane/golden/plan.txt": "",
     "tests/unit/plane/test_plane.py": "",
@@ -69,7 +72,9 @@ def clone(tmp_path, monkeypatch):
     ("file", "expected"),
     [
         ("netplane/names/zones.py", OF_NAMES),
-        ("netplane/names/__init__.py", OF_NAMES),
+        ("netplane/names/__init__.py", {*OF_NAMES, "test_wire"}),
+        ("netplane/names/wire.py", {"test_names", "test_wire"}),
+        ("tests/unit/plane/packet.bin", {"test_plane", "test_wire"}),
         ("netplane/names/new data é.json", OF_NAMES),
         ("tests/support/lab.py", {"test_names", "test_bridge"}),
         ("tests/host/test_bridge.py", {"test_bridge"}),
@@ -131,6 +136,14 @@ def test_without_a_commit_to_compare_with_the_command_fails(clone, since):
     git("branch", "--unset-upstream")
     with pytest.raises(SystemExit, match="SINCE="):
         main([f"--since={since}"])
+
+
+def test_make_refuses_a_misspelt_variable():
+    def status(variable):
+        command = ["env", "--unset=MAKEFLAGS", "make", "--dry-run", "list-changed", f"{variable}=HEAD"]
+        return subprocess.run(command, cwd=ROOT, capture_output=True).returncode
+
+    assert [status("SINCE"), status("SINSE")] == [0, 2]
 
 
 def test_the_table_names_only_files_and_tests_that_exist():
