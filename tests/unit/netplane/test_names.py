@@ -113,6 +113,27 @@ def test_zones_in_parts(steps: list[tuple[DataplaneChanges, set[str]]]) -> None:
             assert comparable(names, network) == comparable(names_of(records, withdrawn), network)
 
 
+@pytest.mark.parametrize(("withdrawn", "serving"), [(["t2"], True), ([], False)])
+def test_a_task_that_takes_no_connections_is_in_no_answer(withdrawn, serving):
+    records = ClusterRecords()
+    records.apply(full())
+    records.apply(
+        DataplaneChanges(
+            services=(
+                ServiceRecord("app", "s1", "web", vip="10.0.0.11/16"),
+                ServiceRecord("ing", "s1", "web", ports=(PublishedPort(Protocol.TCP, 8080, 80),)),
+            ),
+            endpoints=(
+                EndpointRecord("app", "t1", "web.1", "s1", "a", "10.0.1.1/16"),
+                EndpointRecord("app", "t2", "web.2", "s1", "a", "10.0.1.2/16", serving=serving),
+            ),
+        )
+    )
+    zone = names_of(records, withdrawn).zone("app")
+    assert list(zone.names[b"tasks.web"]) == [socket.inet_aton("10.0.1.1")]
+    assert zone.services[b"_80._tcp.tasks.web"] == ((80, "web.1.app"),)
+
+
 def comparable(names: Names, network: str) -> tuple[object, ...]:
     """A zone without the order of its addresses, which means nothing."""
     zone = names.zone(network)
