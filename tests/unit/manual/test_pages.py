@@ -17,6 +17,8 @@ LANGUAGES = {"bash", "console", "dockerfile", "ini", "json", "nft", "python", "t
 SELDOM = ("tests/machines", "tests/roots")
 FOR_CONTRIBUTORS = "CONTRIBUTING.md"
 """Its commands run for hours, or write down anew what tests compare with."""
+BESIDE_THE_CODE = [str(path.relative_to(ROOT)) for path in (*ROOT.glob("*.md"), *ROOT.glob("[!.]*/*.md"))]
+"""The pages of the root and of the top-level folders."""
 _LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]+))?\)")
 _COMMAND = re.compile(r"`((?:sudo )?(?:shoal|shoald|docker) [^`]+)`")
 _TYPED_IN_TEXT = re.compile(r"^\s*(?:\$|sudo|systemctl|docker|shoal) [a-z]", re.MULTILINE)
@@ -28,7 +30,7 @@ def anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-@pytest.mark.parametrize("page", pages())
+@pytest.mark.parametrize("page", sorted({*pages(), *BESIDE_THE_CODE}))
 def test_links_lead_somewhere(page: str) -> None:
     here = ROOT / page
     for number, line in prose(page):
@@ -79,8 +81,7 @@ def test_files_are_what_shoal_reads(page: str, tmp_path: Path) -> None:
 
 
 def test_all_pages_with_blocks_are_read() -> None:
-    found = [str(path.relative_to(ROOT)) for path in (*ROOT.glob("*.md"), *ROOT.glob("[!.]*/*.md"))]
-    assert {page for page in found if blocks(page)} <= {*pages(), FOR_CONTRIBUTORS}
+    assert {page for page in BESIDE_THE_CODE if blocks(page)} <= {*pages(), FOR_CONTRIBUTORS}
 
 
 def test_each_block_is_typed_in_one_place() -> None:
