@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 from tests import run
-from tests.changed.changes import base_commit, changed_files
+from tests.changed.changes import changed_files, find_base
 from tests.changed.choice import Chooser, Everything, Reason
 from tests.suite import tiers
 from tests.suite.subset import Subset
@@ -26,8 +26,10 @@ def summary(tests: Collection[str]) -> str:
         by_folder[test.rpartition("/")[0]].append(test)
     brief = len(tests) > _MAX_NAMED
     parts = [
-        f"{folder}/*({len(own)})" if brief and own[1:] else " ".join(own) for folder, own in by_folder.items()
+        f"{folder}:{len(own)}" if brief and own[1:] else " ".join(own) for folder, own in by_folder.items()
     ]
+    if brief:
+        parts.append("(FOLDER:N means N modules of that folder)")
     lines = textwrap.wrap(" ".join(parts), 104, break_long_words=False, break_on_hyphens=False)
     return textwrap.indent("\n".join(lines), 6 * " ")
 
@@ -45,7 +47,7 @@ def choose(files: Sequence[str], modules: Mapping[str, set[Group]]) -> Subset | 
         else:
             files_by_reasons[tuple(reasons)].append(file)
     if selects_all:
-        print("== chosen: all of CI's tests. If a file is no part of Shoal, name it in .git/info/exclude")
+        print("== chosen: all of CI's tests")
         return None
     in_ci = {module for module, groups in modules.items() if any(group.tier < 3 for group in groups)}
     pure = {module for module in in_ci if any(group.kind == Kind.PURE for group in modules[module])}
@@ -63,9 +65,8 @@ def choose(files: Sequence[str], modules: Mapping[str, set[Group]]) -> Subset | 
                     test for test in reason.tests if any(group.tier == 3 for group in modules.get(test, ()))
                 }
     if outside:
-        print("== these modules also have tests outside of CI, which are not run here:")
-        print(summary(outside))
-        print("   To run them: sudo .venv/bin/python -m tests.run --tier 3 MODULE")
+        print(f"== {len(outside)} of these modules also have tests outside of CI. This command runs those:")
+        print("   sudo .venv/bin/python -m tests.run --tier 3", *sorted(outside))
     return subset
 
 
@@ -74,12 +75,10 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--since", default="", metavar="COMMIT", help="default: the last upstream commit")
     parser.add_argument("--list", action="store_true", help="say what would run, and run nothing")
     options = parser.parse_args(arguments)
-    commit = base_commit(options.since)
-    files = changed_files(commit)
-    print(
-        f"== files changed since {options.since or 'the upstream'} ({commit[:9]}): {len(files)}", flush=True
-    )
-    if not options.since:
+    base = find_base(options.since)
+    files = changed_files(base.commit)
+    print(f"== files changed since {base.name} ({base.commit[:9]}): {len(files)}", flush=True)
+    if not options.since and base.name.rpartition("/")[2] != "main":
         print("   Commits that this branch has pushed do not count. SINCE=origin/main includes them.")
     modules = tiers.modules(Path.cwd(), Tiers.read(Path("tests/tiers.toml")).listed())
     CHOSEN.unlink(missing_ok=True)

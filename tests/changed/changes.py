@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from typing import NamedTuple
 
 _UPSTREAMS = ("@{upstream}", "origin/HEAD", "origin/main")
 """A new branch has no upstream of its own, so the remote's main branch stands in."""
@@ -22,16 +23,30 @@ def _output(*words: str) -> str:
     return os.fsdecode(done.stdout)
 
 
-def base_commit(since: str) -> str:
-    """Return the last commit that HEAD shares with `since`, or by default with the upstream branch."""
+class Base(NamedTuple):
+    """What the clone is compared with."""
+
+    name: str
+    """The branch or other revision, as the user knows it."""
+    commit: str
+    """The last commit that HEAD shares with that revision."""
+
+
+def find_base(since: str) -> Base:
+    """Return the base that `since` names, or by default that of the upstream branch."""
     _output("rev-parse", "HEAD")
     for name in (since,) if since else _UPSTREAMS:
         if commit := _git("merge-base", "--end-of-options", "HEAD", name).stdout.strip():
-            return commit.decode()
+            return Base(since or _output("rev-parse", "--abbrev-ref", name).strip(), commit.decode())
     problem = (
         f"{since} is no commit that shares history with HEAD" if since else "This branch has no upstream"
     )
-    sys.exit(f"{problem}. Name a commit, as in: sudo make test-changed SINCE=HEAD~1")
+    if _output("rev-parse", "--is-shallow-repository").strip() == "true":
+        sys.exit(
+            f"{problem}, and this clone is shallow. Fetch the other branches and their history with: "
+            "git remote set-branches origin '*' && git fetch --unshallow"
+        )
+    sys.exit(f"{problem}. Name a commit, as in SINCE=HEAD~1")
 
 
 def changed_files(commit: str) -> list[str]:

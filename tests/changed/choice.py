@@ -2,7 +2,7 @@
 
 A test is chosen if its own code or its helpers import or name a changed file. A pure test is also chosen if
 it loads the file through other source files. Tests on real parts and the simulator load nearly all of Shoal
-in that way, so tests/affected.toml names those of each source folder.
+in that way, so tests/affected.toml names those of each source folder, and each stable feature's folders.
 A file that no rule covers selects every test.
 """
 
@@ -17,6 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from tests.suite.sources import Sources
+from tests.suite.tiers import Tiers
 
 _SCANS_FILES = re.compile(rb'\*\.py"|walk_packages')
 
@@ -27,6 +28,7 @@ class Table(msgspec.Struct, forbid_unknown_fields=True):
     shared: list[str] = []
     scanners: list[str] = []
     sources: dict[str, list[str]] = {}
+    features: dict[str, list[str]] = {}
 
     @classmethod
     def read(cls, root: Path) -> "Table":
@@ -66,6 +68,7 @@ class Chooser:
     def __init__(self, root: Path, modules: Collection[str], changed: Collection[str]) -> None:
         self._root, self._modules = root, modules
         self._table, self._sources = Table.read(root), Sources(root, deleted=changed)
+        self._stories = Tiers.read(root / "tests/tiers.toml").features
 
     def reasons(self, file: str) -> list[Reason] | Everything:
         if file.endswith(".md"):
@@ -76,9 +79,16 @@ class Chooser:
         is_of_tests = file.startswith("tests/")
         users = self._users(file) if rows or is_of_tests else None
         if not rows and not users:
-            return Everything("tests/affected.toml does not know it")
+            return Everything(
+                "it has no row in tests/affected.toml. Add one to narrow the choice; or, if git does not "
+                "track the file and it is no part of Shoal, name it in .git/info/exclude"
+            )
         listed = expand((pattern for row in rows for pattern in self._table.sources[row]), self._modules)
         reasons = [Reason("tests/affected.toml lists them", frozenset(listed))]
+        for feature, patterns in self._table.features.items():
+            if any(covers(pattern, file) for pattern in patterns):
+                stories = frozenset(story.partition("[")[0] for story in self._stories[feature])
+                reasons.append(Reason(f'they are the stories of the feature "{feature}"', stories))
         direct = self._direct_users(file)
         reasons.append(Reason("they or their helpers name the file", direct))
         if users:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.changed.__main__ import CHOSEN, main
-from tests.changed.changes import base_commit, changed_files
+from tests.changed.changes import changed_files, find_base
 from tests.changed.choice import Table, expand
 from tests.suite import tiers
 from tests.suite.subset import Subset
@@ -20,8 +20,11 @@ FILES = {
     "netplane/plane.py": "def start():\n    from netplane.names import zones",
     "docs/dns.md": "",
     "docs/other.md": "",
-    "tests/tiers.toml": "",
-    "tests/affected.toml": 'shared = ["cluster"]\n[sources]\n"netplane/names" = ["host/test_n*"]',
+    "tests/tiers.toml": '[features]\nForwarding = ["tests/host/test_bridge.py::test_it[tcp]"]',
+    "tests/affected.toml": (
+        'shared = ["cluster"]\n[sources]\n"netplane/names" = ["host/test_n*"]\n'
+        '[features]\nForwarding = ["netplane/names/upstream.py", "netplane/plane.py"]'
+    ),
     "tests/support/lab.py": "import netplane.plane",
     "tests/host/test_names.py": "import tests.support.lab\npytestmark = pytest.mark.host",
     "tests/host/test_bridge.py": "import tests.support.lab\npytestmark = pytest.mark.host",
@@ -95,6 +98,14 @@ def test_a_changed_file_selects_the_tests_that_depend_on_it(clone, file, expecte
     assert chosen() == expected
 
 
+def test_the_code_of_a_feature_selects_its_stories(clone):
+    write("netplane/names/upstream.py")
+    assert main(["--list"]) == 0
+    subset, group = Subset.read(CHOSEN), tiers.Group(2, tiers.Kind.KERNEL)
+    assert subset.has("tests/host/test_bridge.py::test_it[tcp]", group)
+    assert not subset.has("tests/host/test_bridge.py::test_another", group)
+
+
 def test_a_module_that_is_moved_away_selects_the_tests_that_still_load_it(clone):
     git("mv", "netplane/names/zones.py", "docs/zones.md")
     assert chosen() == OF_NAMES
@@ -127,8 +138,8 @@ def test_own_changes_count_whether_committed_or_not_and_later_upstream_commits_d
         git("commit", "-am", file)
     write("cluster/errors.py")
     write("new/file")
-    assert changed_files(base_commit("")) == ["cluster/errors.py", "docs/dns.md", "new/file"]
-    assert changed_files(base_commit("HEAD")) == ["cluster/errors.py", "new/file"]
+    assert changed_files(find_base("").commit) == ["cluster/errors.py", "docs/dns.md", "new/file"]
+    assert changed_files(find_base("HEAD").commit) == ["cluster/errors.py", "new/file"]
 
 
 @pytest.mark.parametrize("since", ["", "misspelt", "--all"])
@@ -136,6 +147,17 @@ def test_without_a_commit_to_compare_with_the_command_fails(clone, since):
     git("branch", "--unset-upstream")
     with pytest.raises(SystemExit, match="SINCE="):
         main([f"--since={since}"])
+
+
+def test_the_advice_for_a_shallow_clone_of_a_branch_leads_to_a_comparison(clone, tmp_path, monkeypatch):
+    write("docs/dns.md")
+    git("commit", "-am", "second")
+    git("clone", "--depth=1", "--branch=work", tmp_path.as_uri(), "build/shallow")
+    monkeypatch.chdir("build/shallow")
+    with pytest.raises(SystemExit) as refusal:
+        find_base("origin/main")
+    subprocess.run(str(refusal.value).rpartition(": ")[2], shell=True, check=True)
+    assert changed_files(find_base("origin/main").commit) == ["docs/dns.md"]
 
 
 def test_make_refuses_a_misspelt_variable():
@@ -146,9 +168,14 @@ def test_make_refuses_a_misspelt_variable():
     assert [status("SINCE"), status("SINSE")] == [0, 2]
 
 
+def test_the_table_names_the_code_of_every_stable_feature():
+    features = Table.read(ROOT).features
+    assert {feature for feature, code in features.items() if code} == tiers.Tiers.read().features.keys()
+
+
 def test_the_table_names_only_files_and_tests_that_exist():
     table, modules = Table.read(ROOT), tiers.modules(ROOT, {})
-    files = [*table.shared, *" ".join(table.sources).split()]
+    files = [*table.shared, *" ".join(table.sources).split(), *set().union(*table.features.values())]
     assert [name for name in files if not any(ROOT.glob(name))] == []
     patterns = set(table.scanners).union(*table.sources.values())
     assert [pattern for pattern in patterns if not any(expand([pattern], modules))] == []
