@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from cluster.objects import Subnet
@@ -21,6 +21,7 @@ from cluster.protocol.dataplane import (
 from cluster.values.ports import Protocol
 from netplane.model import DNS, Interface, Sandbox, SandboxRecord, SandboxSpec, Segment
 from netplane.names.dns.upstream import Servers
+from netplane.names.dns.zone import Zone
 from netplane.names.zones import Names, servers_of
 from netplane.networks.records import ClusterRecords
 
@@ -46,6 +47,20 @@ def full() -> DataplaneChanges:
             for n, id in enumerate(NETWORKS)
         ),
         peers=(PeerRecord("a", "192.0.2.1"), PeerRecord("b", "192.0.2.2")),
+    )
+
+
+def two_replicas(*, second_serves: bool = True) -> DataplaneChanges:
+    """A stack's service with early discovery and a published port."""
+    return DataplaneChanges(
+        services=(
+            ServiceRecord("app", "s1", "web", vip="10.0.0.11/16", stack="shop"),
+            ServiceRecord("ing", "s1", "web", ports=(PublishedPort(Protocol.TCP, 8080, 80),), stack="shop"),
+        ),
+        endpoints=(
+            EndpointRecord("app", "t1", "web.1.t1", "s1", "a", "10.0.1.1/16", early=True),
+            EndpointRecord("app", "t2", "web.2.t2", "s1", "b", "10.0.1.2/16", (), second_serves, early=True),
+        ),
     )
 
 
@@ -98,11 +113,12 @@ def batches(draw: st.DrawFn) -> DataplaneChanges:
 
 @settings(max_examples=40)
 @given(st.lists(st.tuples(batches(), st.sets(st.sampled_from(["t1", "t2"]))), max_size=12))
+@example([(DataplaneChanges(removed_endpoints=(("app", "t2"),)), set())])
 def test_zones_in_parts(steps: list[tuple[DataplaneChanges, set[str]]]) -> None:
     records = ClusterRecords()
     withdrawn: set[str] = set()
     names = Names(records, {}, lambda network_id: network_id, withdrawn)
-    for changes, taken in [(full(), set[str]()), *steps]:
+    for changes, taken in [(full(), set[str]()), (two_replicas(), set[str]()), *steps]:
         touched = records.apply(changes)
         moved = withdrawn ^ taken
         withdrawn.clear()
@@ -117,26 +133,20 @@ def test_zones_in_parts(steps: list[tuple[DataplaneChanges, set[str]]]) -> None:
 def test_a_task_that_takes_no_connections_is_in_no_answer(withdrawn, serving):
     records = ClusterRecords()
     records.apply(full())
-    records.apply(
-        DataplaneChanges(
-            services=(
-                ServiceRecord("app", "s1", "web", vip="10.0.0.11/16"),
-                ServiceRecord("ing", "s1", "web", ports=(PublishedPort(Protocol.TCP, 8080, 80),)),
-            ),
-            endpoints=(
-                EndpointRecord("app", "t1", "web.1", "s1", "a", "10.0.1.1/16"),
-                EndpointRecord("app", "t2", "web.2", "s1", "a", "10.0.1.2/16", serving=serving),
-            ),
-        )
-    )
+    records.apply(two_replicas(second_serves=serving))
     zone = names_of(records, withdrawn).zone("app")
     assert list(zone.names[b"tasks.web"]) == [socket.inet_aton("10.0.1.1")]
-    assert zone.services[b"_80._tcp.tasks.web"] == ((80, "web.1.app"),)
+    assert zone.services[b"_80._tcp.tasks.web"] == ((80, "web.1.t1.app"),)
 
 
-def comparable(names: Names, network: str) -> tuple[object, ...]:
-    """A zone without the order of its addresses, which means nothing."""
-    zone = names.zone(network)
+def comparable(names: Names, network: str) -> list[tuple[object, ...]]:
+    """All that is cached of a network: its zone, and the zones that take precedence for a stack's task."""
+    tiers = [*names.own([network], "t1"), *names.preferred([network], "shop")]
+    return [unordered(zone) for zone in (names.zone(network), *(zone for tier in tiers for zone in tier))]
+
+
+def unordered(zone: Zone) -> tuple[object, ...]:
+    """A zone without the order of its addresses."""
     return (
         {name: sorted(listed) for name, listed in zone.names.items()},
         {name: sorted(listed) for name, listed in zone.names6.items()},
