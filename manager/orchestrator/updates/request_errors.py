@@ -2,7 +2,7 @@
 without a failed task. Leader only.
 
 It names the new version's tasks to the nodes, which count their requests apart. The updater decides what
-follows, as for tasks that fail (`manager.orchestrator.updates.rolling_update`). It reads the verdict from the
+follows, as for tasks that fail (`manager.orchestrator.updates.failures`). It reads the verdict from the
 service, where this leaves it.
 """
 
