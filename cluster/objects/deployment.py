@@ -7,6 +7,7 @@ from enum import IntEnum, StrEnum
 from typing import ClassVar
 
 from cluster.objects.base import Record, StoreObject
+from cluster.objects.deployment_policy import Kind, Policy, policy_for
 from cluster.objects.service import Service
 from cluster.spec import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
 
@@ -105,6 +106,7 @@ class Deployment(StoreObject, frozen=True):
     generation: int = 0
     """The cluster had been forced anew or restored so often when it began."""
     as_docker: bool = False
+    """It comes from `shoal stack deploy`."""
     timeout: int = 0
     """Each wait may take so many ns; 0: the defaults."""
     allow_empty_volumes: bool = False
@@ -127,9 +129,15 @@ class Deployment(StoreObject, frozen=True):
     """Its user has seen the notes with these digests. None: its client tells no notes."""
 
     @property
-    def rolls_back(self) -> bool:
-        """Return whether a failure takes the whole stack back."""
-        return self.safe and not self.first and not self.backup
+    def policy(self) -> Policy:
+        """Return the rules for this deployment, which follow from its stored flags."""
+        if self.backup:
+            kind = Kind.RESTORE
+        elif self.restores:
+            kind = Kind.ROLLBACK
+        else:
+            kind = Kind.STACK_DEPLOY if self.as_docker else Kind.RELEASE
+        return policy_for(kind, safe=self.safe, first=self.first)
 
 
 class StepKind(StrEnum):

@@ -26,7 +26,7 @@ def release_decides_rollback(view: View, service: Service) -> bool:
     """
     releases = view.deployments_of((service.spec.labels or {}).get(STACK, ""))
     release = max(releases, key=lambda each: each.number, default=None)
-    if release is None or not release.rolls_back or release.restores:
+    if release is None or not release.policy.rolls_back or release.policy.is_rollback:
         return False
     if not release.status.active and service.spec.name not in release.kept:
         return False

@@ -142,7 +142,7 @@ def upgrading_task(view: View, step: DeploymentStep) -> Task | None:
 
 def steps_setting_up(view: View, release: Deployment) -> list[DeploymentStep]:
     """Return the steps for whose data a safe stack's first deployment must not be superseded yet."""
-    if not (release.safe and release.first and release.status.active) or release.backup:
+    if not (release.policy.protects_setup and release.status.active):
         return []
     return [step for step in view.steps_of(release.id) if _is_working_on_data(view, step)]
 

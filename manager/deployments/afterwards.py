@@ -55,7 +55,7 @@ def watch(view: View, release: Deployment, now: int, *, may_resume: bool = True)
         survey = forward(view, release, now)
         if failed := survey.having(Progress.FAILED):
             status, text = DeploymentStatus.FAILED, survey.standings[failed[0].id].text
-            if release.rolls_back and (step := _aborted(view, release, failed)):
+            if release.policy.rolls_back and (step := _aborted(view, release, failed)):
                 status = DeploymentStatus.ROLLING_BACK
                 text = text if step.changed else f"the update of service {step.name} was aborted"
             plan.do(SetStatus(release, status, text, now))

@@ -112,7 +112,7 @@ class _Decision:
             if is_awaited and step.state is StepState.APPLIED:
                 text = f"service {step.name} was still unavailable when the deployment was cancelled"
                 self.plan.do(Fail(step, Standing(Progress.FAILED, text)))
-        status = DeploymentStatus.ROLLING_BACK if deployment.rolls_back else DeploymentStatus.CANCELLED
+        status = DeploymentStatus.ROLLING_BACK if deployment.policy.rolls_back else DeploymentStatus.CANCELLED
         return (
             None if self.plan.steps else Ending(status, f"{deployment.cancelled_by} cancelled the deployment")
         )
@@ -210,7 +210,7 @@ class _Decision:
     def _awaits_own_rollbacks(self, failed: Sequence[DeploymentStep]) -> bool:
         """Return whether to wait for services that go back by their own failure action."""
         states = [endings.update_state(self._view, step) for step in failed]
-        if self._deployment.rolls_back or UpdateState.ROLLBACK_STARTED not in states:
+        if self._deployment.policy.rolls_back or UpdateState.ROLLBACK_STARTED not in states:
             return False
         return self._deadlines.has_time("return", self._deployment.timeout or TIMEOUT)
 

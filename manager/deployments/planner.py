@@ -12,6 +12,7 @@ from cluster.errors import InvalidArgument, ShoalError
 from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
 from cluster.objects import Config, DeploymentStep, Secret, Service
 from cluster.objects.deployment import Stage, StepAction, StepKind, StepState
+from cluster.objects.deployment_policy import Kind
 from cluster.rbac import STACK, Caller
 from cluster.spec import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
 from cluster.validation.handover import claims
@@ -61,14 +62,14 @@ class Planner:
         """These are not in `view`, but their data is judged too, so that one refusal names everything."""
         self.warnings: list[str] = []
         self._context, self._caller, self._wanted, self._earlier = context, caller, wanted, earlier
-        self._stack = context.deployment.stack
+        self._stack, self._policy = context.deployment.stack, context.deployment.policy
         self._present = {each.spec.name: each for each in services_of(view, self._stack)}
         self._released = released_steps(view, self._stack)
         own = [replace(each, spec=self._named(self._own(each.spec))) for each in wanted.services]
-        if wanted.as_docker and context.deployment.safe:
+        if self._policy.keeps_project_settings:
             own = [replace(each, spec=self._with_project_settings(each.spec)) for each in own]
         gains_defaults = context.deployment.safe and not any(has_defaults(each.spec) for each in own)
-        if not wanted.backup or gains_defaults:
+        if not self._policy.is_restore or gains_defaults:
             spared = [old.spec for name in wanted.spare if (old := self._present.get(name))]
             own = with_shares(own, spared, safe=context.deployment.safe)
         others = self._present.keys() - {each.spec.name for each in own} if wanted.partial else set()
@@ -138,7 +139,7 @@ class Planner:
         self._link_partners()
         yield
         self.warnings += networks.move_warnings(self.view, self.steps)
-        if not wanted.backup and (images := pulls.drafts(self._before, context, self.steps)):
+        if images := pulls.drafts(self._before, context, self.steps):
             self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
 
     def _networks(self) -> Iterator[None]:
@@ -170,7 +171,7 @@ class Planner:
 
     def _named(self, spec: ServiceSpec) -> ServiceSpec:
         """Return the spec with its host name, which claims and defaults need. A backup's stays as it was."""
-        if self._wanted.backup:
+        if self._policy.is_restore:
             return spec
         try:
             return named(self.view, spec, self._present.get(spec.name))
@@ -190,14 +191,11 @@ class Planner:
             step = replace(step, position=len(self.steps), was_ready=was_ready)
             if step.object_kind is StepKind.SERVICE:
                 released = self._released.get((step.object_kind, step.name))
-                written, goes_back = (
-                    self._written.get(step.name),
-                    bool(deployment.restores or deployment.backup),
-                )
+                written, goes_back = self._written.get(step.name), not self._policy.from_files
                 changes = service_changes(self.view, step, released, written, goes_back=goes_back)
                 step = replace(step, changes=changes)
             self.warnings += by_hand_warning(step)
-            if not (deployment.as_docker or deployment.restores or deployment.backup):
+            if self._policy.kind is Kind.RELEASE:
                 self.warnings += restart_warning(step)
                 self.warnings += cron_warning(step, self._written.get(step.name))
             if step.state is StepState.PENDING:
@@ -276,7 +274,7 @@ class Planner:
             draft = partial(
                 service_drafts.draft, context=context, member=member, old=old, answered=self._answered
             )
-            if old is None and context.deployment.rolls_back and self._worked & claims(member.wanted.spec):
+            if old is None and self._policy.rolls_back and self._worked & claims(member.wanted.spec):
                 fields["was_ready"] = True  # it stands for the service whose traffic it gets
             yield from self._add("service", member.name, draft, **fields)
 
@@ -339,7 +337,8 @@ class Planner:
         stored = (
             (self._present.get(each.name), self.view.by_name(Service, each.name)) for each in self._members
         )
-        for name, text, guarded in () if wanted.backup else second_writers(self.view, stored, lost):
+        writers = second_writers(self.view, stored, lost) if self._policy.checks_data else ()
+        for name, text, guarded in writers:
             if guarded:
                 self.refusals.append(Refusal(kind="service", name=name, message=text, flag="--prune"))
             else:
@@ -395,7 +394,7 @@ class Planner:
         own = {each.name for each in self._members}
         for old, spec in behind(view, list(filter(None, newest)), own):
             draft = partial(service_drafts.draft_follower, context=self._context, old=old, spec=spec)
-            if is_due(old) and not (self._context.deployment.restores and runs_once(spec)):
+            if is_due(old) and (self._policy.runs_jobs or not runs_once(spec)):
                 yield from self._add("service", old.spec.name, draft, stage=stage)
 
 

@@ -52,15 +52,15 @@ def history(view: View, stack: str) -> list[Deployment]:
 
 def is_unfinished(release: Deployment) -> bool:
     """Return whether a safe stack's release waits at a canary. The next deployment supersedes it."""
-    return release.rolls_back and release.status is DeploymentStatus.CANARY
+    return release.policy.rolls_back and release.status is DeploymentStatus.CANARY
 
 
 def inherited(releases: Sequence[Deployment], heir: Deployment) -> list[Deployment]:
     """Return the unfinished releases whose place a deployment has taken, the newest first. Its way back
     goes on through theirs, to the last good release."""
-    earlier = (each for each in releases if heir.rolls_back and each.number < heir.number)
+    earlier = (each for each in releases if heir.policy.rolls_back and each.number < heir.number)
     return list(
-        takewhile(lambda each: each.rolls_back and each.status is DeploymentStatus.SUPERSEDED, earlier)
+        takewhile(lambda each: each.policy.rolls_back and each.status is DeploymentStatus.SUPERSEDED, earlier)
     )
 
 
@@ -73,7 +73,7 @@ def in_force(releases: Sequence[Deployment]) -> Deployment | None:
     """Return the newest release of a history that was not wholly taken back."""
     back = (DeploymentStatus.ROLLED_BACK, DeploymentStatus.CANCELLED)
     return next(
-        (each for each in releases if each.kept or not (each.rolls_back and each.status in back)), None
+        (each for each in releases if each.kept or not (each.policy.rolls_back and each.status in back)), None
     )
 
 
@@ -84,14 +84,14 @@ def last_good(releases: Sequence[Deployment]) -> Deployment | None:
     place of the release that it brought back, so the next one goes further once it has ended. One that
     only repeats another stands in its place, too.
     """
-    counted = [each for each in releases if not (each.status.active and each.restores)]
+    counted = [each for each in releases if not (each.status.active and each.policy.is_rollback)]
     present = highest = (counted[0].repeats or counted[0].number) if counted else 0
     for each in counted:
         good = each.status is DeploymentStatus.DEPLOYED and not each.repeats
         if each.number <= highest:
             if good and each.number != present:
                 return each
-            if each.status is DeploymentStatus.REVERTED or (good and each.restores):
+            if each.status is DeploymentStatus.REVERTED or (good and each.policy.is_rollback):
                 present, highest = each.restores if each.number == present else 0, each.restores
         if each.first:  # those before it are of a stack that was removed
             break

@@ -44,7 +44,7 @@ def row(deployment: Deployment) -> Release:
         subject=deployment.subject,
         restores=0 if deployment.status is DeploymentStatus.REVERTED else deployment.restores,
         backup=deployment.backup,
-        rolls_back=deployment.rolls_back,
+        rolls_back=deployment.policy.rolls_back,
         kept=list(deployment.kept),
         failing=list(deployment.failing),
         fault=deployment.fault if deployment.status.active else "",

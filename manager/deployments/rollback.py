@@ -60,7 +60,7 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
         defaults="safe" if release.safe else "plain",
         commit=release.commit,
         commit_time=release.commit_time,
-        subject="" if release.backup else release.subject,  # a rollback restores no backup
+        subject="" if release.policy.is_restore else release.subject,  # a rollback restores no backup
         expires=expiry.as_wanted(view, stack),
         **request,
     )

@@ -11,6 +11,7 @@ from cluster.extensions.storage.data import gets_guard
 from cluster.ids import new_id
 from cluster.objects import DeploymentStep, Network, Service
 from cluster.objects.deployment import Stage, StepAction, StepState
+from cluster.objects.deployment_policy import Kind
 from cluster.spec import ServiceSpec
 from cluster.spec.sent_objects import sent_objects
 from cluster.spec.stored_form import with_defaults
@@ -40,25 +41,24 @@ def draft(
     tx: Transaction, context: Context, member: Member, old: Service | None, answered: Collection[str] = ()
 ) -> DeploymentStep:
     """Return the step that makes a wanted service of `old`. Raises ShoalError."""
-    wanted, deployment = member.wanted, context.deployment
+    wanted, deployment, policy = member.wanted, context.deployment, context.deployment.policy
     spec = with_volume_marks(tx, _form(tx, member, old), old)
-    if gets_guard(spec.labels, safe=deployment.safe) and not (deployment.backup or deployment.restores):
+    if gets_guard(spec.labels, safe=deployment.safe) and policy.from_files:
         spec = without_inner_volumes(unscoped(tx), spec, old)
     keeps_scale = deployment.safe and names_no_scale(spec)
     if keeps_scale and old is not None and old.spec.mode.replicated is not None:
         spec = replace(spec, mode=old.spec.mode)
-    if not deployment.backup:
+    if not policy.is_restore:
         spec = _completed(tx, context, member, spec, old, answered)
     elif deployment.safe and not has_defaults(spec):  # the backup is from before the stack became safe
         spec = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=member.is_called)
     spec = _stored(tx, old, spec)
-    from_files = not (deployment.backup or deployment.restores)
-    needs_limit = deployment.safe and from_files and restarts.retries_for_ever(wanted.spec)
+    needs_limit = policy.limits_cron_retries and restarts.retries_for_ever(wanted.spec)
     if needs_limit and (old is None or not _is_same(spec, old.spec)):  # the limit alone makes no release
         spec = restarts.with_cron_retries(spec)
     if old is not None and _is_same(spec, old.spec):
         spec = old.spec
-        if deployment.backup and (update_paused(old) or restarts.lacks_tasks(tx, old, context.now)):
+        if policy.is_restore and (update_paused(old) or restarts.lacks_tasks(tx, old, context.now)):
             # It may have failed on the data that is replaced. Its stored login is newer than the backup's.
             spec, wanted = restarts.forced(spec), replace(wanted, registry_auth="")
     elif old is not None and any(each.restart for each in member.dependents):
@@ -107,9 +107,8 @@ def _completed(
         overlaps = may_overlap(spec, has_clients=called or takes_traffic(spec))
         safe = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=called, answered=answered)
         # A safe release has its defaults already, but for the ports that have answered since.
-        spec = (
-            replace(spec, labels=safe.labels) if context.deployment.restores and has_defaults(spec) else safe
-        )
+        has_them = context.deployment.policy.is_rollback and has_defaults(spec)
+        spec = replace(spec, labels=safe.labels) if has_them else safe
     spec = _restarted(tx, context, member, spec, old)
     return with_overlap(tx, spec, _stored(tx, old, spec), old) if overlaps else spec
 
@@ -229,7 +228,7 @@ def _restarted(
         )
     else:
         again = member.wanted.starts_again and restarts.has_ended(view, old)
-        again |= not context.deployment.as_docker and restarts.lacks_tasks(view, old, context.now)
+        again |= context.deployment.policy.revives_services and restarts.lacks_tasks(view, old, context.now)
     again = (
         again
         or member.wanted.recreate
@@ -243,12 +242,12 @@ def _restarted(
 def _needs_write(context: Context, step: DeploymentStep, old: Service) -> bool:
     """Return whether a service that keeps its spec gets a login or a permission, or loses an update's end."""
     deployment, status = context.deployment, old.update_status
-    if deployment.backup:  # its login is older than the stored one
+    if deployment.policy.is_restore:  # its login is older than the stored one
         return False
     if with_credential(old, old, step.registry_auth).registry_auth != old.registry_auth:
         return True  # a paused update may have lacked just that
     if update_paused(old):
-        return deployment.as_docker and not step.migration
+        return deployment.policy.kind is Kind.STACK_DEPLOY and not step.migration
     returned = status is not None and status.state not in (UpdateState.UPDATING, UpdateState.COMPLETED)
     return returned or deployment.allow_empty_volumes > old.allows_empty_volumes
 

@@ -15,6 +15,7 @@ from cluster.ids import new_id
 from cluster.inputs.history import Records
 from cluster.objects import Deployment, DeploymentStep, Service, StackRemoval
 from cluster.objects.deployment import DeploymentStatus, RemovalPhase, StepAction, StepKind, StepState
+from cluster.objects.deployment_policy import Kind
 from cluster.objects.formats import DEPLOYMENTS
 from cluster.protocol.diagnosis import DataPath
 from cluster.rbac import Caller, UserRole, caller_in
@@ -140,36 +141,36 @@ def _planned(
     vacant: frozenset[DataPath] = frozenset(),
 ) -> Planned:
     """Return what a planner has made, with the data that it would lose."""
-    stack, restores = deployment.stack, deployment.restores
+    stack, policy = deployment.stack, deployment.policy
     present, last = services_of(view, stack), newest(view, stack)
     written = [
         step.object_id for step in planner.steps if step.object_kind is StepKind.SERVICE and step.changed
     ]
     in_files = {*wanted.spare, *(each.spec.name for each in wanted.services)}
-    whole_stack = wanted.prune or not (wanted.partial or wanted.as_docker or wanted.backup)
+    whole_stack = wanted.prune or (policy.names_all_services and not wanted.partial)
     left_out = [each for each in present if whole_stack and each.spec.name not in in_files]
-    judged = () if wanted.backup else written
-    refused = () if wanted.backup else planner.refused_services
+    judged = written if policy.checks_data else ()
+    refused = planner.refused_services if policy.checks_data else ()
     losses = planned_losses(view, planner.view, judged, left_out, vacant, refused)
     # `shoal deploy` finds a plain stack's lesser losses in the simulation, which a refused plan does not get.
-    lacks_simulation = bool(planner.refusals) and not (wanted.as_docker or restores)
+    lacks_simulation = bool(planner.refusals) and policy.kind in (Kind.RELEASE, Kind.RESTORE)
     least = Level.DEPLOY if lacks_simulation else Level.EMPTY
     empty = [each for level, each in losses if level >= least]
     told = [each.message for level, each in losses if level < least]
     told += (*unmounted(planner.view, left_out), *planner.warnings)
-    if deployment.safe and wanted.as_docker and not whole_stack:
+    if policy.keeps_project_settings and not whole_stack:
         staying = [each for each in present if each.spec.name not in in_files]
         added = (planner.view.get(Service, id) for id in judged if view.get(Service, id) is None)
         told += (text for new in filter(None, added) for text in rename_warnings(view, new, staying))
     steps, refusals = with_earlier_images(view, stack, planner.steps), planner.refusals
     told = [*password_warnings(view, planner.view, deployment, steps), *told]
     told += downgrade_warnings(view, deployment, steps)
-    told += [] if wanted.backup else interruption_warnings(view, steps)
-    releases = history(view, stack) if present and not (restores or wanted.backup) else []
+    told += interruption_warnings(view, steps) if policy.checks_data else []
+    releases = history(view, stack) if present and policy.from_files else []
     warnings = (*_crash_warning(view, releases), *opt_out_warnings(view, deployment), *told[:_MAX_TOLD])
-    if last is not None and is_unfinished(last) and deployment.rolls_back:
+    if last is not None and is_unfinished(last) and policy.rolls_back:
         steps = _with_first_versions(steps, [*view.steps_of(last.id), *inherited_steps(view, last)])
-        refusals = refusals or ([] if restores else _left_on_trial(present, steps, last))
+        refusals = refusals or ([] if policy.is_rollback else _left_on_trial(present, steps, last))
     point, point_lines = plan_restore_point(view, deployment, steps, declined=wanted.no_backup)
     return Planned(
         replace(deployment, warnings=warnings, repeats=_repeated(view, releases, steps), restore_point=point),
@@ -277,7 +278,7 @@ def known(view: View, stack: str, wanted: WantedStack) -> Deployment | None:
     for each in view.deployments_of(stack):
         running = each.status is DeploymentStatus.RUNNING and not each.cancelled_by
         if (wanted.id and each.request == wanted.id) or (
-            running and not each.backup and each.digest == _digest(wanted)
+            running and not each.policy.is_restore and each.digest == _digest(wanted)
         ):
             return each
     return None
@@ -310,8 +311,8 @@ def check_free(view: View, stack: str, wanted: WantedStack) -> None:
 
 def is_in_the_way(last: Deployment, *, supersede: bool) -> bool:
     """Return whether a stack's newest deployment keeps another from beginning."""
-    gives_way = last.status is DeploymentStatus.RUNNING and not last.rolls_back
-    return last.status.active and not (gives_way and (supersede or last.backup))
+    can_be_superseded = last.status is DeploymentStatus.RUNNING and not last.policy.rolls_back
+    return last.status.active and not (can_be_superseded and (supersede or last.policy.gives_way))
 
 
 def check(planned: Planned) -> None:

@@ -115,7 +115,7 @@ def _has_unchanged_proxy(view: View, service: Service) -> bool:
     config, stack = service.spec.update_config, (service.spec.labels or {}).get(STACK, "")
     running = (each for each in view.deployments_of(stack) if each.status is DeploymentStatus.RUNNING)
     deployment = next(running, None)
-    if deployment is None or deployment.restores or config is None or config.order != "start-first":
+    if deployment is None or deployment.policy.is_rollback or config is None or config.order != "start-first":
         return False
     callers = _callers(view, service)
     routed = {spec.name for spec in callers if _routes(spec)}

@@ -139,7 +139,7 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
             advice = f"`shoal service logs {changed}` or {advice}"
         elif dependencies := needed[1:]:
             text += f" The service depends on {_named(dependencies)}."
-        is_unrepaired = release.status is not DeploymentStatus.DEPLOYED or releases[0].restores
+        is_unrepaired = release.status is not DeploymentStatus.DEPLOYED or releases[0].policy.is_rollback
         if is_unrepaired and (repairs := way_out(snapshot.view, releases[0])):
             advice = " ".join([advice, *repairs])
         elif good := _rollback_target(snapshot.view, releases[releases.index(release) :]):
@@ -153,7 +153,7 @@ def _of_answers(snapshot: Snapshot, standing: Standing) -> Problem | None:
 def _rollback_target(view: View, releases: Sequence[Deployment]) -> Deployment | None:
     """Return the last good release before the first one, unless a restore has just brought that back."""
     release, good = releases[0], last_good(releases)
-    if good is None or not release.backup:
+    if good is None or not release.policy.is_restore:
         return good
     earlier = {step.name: step.service for step in view.steps_of(good.id) if step.service}
     present = {step.name: step.service for step in view.steps_of(release.id) if step.service}

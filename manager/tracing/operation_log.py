@@ -60,7 +60,7 @@ def lines(view: View, event: Event) -> Iterator[Line]:
 def _deployment(view: View, before: DeploymentStatus | None, new: Deployment) -> Iterator[Line]:
     about = {"stack": new.stack, "release": new.number, "restores": new.restores, "backup": new.backup}
     if before is None:
-        yield Line("a rollback starts" if new.restores else "a deployment starts", about)
+        yield Line("a rollback starts" if new.policy.is_rollback else "a deployment starts", about)
     if new.status is before:
         return
     if new.status is DeploymentStatus.ROLLING_BACK:
@@ -70,7 +70,9 @@ def _deployment(view: View, before: DeploymentStatus | None, new: Deployment) ->
         changed = ",".join(sorted({step.name for step in steps if step.changed}))
         outcome = about | {"outcome": new.status.value, "services": changed, "reason": new.message}
         if before is None or before.active:
-            yield Line("a rollback has ended" if new.restores else "a deployment has ended", outcome)
+            yield Line(
+                "a rollback has ended" if new.policy.is_rollback else "a deployment has ended", outcome
+            )
         else:
             yield Line("the outcome of a release has changed", outcome)
     elif before is not None and not before.active:

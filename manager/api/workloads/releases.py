@@ -140,7 +140,7 @@ def _unchanged(planned: submission.Planned, now: int) -> Release | None:
     steps = [step_report(step, kind_of(step).standing(view, step, now)) for step in planned.steps]
     # `stack deploy` shows no plan, and its user must learn what a safe stack has kept in spite of the file.
     deployment = planned.deployment
-    warnings = list(deployment.warnings) if deployment.as_docker and deployment.safe else []
+    warnings = list(deployment.warnings) if deployment.policy.keeps_project_settings else []
     return replace(report(view, running, now), unchanged=done, steps=steps, warnings=warnings)
 
 
@@ -149,7 +149,7 @@ async def _preview(request: web.Request, planned: submission.Planned, irreversib
     simulates = strict_flag(request, "simulate") and not planned.refusals
     lines = await computed(request, planned.after, partial(plan_lines, planned.steps))
     running = running_commit(planned.before, deployment.stack)
-    if deployment.restores and running and deployment.commit not in ("", running.name):
+    if deployment.policy.is_rollback and running and deployment.commit not in ("", running.name):
         lines = [printable(f"Commit: {running.name} → {deployment.commit}"), *lines]
     return Preview(
         revision=revision(planned.before, deployment.stack),

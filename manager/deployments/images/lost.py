@@ -11,10 +11,10 @@ from manager.store import View
 
 def lost_images(view: View, deployment: Deployment, steps: Sequence[DeploymentStep]) -> Iterator[Refusal]:
     """Refuse each service that would get such an image. A restore brings its images along."""
-    if deployment.backup:
+    if deployment.policy.is_restore:
         return
     files = "the project's files"
-    if deployment.restores:
+    if deployment.policy.is_rollback:
         files = f"the files of release {deployment.restores}"
         files += f" (commit {deployment.commit})" if deployment.commit else ""
     for step in steps:

@@ -37,7 +37,7 @@ def _changes(
     view: View, after: View, release: Deployment, steps: Sequence[DeploymentStep]
 ) -> Iterator[tuple[str, str]]:
     """Yield each change of a password, and how to set it. A restore sets passwords itself."""
-    for step in () if release.backup else steps:
+    for step in steps if release.policy.checks_data else ():
         if not (step.changed and step.service and (old := step.before or _removed(view, release, step))):
             continue
         new = Service(id=step.object_id, spec=step.service)

@@ -14,7 +14,7 @@ from manager.task_versions import image_id
 
 def corrects_checks(view: View, release: Deployment | None, wanted: WantedStack) -> bool:
     """Return whether a release waits for upgrades, and each of these services is wanted with other checks."""
-    if release is None or not (release.status.active and release.rolls_back and wanted.supersede):
+    if release is None or not (release.status.active and release.policy.rolls_back and wanted.supersede):
         return False
     steps = view.steps_of(release.id)
     runs = (task for step in steps if step.migration for task in view.tasks_of_service(step.object_id))

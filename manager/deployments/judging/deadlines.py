@@ -98,7 +98,7 @@ class Deadlines:
         return self._stopwatch.elapsed("steps", (last_write, ready))
 
     def _crash_loop(self, standing: Standing) -> str:
-        if standing.crashes < MAX_CRASHES or self._deployment.as_docker:
+        if standing.crashes < MAX_CRASHES or not self._deployment.policy.stops_at_crash_loop:
             return ""
         detail = f": {standing.text}" if standing.task and standing.task.restarts.lacking else ""
         return f"does not start: a task has failed {MAX_CRASHES} times{detail}"
@@ -119,7 +119,7 @@ class Deadlines:
     def _has_start_timeout(self, step: DeploymentStep, task: Task) -> bool:
         if self._deployment.timeout:
             return False
-        replaces_working_task = self._deployment.rolls_back and step.was_ready and step.changed
+        replaces_working_task = self._deployment.policy.rolls_back and step.was_ready and step.changed
         return task.status.confined or (replaces_working_task and task.status.awaits_readiness)
 
     def _is_within_grace(self, task: Task) -> bool:

@@ -71,7 +71,7 @@ def _repository(image: str) -> str:
 def downgrade_warnings(view: View, deployment: Deployment, steps: Sequence[DeploymentStep]) -> list[str]:
     """Warn of each planned step that puts an earlier image back on a service's data."""
     changing = [step for step in steps if has_new_image(step) and data_of_step(view, step)]
-    if not changing or deployment.backup:
+    if not changing or not deployment.policy.checks_data:
         return []
     order = _order_of_use(view, deployment.stack)
     return [
@@ -89,7 +89,7 @@ def _order_of_use(view: View, stack: str) -> dict[tuple[str, str], int]:
     order: dict[tuple[str, str], int] = {}
     for release in reversed(history(view, stack)):
         # Old releases lose their steps, so a return may be the first that is known of both images.
-        returns = release.restores or release.backup
+        returns = not release.policy.from_files
         for step in view.steps_of(release.id):
             old, new = old_image(step), new_image(step)
             for image in (new, old) if returns else (old, new):

@@ -40,7 +40,7 @@ def after_failure(view: View, deployment: Deployment, failed: Sequence[Deploymen
     overtaken = any(step.object_kind is StepKind.SERVICE and interference(view, step) for step in failed)
     # A service that was broken before, and is left as it is, is no reason to take the others back.
     broken = any((step.changed or step.was_ready) and not _file_forbids_rollback(step) for step in failed)
-    if deployment.rolls_back and (overtaken or broken):
+    if deployment.policy.rolls_back and (overtaken or broken):
         return Ending(DeploymentStatus.ROLLING_BACK, reasons)
     refused = any(step.object_kind is StepKind.IMAGE or (step.changed and not step.since) for step in failed)
     return Ending(DeploymentStatus.FAILED, reasons) if overtaken or refused else None
@@ -62,7 +62,8 @@ def after_last_step(view: View, deployment: Deployment, survey: Survey, verdict:
         return Ending(DeploymentStatus.CANARY, _listed([*texts, *after]))
     if not failed and not blocked:
         # These routes did not work before either. That is no fault of a release, but a rollback was in vain.
-        status = DeploymentStatus.FAILED if routes and deployment.restores else DeploymentStatus.DEPLOYED
+        is_failed_rollback = routes and deployment.policy.is_rollback
+        status = DeploymentStatus.FAILED if is_failed_rollback else DeploymentStatus.DEPLOYED
         return Ending(
             status, _listed([*(route.text for route in routes), *verdict.warnings]), failing=failing
         )
@@ -73,7 +74,7 @@ def after_last_step(view: View, deployment: Deployment, survey: Survey, verdict:
     )
     reasons = _listed([step.error for step in failed] or in_vain)
     half_done = any(step.stage < Stage.CLEAN_UP for step in blocked)
-    if deployment.rolls_back and half_done and not any(map(_file_forbids_rollback, failed)):
+    if deployment.policy.rolls_back and half_done and not any(map(_file_forbids_rollback, failed)):
         return Ending(DeploymentStatus.ROLLING_BACK, reasons)
     returned = failed and all(update_state(view, step) is UpdateState.ROLLBACK_COMPLETED for step in failed)
     status = DeploymentStatus.ROLLED_BACK if returned else DeploymentStatus.FAILED
@@ -207,7 +208,7 @@ def _not_undone(
                 f"Service {step.name} uses its previous data again. What it wrote during this release is "
                 f"kept in {volumes}"
             )
-    if kept and deployment.restores:
+    if kept and deployment.policy.is_rollback:
         yield (
             f"These services were rolled back to release {deployment.restores} and stay on it: "
             f"{_listed(_names(kept), ', ')}"

@@ -60,7 +60,7 @@ def keeping(view: View, deployment: Deployment, steps: Sequence[DeploymentStep])
     staying += [step for step in steps if step.id in upgrading or step.id in successors]
     if not deployment.allow_empty_volumes:  # else the earlier volume has data that the new one lacks
         staying += [step for step in steps if step.id not in failed and _runs_on_new_volume(view, step)]
-    if not deployment.restores:  # the way back from a rollback leads to the newer image
+    if not deployment.policy.is_rollback:  # the way back from a rollback leads to the newer image
         # What a task is upgrading is known only once it runs.
         owners = [step for step in staying if step.id in upgrading or _has_embedded_database(view, step)]
         staying += [step for step in upgraded if _is_bound_to(view, step, owners)]

@@ -50,7 +50,9 @@ def port_change(view: View, deployment: Deployment, step: DeploymentStep) -> Por
     """Return the change of the step's new task that has lost most ports; None if none has lost any."""
     tasks = [task for task in view.tasks_of_service(step.object_id) if task.running_at]
     # A version that has run before is only expected to serve what it did then, so ask the replaced one, too.
-    replaced = _served_by_all(step.before, tasks) if step.before and not deployment.restores else None
+    replaced = (
+        _served_by_all(step.before, tasks) if step.before and not deployment.policy.is_rollback else None
+    )
     changes = [
         _compare(before, task.status.served, task.status.listening)
         for task in _new_tasks(view, step)

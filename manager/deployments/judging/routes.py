@@ -93,7 +93,7 @@ class RouteWatch:
 
     def needs_baseline(self) -> bool:
         """Return whether the deployment has routes to watch, and has yet to note which of them work."""
-        if not self._deployment.safe or self._deployment.backup or self._deployment.routes:
+        if not self._deployment.policy.watches_routes or self._deployment.routes:
             return False
         steps = self._view.steps_of(self._deployment.id)
         return any(s.changed for s in steps) and any(map(_is_watched, steps)) and bool(proxies(self._view))

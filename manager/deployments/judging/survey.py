@@ -60,7 +60,7 @@ def forward(view: View, deployment: Deployment, now: int) -> Survey:
     survey = Survey(view.steps_of(deployment.id))
     for step in survey.steps:
         standing = stored_standing(step) or kind_of(step).standing(view, step, now)
-        may_be_taken_back = deployment.rolls_back and standing.progress is Progress.RUNNING
+        may_be_taken_back = deployment.policy.rolls_back and standing.progress is Progress.RUNNING
         if may_be_taken_back and (task := upgrading_task(view, step)):
             standing = _upgrading(standing, task)
         waiting = step.state is StepState.PENDING and standing.progress is not Progress.FAILED

@@ -91,7 +91,7 @@ def _give_up(view: View, deployment: Deployment, fault: str, now: int) -> SetSta
     """Start a rollback, which may not hit the same bug. If there is none to start, end the deployment."""
     steps = (*view.steps_of(deployment.id), *inherited_steps(view, deployment))
     has_written = any(step.since and step.object_kind is not StepKind.IMAGE for step in steps)
-    must_undo = deployment.rolls_back and has_written
+    must_undo = deployment.policy.rolls_back and has_written
     if deployment.status is DeploymentStatus.ROLLING_BACK:
         text = f"{deployment.message}\nThe rollback also failed: {fault}"
         return SetStatus(deployment, DeploymentStatus.FAILED, text, now)

@@ -106,7 +106,7 @@ def _was_removed(releases: Sequence[Deployment]) -> bool:
 
 def _is_failed_rollback(release: Deployment) -> bool:
     failed = release.status in (DeploymentStatus.FAILED, DeploymentStatus.ROLLED_BACK)
-    return failed and bool(release.restores) and not release.cancelled_by
+    return failed and release.policy.is_rollback and not release.cancelled_by
 
 
 def _failed_on_good_version(view: View, release: Deployment, good: Deployment) -> list[str]:

@@ -37,7 +37,7 @@ _MAX_NAMED = 5
 def drafts(view: View, context: Context, steps: Sequence[DeploymentStep]) -> list[DeploymentStep]:
     """Return a step for each image that the services of these steps need on a node that may lack it."""
     deployment = context.deployment
-    if deployment.first or not (deployment.safe or deployment.restores):
+    if not deployment.policy.pulls_first:
         return []
     users: dict[str, list[str]] = {}
     for step in steps:

@@ -59,13 +59,13 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
     if not step.follows:
         service = with_credential(service, old or service, step.registry_auth)
         service = replace(service, sent_objects=step.sent_objects)
-    has_run = deployment.restores or deployment.backup
+    has_run = not deployment.policy.from_files
     if has_run and service.rollout and service.last_good:  # such a version needs no trial
         service = replace(service, rollout=replace(service.rollout, promoted=ALL, promoted_at=context.now))
     if old is not None:
-        tx.update(_restored(tx, context, old, service) if deployment.backup else service)
+        tx.update(_restored(tx, context, old, service) if deployment.policy.is_restore else service)
     else:  # a rollback runs no migration, so its services wait for none
-        tx.create(replace(service, may_start=0) if deployment.restores else service)
+        tx.create(service if deployment.policy.runs_jobs else replace(service, may_start=0))
     subject = f"service {step.name}"
     outages = handover_warnings(unscoped(tx), old, service, context.now)
     told = (*warnings, *outages, *login_warnings(service, old), *https_warnings(service, old))

@@ -35,7 +35,7 @@ def plan_restore_point(
     view: View, deployment: Deployment, steps: Sequence[DeploymentStep], *, declined: bool
 ) -> PlannedPoint:
     """Plan the backup for the services with data that get another pulled image, unless it is `declined`."""
-    if deployment.backup:
+    if not deployment.policy.checks_data:
         return PlannedPoint(None, [])
     pulled = (step for step in steps if has_new_image(step) and not is_built(step))
     changing = [step for step in pulled if data_of_step(view, step, with_shared=True)]
@@ -68,7 +68,7 @@ def plan_restore_point(
 
 
 def _why_none(deployment: Deployment, backups: Backups | None, *, declined: bool) -> str:
-    if deployment.restores:  # the site may be down, and a database that does not run gives no dump
+    if deployment.policy.is_rollback:  # the site may be down, and a stopped database gives no dump
         return "rollbacks do not wait for a backup"
     if backups is None:
         return "backups are not set up"

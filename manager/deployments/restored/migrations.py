@@ -132,7 +132,7 @@ def _is_taken_back(view: View, job: Service) -> bool:
         running = by_number.pop(running.restores)
     if running is None:
         return False
-    if running.backup and all(step.object_id != job.id for step in view.steps_of(running.id)):
+    if running.policy.is_restore and all(step.object_id != job.id for step in view.steps_of(running.id)):
         return True
     writer = next((each for each in releases if _has_written(view, each, job)), None)
     if (
@@ -149,7 +149,7 @@ def _is_taken_back(view: View, job: Service) -> bool:
 
 def _is_failed_retry(view: View, release: Deployment) -> bool:
     """Return whether a release has failed without bringing a new version of any service."""
-    if release.status not in _GIVEN_UP or release.backup or release.restores:
+    if release.status not in _GIVEN_UP or not release.policy.from_files:
         return False
     changed = [step for step in view.steps_of(release.id) if step.service and step.changed]
     return bool(changed) and all(map(_keeps_its_container, changed))

@@ -34,7 +34,7 @@ def _lacks_work(view: View, release: Deployment, job: ServiceSpec) -> bool:
         step = _step_of(view, later, job.name) if later.number > release.number else None
         if step is None or step.service is None:
             continue
-        if later.backup:
+        if later.policy.is_restore:
             is_lacking = _program(step.service) not in versions
         elif step.changed and step.since:
             versions.append(_program(step.service))
