@@ -1,6 +1,12 @@
-"""Keep `{{…}}` as text, as Compose does, in the fields in which a node would expand it as a template."""
+"""Keep `{{…}}` as text, as Compose does, in the fields in which a node would expand it as a template.
 
-from collections.abc import Mapping
+A placeholder is a `{{…}}` that only inserts a field of the task, its node or its service. A service with
+`x-shoal: {templates: true}` has the placeholders in its variables expanded. All other braces still stay text,
+because they may be a log format or a template for the service's own program.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from cluster.errors import InvalidArgument
@@ -8,11 +14,22 @@ from cluster.template import escaped
 from cluster.values import text_file
 from shoal.compose.project.origin import path
 from shoal.compose.project.translation import Translation
+from shoal.compose.sections.extensions import TEMPLATES
 from shoal.compose.syntax import reading
 from shoal.compose.syntax.node import Node
 
 _TEXT = "{{…}} stays text, as with Compose; only `shoal stack deploy` expands templates here"
 _TEMPLATE = "{{…}} is expanded as a template for each task, unlike with Compose: a name can't have braces"
+_SWITCH = f"`{reading.X_SHOAL}: {{{TEMPLATES}: true}}`"
+_PLACEHOLDER = re.compile(
+    r"""( \{\{ [ ]* (?:
+          \.Task\.(?:ID|Name|Slot)
+        | \.Node\.(?:ID|Hostname|Platform\.OS|Platform\.Architecture)
+        | \.Service\.(?:ID|Name|Labels\.[A-Za-z_]\w*)
+        | index [ ]+ \.Service\.Labels [ ]+ "[\w./-]+"
+    ) [ ]* \}\} )""",
+    re.VERBOSE | re.ASCII,
+)
 
 
 def note_templates(work: Translation) -> None:
@@ -44,6 +61,38 @@ def _place(work: Translation, part: str, owner: str, key: str, name: str) -> Nod
     return files
 
 
+def _with_placeholders(text: str) -> str:
+    """Return the template that expands the placeholders of a text, and leaves the rest as it is."""
+    parts = _PLACEHOLDER.split(text)
+    # A single brace directly before a placeholder would be read as the start of the placeholder.
+    parts[::2] = [re.sub(r"\{\Z", '{{"{"}}', escaped(each)) for each in parts[::2]]
+    return "".join(parts)
+
+
+def _escape_variables(work: Translation, service: str) -> None:
+    """Escape the braces in a service's variables, and note all variables in which braces stay text."""
+    given = work.services[service]
+    expands = given.get(reading.X_SHOAL, {}).pop(TEMPLATES, None) == "true"
+    variables = {name: text for name, text in given.get("environment", {}).items() if text and "{{" in text}
+
+    def note(names: Sequence[str], advice: str) -> None:
+        if names:
+            place = _with_braces(_place(work, "services", service, "environment", names[0]))
+            work.note(service, place, f"{{{{…}}}} stays text in {', '.join(names)}, as with Compose{advice}")
+
+    expandable = [name for name, text in variables.items() if _PLACEHOLDER.search(text)]
+    if expands:
+        others = [name for name, text in variables.items() if "{{" in _PLACEHOLDER.sub(" ", text)]
+        note(others, f"; {_SWITCH} only expands fields such as {{{{.Task.Slot}}}}")
+    else:
+        note(expandable, f". To expand the fields of .Task, .Node and .Service, add {_SWITCH} to the service")
+        note([name for name in variables if name not in expandable], "")
+    for name, text in variables.items():
+        given["environment"][name] = (
+            _with_placeholders(text) if expands and name in expandable else escaped(text)
+        )
+
+
 def escape(work: Translation) -> None:
     """Escape the braces in variables, mounts' paths, and volumes' labels and options."""
 
@@ -60,8 +109,7 @@ def escape(work: Translation) -> None:
         }
 
     for name, given in work.services.items():
-        if "environment" in given:
-            given["environment"].update(values("services", name, "environment", given["environment"]))
+        _escape_variables(work, name)
         if "tmpfs" in given:
             given["tmpfs"] = [literal(name, work.at(name, "tmpfs"), each) for each in given["tmpfs"]]
         for mount in given.get("volumes", ()):

@@ -1,5 +1,5 @@
 """`x-shoal:` in a Compose service sets Shoal's options. A key is a label without `shoal.`, and nested
-mappings stand for its dots."""
+mappings stand for its dots. Only `templates` is not stored as a label: it changes how the file is read."""
 
 import difflib
 import re
@@ -20,6 +20,7 @@ from shoal.compose.syntax.node import ComposeError, Node, Remarks
 from shoal.compose.syntax.reading import X_SHOAL
 
 READINESS: Final = "x-shoal-ready"
+TEMPLATES: Final = "templates"
 _LABELS = {option.compose_key: option.label for option in OPTIONS.values()}
 _SECRET_ENV = f"{X_SHOAL}.{secret_env.LABEL.removeprefix(NAMESPACE)}"
 _SEPARATORS = {Form.LIST: ",", Form.HEADERS: "\n"}
@@ -40,6 +41,9 @@ def read(node: Node, path: Callable[[Node], Path] | None = None) -> dict[str, st
             if item.value is not None:
                 options[parent] = "\n".join(filter(None, (options.get(parent), _header(name, item))))
             return
+        if TEMPLATES in (written, parent):
+            options[TEMPLATES] = _switch(node.items.get(TEMPLATES, item))
+            return
         key = _key(item)
         if key in options:
             raise ComposeError(item, f"{key} is written twice")
@@ -48,6 +52,14 @@ def read(node: Node, path: Callable[[Node], Path] | None = None) -> dict[str, st
 
     reading.each(_leaves(node, X_SHOAL), add)
     return options
+
+
+def _switch(item: Node) -> str | None:
+    if item.value is None:
+        return None
+    if isinstance(item.value, str) and "$" in item.value:  # left by `stack config --skip-interpolation`
+        return reading.text(item)
+    return "true" if reading.truth(item) else "false"
 
 
 def _form(key: str) -> Form | None:
@@ -92,6 +104,8 @@ def _key(item: Node) -> str:
             item, f"{parent} takes no mapping: write {parent}: {OPTIONS[_LABELS[parent]].example}"
         )
     close = closest_label(key.removeprefix(NAMESPACE)).removeprefix(NAMESPACE)
+    if difflib.get_close_matches(key, [TEMPLATES], 1, 0.85):
+        close = TEMPLATES
     hint = f"did you mean {close!r}?" if close else "docs/reference/labels.md lists the keys"
     raise ComposeError(item, f"Additional property {key} is not allowed; {hint}")
 
@@ -130,10 +144,12 @@ def with_secret_names(
 
 def merged(given: LongService, labels: Mapping[str, str]) -> dict[str, str]:
     """Return a service's other labels with those of its `x-shoal`. Raises InvalidArgument for a conflict."""
+    if given.get(X_SHOAL, {}).get(TEMPLATES) == "false":  # `shoal deploy` has removed the key by now
+        raise InvalidArgument(f"`shoal stack` always expands templates, as docker does: remove {TEMPLATES}")
     own = {
         NAMESPACE + key: page_text(text) if _form(key) is Form.PAGE else text
         for key, text in given.get(X_SHOAL, {}).items()
-        if text is not None
+        if text is not None and key != TEMPLATES
     }
     for label, text in own.items():
         option = OPTIONS.get(label)
