@@ -14,7 +14,7 @@ def has_long_grace(spec: TaskSpec) -> bool:
     return stop_grace_period(spec.container_spec or default) > stop_grace_period(default)
 
 
-def is_server(task: Task) -> bool:
+def has_listened(task: Task) -> bool:
     """Return whether a task's node has seen it listen for others."""
     served = task.status.served
     return bool(task.status.listening or (served and (served.ports or served.in_volume)))
@@ -29,7 +29,9 @@ def owns_data(task: Task, labels: Labels) -> bool:
     status = task.status
     if status.databases or (status.container is not None and status.container.image_volumes):
         return True
-    return is_server(task) and any(each.written and not is_declared(labels, each) for each in data_of(task))
+    return has_listened(task) and any(
+        each.written and not is_declared(labels, each) for each in data_of(task)
+    )
 
 
 def makes_way(old: Task, labels: Labels) -> bool:

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from cluster.api.deployments import SAFE
 from cluster.extensions import discovery
 from cluster.extensions.cron import LABEL as SCHEDULE
-from cluster.extensions.http import http_routes
 from cluster.extensions.readiness import OBSERVES_PORTS, PORTS, published_targets, ready_ports, routed_ports
 from cluster.extensions.registry import OPTIONS
 from cluster.extensions.storage.data import GUARD
@@ -23,6 +22,7 @@ from cluster.validation.handover import port_claim
 from cluster.validation.specs import mode_word
 from cluster.values.stack_label import DEFAULTS, EXPOSE
 from manager.data.overlap import needs_node_alone
+from manager.profile import profile
 from manager.stacks.defaults import has_defaults
 from manager.store import View
 from manager.task_versions import same_version
@@ -36,11 +36,17 @@ _SERVICE_LABELS = {**_JOB_LABELS, RESTART_LOST: "always"}
 DEFAULT_LABELS = {**_SERVICE_LABELS, HEALTH_ACTION: "unready"}
 
 
-def with_service_defaults(view: View, spec: ServiceSpec, *, called: bool) -> ServiceSpec:
-    """Return the spec with those of the defaults that replace no task."""
+def with_service_defaults(view: View, spec: ServiceSpec, *, called: bool | None = None) -> ServiceSpec:
+    """Return the spec with those of the defaults that replace no task. `called` is as for `profile`."""
     if _is_job(spec):
         return with_open_labels(spec, _supported(view, _JOB_LABELS))
-    return _with_updates(with_open_labels(spec, _supported(view, _SERVICE_LABELS)), called)
+    labelled = with_open_labels(spec, _supported(view, _SERVICE_LABELS))
+    return _with_updates(labelled, has_clients=has_clients(view, spec, called=called))
+
+
+def has_clients(view: View, spec: ServiceSpec, *, called: bool | None = None) -> bool:
+    """Return `Profile.has_clients` of a spec that is about to be written."""
+    return profile(view, Service(id="", spec=spec), is_called=called).has_clients
 
 
 def _is_job(spec: ServiceSpec) -> bool:
@@ -53,13 +59,13 @@ def with_safe_defaults(
     old: Service | None,
     stored: Callable[[ServiceSpec], ServiceSpec],
     *,
-    called: bool,
+    called: bool | None = None,
     answered: Collection[str] = (),
 ) -> ServiceSpec:
     """Return the spec with the defaults. `stored` gives a spec's stored form.
 
     Args:
-        called: other services depend on it, so it takes traffic even without a port.
+        called: other services depend on it. Without this argument, the view is asked.
         answered: the stack is `answering` at these ports, so whatever they lead to now must listen.
     """
     runs_once = _is_job(spec) and SCHEDULE not in (spec.labels or ())
@@ -98,11 +104,6 @@ def names_no_scale(spec: ServiceSpec) -> bool:
     """Return whether a replicated service leaves its replicas open. In a safe stack it keeps those it has."""
     replicated = spec.mode.replicated
     return mode_word(spec) == "replicated" and (replicated is None or replicated.replicas is None)
-
-
-def takes_traffic(spec: ServiceSpec) -> bool:
-    """Return whether a service has a route or a published port."""
-    return bool(spec.ports or http_routes(spec))
 
 
 def with_open_labels(spec: ServiceSpec, labels: dict[str, str]) -> ServiceSpec:
@@ -156,8 +157,8 @@ def _listening(view: View, service: Service) -> set[int]:
     )
 
 
-def _with_updates(spec: ServiceSpec, called: bool) -> ServiceSpec:
-    first = (called or takes_traffic(spec)) and _can_run_twice(spec)
+def _with_updates(spec: ServiceSpec, *, has_clients: bool) -> ServiceSpec:
+    first = has_clients and _can_run_twice(spec)
     resources = spec.task_template.resources
     at_once = _AT_ONCE if first and not (resources and resources.reservations) else 1
     update = spec.update_config or UpdateConfig(parallelism=at_once)

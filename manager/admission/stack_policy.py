@@ -9,7 +9,6 @@ from functools import partial
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, ShoalError
-from cluster.extensions.depends_on import COMPLETED, depends_on, whole_name
 from cluster.extensions.depends_on import LABEL as DEPENDS_ON
 from cluster.extensions.registry import extension_of
 from cluster.extensions.storage.data import GUARD
@@ -26,8 +25,8 @@ from manager.admission.predecessors import predecessor
 from manager.admission.safe_defaults import (
     DEFAULT_LABELS,
     answering,
+    has_clients,
     names_no_scale,
-    takes_traffic,
     with_open_labels,
     with_safe_defaults,
     with_service_defaults,
@@ -39,7 +38,6 @@ from manager.rbac.scoped import sees
 from manager.stacks.defaults import has_defaults
 from manager.stacks.records import is_safe
 from manager.store import View
-from manager.store.service_keys import awaited_key
 from manager.store.tables import stack_of
 from manager.task_versions import same_version
 
@@ -75,17 +73,17 @@ def with_safe_previous_spec(view: View, service: Service) -> Service:
     if previous is None or has_defaults(previous) or is_abort or not is_safe(view, stack):
         return service
     spec = with_bookkeeping(_in_stack(previous, stack), service.spec)
-    spec = with_service_defaults(view, spec, called=_is_called(view, spec))
+    spec = with_service_defaults(view, spec)
     return replace(service, previous_spec=stored_service(spec))
 
 
 def _with_defaults(view: View, spec: ServiceSpec, old: Service | None) -> ServiceSpec:
-    stored, called = partial(checked_and_mutated, view, old), _is_called(view, spec)
+    stored = partial(checked_and_mutated, view, old)
     old_labels = (old.spec.labels if old else None) or {}
     if old is not None and has_defaults(spec):
         if HEALTH_ACTION in old_labels:
             spec = with_open_labels(spec, {HEALTH_ACTION: DEFAULT_LABELS[HEALTH_ACTION]})
-        return with_service_defaults(view, spec, called=called)
+        return with_service_defaults(view, spec)
     stored_spec = stored(spec)  # the defaults are computed only for a valid spec
     if (
         old is not None
@@ -93,11 +91,11 @@ def _with_defaults(view: View, spec: ServiceSpec, old: Service | None) -> Servic
         and not has_defaults(old.spec)
         and same_version(old.spec, stored_spec)
     ):
-        return with_service_defaults(view, spec, called=called)  # scaling must not replace tasks
+        return with_service_defaults(view, spec)  # scaling must not replace tasks
     answered = answering(view, [old] if old else [])
-    safe = with_safe_defaults(view, spec, old, stored, called=called, answered=answered)
+    safe = with_safe_defaults(view, spec, old, stored, answered=answered)
     # Only a deployment sees all of a service's clients, so a single write never begins an overlap.
-    if OVERLAPS in old_labels and may_overlap(spec, has_clients=called or takes_traffic(spec)):
+    if OVERLAPS in old_labels and may_overlap(spec, has_clients=has_clients(view, spec)):
         return with_overlap(view, safe, stored(safe), old)
     return safe
 
@@ -180,12 +178,3 @@ def _removal_warnings(stack: str, sent: ServiceSpec, stored: ServiceSpec) -> lis
 
 def _in_stack(spec: ServiceSpec, stack: str) -> ServiceSpec:
     return replace(spec, labels={**(spec.labels or {}), STACK: stack})
-
-
-def _is_called(view: View, spec: ServiceSpec) -> bool:
-    """Return whether another service depends on this one while it runs."""
-    return any(
-        dependency.condition != COMPLETED and whole_name(other.spec, dependency.name) == spec.name
-        for other in view.services_with(awaited_key(spec.name))
-        for dependency in depends_on(other.spec.labels)
-    )

@@ -8,11 +8,9 @@ from enum import Enum, auto
 
 from cluster.extensions.readiness import PORTS, readiness
 from cluster.objects import Service, Task
-from cluster.values.stack_label import STACK
-from cluster.volumes.finishing import is_server
-from cluster.volumes.task_data import data_of
+from cluster.volumes.finishing import has_listened
+from manager.profile import Role, profile
 from manager.store import View
-from manager.task_versions import image_id
 
 
 class FirstStart(Enum):
@@ -29,30 +27,17 @@ class FirstStart(Enum):
 def first_start(view: View, task: Task) -> FirstStart:
     """Return how far a running task is with the set-up of its data."""
     service, served = view.get(Service, task.service_id), task.status.served
-    is_first = task.running and task.expectation is not None and task.expectation.sets_up_data
-    if not is_first or service is None or served is None or is_server(task):
+    is_first = task.running and task.expectation is not None and task.expectation.served is None
+    if not is_first or service is None or served is None or has_listened(task):
         return FirstStart.OVER
     has_check = served.has_health_check or readiness(task.service_labels) is not None
-    if has_check or PORTS in (service.spec.labels or ()) or _works_for_server(view, task):
+    known = profile(view, service)
+    is_stated = PORTS in (service.spec.labels or ()) or known.stated_role is Role.WORKER
+    if has_check or is_stated or not known.written or known.is_job:
         return FirstStart.OVER
-    return FirstStart.UNFINISHED if served.awaited_in_vain else FirstStart.UNKNOWN
-
-
-def _works_for_server(view: View, task: Task) -> bool:
-    """Return whether the task shares its image and a volume with a server of its stack, as a worker does."""
-    services = view.of_stack(Service, task.service_labels.get(STACK, ""))
-    others = (other for each in services for other in view.tasks_of_service(each.id))
-    return any(
-        other.service_id != task.service_id
-        and is_server(other)
-        and image_id(other.spec.image) == image_id(task.spec.image)
-        and not _written_sources(other).isdisjoint(_written_sources(task))
-        for other in others
-    )
-
-
-def _written_sources(task: Task) -> set[str]:
-    return {data.source for data in data_of(task) if data.written}
+    if served.awaited_in_vain:
+        return FirstStart.UNFINISHED
+    return FirstStart.OVER if known.borrows_image else FirstStart.UNKNOWN
 
 
 def unopened_port(view: View, task: Task) -> str:

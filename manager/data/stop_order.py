@@ -15,8 +15,8 @@ from cluster.seams import SECOND
 from cluster.spec.effective import stop_grace_period
 from cluster.states import Availability, TaskState
 from cluster.values.stack_label import DEFAULTS
-from cluster.volumes.finishing import is_server
 from manager.data.upgrades import awaited_upgrade
+from manager.profile import Role, profile
 from manager.store import View
 
 JOB_TIMEOUT = 600 * SECOND
@@ -104,10 +104,11 @@ def _turn(view: View, task: Task) -> _Turn | None:
         return _Turn.UPGRADE
     if not TaskState.STARTING <= task.status.state <= TaskState.RUNNING:
         return None
-    if task.job_iteration is not None and task.service_labels.get(DEFAULTS) == SAFE:
+    service = view.get(Service, task.service_id)
+    role = profile(view, service).role if service else Role.WORKER
+    if role is Role.JOB and task.service_labels.get(DEFAULTS) == SAFE:
         return _Turn.JOB
-    is_published = task.endpoint is not None and bool(task.endpoint.ports)
-    return _Turn.SERVER if is_published or is_server(task) else _Turn.WORKER
+    return _Turn.SERVER if role in (Role.SERVER, Role.MEMBER) else _Turn.WORKER
 
 
 def _needed(view: View, names: set[str]) -> set[str]:

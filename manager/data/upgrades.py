@@ -2,20 +2,18 @@
 
 from collections.abc import Sequence
 
-from msgspec.structs import replace
-
 from cluster.extensions.readiness import readiness, ready_ports
 from cluster.extensions.storage.data import is_guarded
-from cluster.objects import Deployment, DeploymentStep, Node, Service, Task
+from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import RouteDoubt, StepAction, StepKind, StepState
-from cluster.spec import ServiceMode, ServiceSpec
 from cluster.states import TaskReason, TaskState, UpdateState
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.stack_label import DEFAULTS, STACK
-from cluster.volumes.local_data import is_on_file_server
-from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, is_declared
+from cluster.volumes.task_data import data_of, data_of_spec
 from manager.data.first_starts import FirstStart, first_start
 from manager.failover.awaited import on_down_node
+from manager.profile import DataKind, profile
+from manager.profile.data import written_data
 from manager.store import View
 from manager.task_versions import image_id, same_version
 
@@ -25,41 +23,6 @@ _BACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.
 def is_back(service: Service) -> bool:
     """Return whether the service's last update was rolled back, or is being."""
     return service.update_status is not None and service.update_status.state in _BACK
-
-
-def written_data(view: View, service_id: str, spec: ServiceSpec, *, with_shared: bool = False) -> set[str]:
-    """Return the volumes and folders that a service writes, and that outlive its tasks. A job has none.
-
-    Data that is declared as shared counts only `with_shared`: two versions may use it at the same time.
-    """
-    if spec.mode.replicated_job is not None or spec.mode.global_job is not None:
-        return set()
-    # Unlike placement, upgrades count a global service's folders, per-node names and remote volumes.
-    mounted = data_of_spec(service_id, replace(spec, mode=ServiceMode()))
-    mounted += [
-        Data(DataKind.VOLUME, mount.source, mount)
-        for mount in spec.task_template.mounts
-        if mount.type == "cluster" or ".Node." in mount.source or is_on_file_server(mount)
-    ]
-    reported = (data for task in view.tasks_of_service(service_id) for data in data_of(task))
-    of_image = [data for data in reported if data.mount is None]
-    of_image += [Data(DataKind.VOLUME, claim.source) for claim in view.claims_of(spec.name) if claim.of_image]
-    of_image += [Data(DataKind.VOLUME, name) for name in global_image_volumes(view, spec)]
-    written = (data for data in (*mounted, *of_image) if data.written)
-    return {data.source for data in written if with_shared or not is_declared(spec.labels, data)}
-
-
-def global_image_volumes(view: View, spec: ServiceSpec) -> set[str]:
-    """Return the volumes that nodes keep for a global service's image. They have no claims, so after the
-    service's removal only their names (`slot_volume`) tell whose they are."""
-    if spec.mode.global_ is None:
-        return set()
-    return {
-        name
-        for node in view.all(Node)
-        for name in node.description.used_volumes
-        if name.startswith(f"{spec.name}.") and name.endswith(f".{node.id}")
-    }
 
 
 def data_of_step(view: View, step: DeploymentStep, *, with_shared: bool = False) -> set[str]:
@@ -74,9 +37,15 @@ def has_data(view: View, step: DeploymentStep) -> bool:
     return exists and bool(data_of_step(view, step))
 
 
+def data_kind(view: View, step: DeploymentStep) -> DataKind:
+    """Return the kind of data in the profile of a step's service; none if the service does not exist."""
+    service = view.get(Service, step.object_id)
+    return profile(view, service).data if service else DataKind.NONE
+
+
 def is_database(view: View, step: DeploymentStep) -> bool:
-    """Return whether a node has recognised a database server's files in the service's data."""
-    return any(task.status.databases for task in view.tasks_of_service(step.object_id))
+    """Return whether a step's service is a database server with data."""
+    return data_kind(view, step) is DataKind.DATABASE
 
 
 def new_image(step: DeploymentStep) -> str:
@@ -200,7 +169,7 @@ def _own_upgrade(view: View, task: Task) -> str:
         or _is_unavailable_by_route(view, task)
         or first_start(view, task) is FirstStart.UNFINISHED
     )
-    if not is_busy or not written_data(view, service.id, service.spec):
+    if not is_busy or not profile(view, service).written:
         return ""
     return (
         f"task {task.service_name}.{task.slot or task.node_id}, which may be setting up or upgrading its "

@@ -16,11 +16,11 @@ from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
 from cluster.values.stack_label import DEFAULTS, OVERLAPS
 from cluster.volumes.finishing import has_long_grace
-from manager.admission.safe_defaults import takes_traffic
 from manager.deployments.members import runs_once
 from manager.deployments.restarts import CRON_RETRIES, retries_for_ever
 from manager.planning.comparison import listed, printable
 from manager.planning.file_keys import DEFAULTS_KEY, RESTARTS
+from manager.profile.service import takes_traffic
 from manager.task_versions import same_version
 
 MAX_STEPS = 40

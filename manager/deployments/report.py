@@ -9,7 +9,6 @@ from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState, StepState
 from cluster.values.task_output import with_quote
 from cluster.values.timestamps import rfc3339
-from manager.admission.safe_defaults import takes_traffic
 from manager.data.overlap import finishing_notes
 from manager.data.upgrades import steps_setting_up
 from manager.deployments.context import Standing
@@ -22,6 +21,7 @@ from manager.deployments.restore_points.reporting import message_of, with_backup
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import is_well, readiness
+from manager.profile.service import takes_traffic
 from manager.rbac.task_secrets import shown_to, team_of
 from manager.rbac.visible import may_see
 from manager.store import View

@@ -20,7 +20,7 @@ from cluster.validation.specs import mode_word
 from cluster.values.logins import bound
 from manager.admission.mutators import checked_and_mutated
 from manager.admission.revisions import with_credential
-from manager.admission.safe_defaults import names_no_scale, takes_traffic, with_safe_defaults
+from manager.admission.safe_defaults import has_clients, names_no_scale, with_safe_defaults
 from manager.data.inner_volumes import without_inner_volumes
 from manager.data.overlap import may_overlap, with_overlap
 from manager.deployments import restarts
@@ -104,7 +104,7 @@ def _completed(
     overlaps = False
     if context.deployment.safe:
         called = member.is_called
-        overlaps = may_overlap(spec, has_clients=called or takes_traffic(spec))
+        overlaps = may_overlap(spec, has_clients=has_clients(tx, spec, called=called))
         safe = with_safe_defaults(tx, spec, old, partial(_stored, tx, old), called=called, answered=answered)
         # A safe release has its defaults already, but for the ports that have answered since.
         has_them = context.deployment.policy.is_rollback and has_defaults(spec)

@@ -16,7 +16,6 @@ from cluster.states import TaskState
 from cluster.values.stack_label import DEFAULTS
 from manager.controller.base import Controller
 from manager.controller.plan import Plan
-from manager.orchestrator.expectations import last_served
 from manager.orchestrator.jobs.job import is_job, of_iteration
 from manager.orchestrator.jobs.job_outcome import open_failure, present_run
 from manager.orchestrator.jobs.replicated_job import is_replicated_job, total_completions
@@ -24,6 +23,7 @@ from manager.orchestrator.node_down import holds_addresses
 from manager.orchestrator.plan import Delete, Desire, KeepServed
 from manager.orchestrator.replicated import is_replicated, replicas
 from manager.orchestrator.snapshot import Slot, age
+from manager.profile.history import last_served
 from manager.store import Event, View
 
 

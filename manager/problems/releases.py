@@ -11,7 +11,6 @@ from cluster.seams import SECOND
 from cluster.spec.stored_form import with_defaults
 from cluster.system.wall_clock import is_future, is_recent
 from cluster.values.problem import Area, Kind, Level, Problem
-from manager.admission.safe_defaults import takes_traffic
 from manager.deployments.afterwards import RESTART_ADVICE, WATCHED, has_crashed, is_never_restarted
 from manager.deployments.judging.failing_routes import route_failure
 from manager.deployments.judging.routes import suspects
@@ -28,6 +27,7 @@ from manager.problems.backups import restore_goes_on
 from manager.problems.services import SETBACK_SHOWN, of_service, service_kind, tasks_key
 from manager.problems.snapshot import Detector, Snapshot
 from manager.problems.standing import Standing
+from manager.profile.service import takes_traffic
 from manager.store import View
 from manager.store.tables import stack_of
 

@@ -5,10 +5,11 @@ from collections.abc import Iterator, Sequence
 
 from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.volumes.task_data import data_of_spec
-from manager.data.upgrades import data_of_step, written_data
+from manager.data.upgrades import data_of_step
 from manager.deployments.judging.earlier_images import earlier_services
 from manager.deployments.passwords.servers import POSTGRES, RABBITMQ, SERVERS, Server, data_path
 from manager.deployments.passwords.variables import container_of, variables_of
+from manager.profile.data import written_data
 from manager.store import View
 
 

@@ -14,9 +14,9 @@ from manager.data.upgrades import (
     new_image,
     old_image,
     old_image_name,
-    written_data,
 )
 from manager.deployments.releases import history, services_of
+from manager.profile.data import written_data
 from manager.store import View
 
 _VERSIONED = re.compile(r"(?P<repository>[^@]+):v?(?P<version>[0-9]{1,4}(\.[0-9]{1,9})*)([-@][^/]*)?")

@@ -14,6 +14,7 @@ from cluster.objects.deployment import StepAction, StepKind, StepState
 from cluster.values.stack_label import IMAGE
 from manager.data.shared_upgrades import may_share_database, release_decides_rollback
 from manager.data.upgrades import (
+    data_kind,
     data_of_step,
     has_data,
     has_new_image,
@@ -26,6 +27,7 @@ from manager.data.upgrades import (
 from manager.deployments.kinds.services import way_back
 from manager.deployments.releases import needs_of
 from manager.orchestrator.snapshot import update_paused
+from manager.profile import DataKind
 from manager.store import View
 from manager.task_versions import image_id
 
@@ -62,7 +64,9 @@ def keeping(view: View, deployment: Deployment, steps: Sequence[DeploymentStep])
         staying += [step for step in steps if step.id not in failed and _runs_on_new_volume(view, step)]
     if not deployment.policy.is_rollback:  # the way back from a rollback leads to the newer image
         # What a task is upgrading is known only once it runs.
-        owners = [step for step in staying if step.id in upgrading or _has_embedded_database(view, step)]
+        owners = [
+            step for step in staying if step.id in upgrading or data_kind(view, step) is DataKind.EMBEDDED
+        ]
         staying += [step for step in upgraded if _is_bound_to(view, step, owners)]
     return _with_renames(view, staying, [step for step in steps if step.id not in failed], upgrading)
 
@@ -77,10 +81,6 @@ def _runs_on_new_volume(view: View, step: DeploymentStep) -> bool:
 def _has_paused_for_release(view: View, step: DeploymentStep) -> bool:
     service = view.get(Service, step.object_id)
     return service is not None and update_paused(service) and release_decides_rollback(view, service)
-
-
-def _has_embedded_database(view: View, step: DeploymentStep) -> bool:
-    return any(task.status.embedded_database for task in view.tasks_of_service(step.object_id))
 
 
 def _is_bound_to(view: View, step: DeploymentStep, owners: Sequence[DeploymentStep]) -> bool:
@@ -98,8 +98,7 @@ def _owns_data(view: View, step: DeploymentStep, steps: Sequence[DeploymentStep]
     """
     peers = (other for other in steps if other.name != step.name and new_image(other) == new_image(step))
     own = data_of_step(view, step).difference(*(data_of_step(view, peer) for peer in peers))
-    statuses = (task.status for task in view.tasks_of_service(step.object_id))
-    return bool(own) or any(status.databases or status.embedded_database for status in statuses)
+    return bool(own) or data_kind(view, step) in (DataKind.DATABASE, DataKind.EMBEDDED)
 
 
 def _with_renames(

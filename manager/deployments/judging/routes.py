@@ -21,7 +21,6 @@ from cluster.seams import MILLISECOND, SECOND
 from cluster.spec import ServiceSpec
 from cluster.system.wall_clock import is_future
 from cluster.volumes.task_data import data_of_spec
-from manager.admission.safe_defaults import takes_traffic
 from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_while_listening
 from manager.deployments.judging.deadlines import START_TIMEOUT, TIMEOUT, stopping_tasks
 from manager.deployments.judging.ports import port_change
@@ -32,6 +31,7 @@ from manager.dispatcher.queries.answers import Answers, Heard
 from manager.dispatcher.queries.route_probes import newest_serving, probe_of
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.updates.request_errors import mostly_fail, proxies
+from manager.profile.service import takes_traffic
 from manager.store import View
 
 ENOUGH_REQUESTS = 5

@@ -10,13 +10,13 @@ from cluster.extensions.depends_on import HEALTHY, STARTED
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import Stage, StepAction, StepKind, StepState, Wait
 from cluster.values.stack_label import DEFAULTS
-from manager.admission.safe_defaults import takes_traffic
 from manager.data.upgrades import upgrading_task
 from manager.deployments.context import DONE, Standing
 from manager.deployments.judging.keeping import keeping
 from manager.deployments.releases import history, inherited
 from manager.deployments.steps import kind_of
 from manager.orchestrator.readiness import readiness
+from manager.profile.service import takes_traffic
 from manager.store import View
 from manager.task_versions import dirty
 

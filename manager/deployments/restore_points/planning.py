@@ -13,12 +13,13 @@ from cluster.spec import Mount, ServiceMode
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.local_options import is_bind
 from cluster.volumes.task_data import DataKind, data_of_spec, is_system_path
-from manager.data.upgrades import data_of_step, global_image_volumes, has_new_image, is_built
+from manager.data.upgrades import data_of_step, has_new_image, is_built
 from manager.deployments.releases import history
 from manager.deployments.restore_points.reporting import restore_advice
 from manager.deployments.restore_points.taking import backups_of
 from manager.deployments.writers import written_sources
 from manager.planning.comparison import listed
+from manager.profile.data import global_image_volumes
 from manager.replicated_volumes.survey import survey
 from manager.replicated_volumes.users import volume_names
 from manager.store import View

@@ -3,9 +3,9 @@
 from cluster.objects import Service
 from cluster.seams import SECOND
 from cluster.values.problem import Problem
-from manager.admission.safe_defaults import takes_traffic
 from manager.problems.releases import ANSWERS_ERRORS
 from manager.problems.services import ALL_MISSING, tasks_key
+from manager.profile.service import takes_traffic
 from manager.store import View
 
 MAX_GAP = 30 * SECOND

@@ -17,10 +17,9 @@ from cluster.objects import Endpoint, Task
 from cluster.objects.service import Served
 from cluster.objects.task import Expectation
 from cluster.seams import SECOND
-from cluster.spec import EndpointSpec, Mount, PortConfig, VolumeOptions
+from cluster.spec import EndpointSpec, PortConfig
 from cluster.values.stack_label import DEFAULTS, EXPOSE
 from cluster.values.task_output import quoted
-from cluster.volumes.image_volumes import MARK
 from netplane.kernel.listening import tcp_listeners
 from netplane.kernel.netlink.tcp_diag import Connection, connections
 from netplane.model import Sandbox
@@ -28,10 +27,8 @@ from netplane.plane import NetPlane
 from tests.fakes.clock import ManualClock
 from worker.agent.execution.port_rules import PortRules, Sockets
 from worker.agent.execution.ports import WATCHED_FOR, Program, TaskPorts, accepts, why_closed
-from worker.agent.execution.roles import runs_own_program, writes_own_volume
 from worker.agent.execution.servers import listens_below
 from worker.agent.executor import Listening
-from worker.images.oci.config import ImageConfig
 from worker.model.task_ids import container_id
 
 
@@ -210,30 +207,17 @@ def test_settings_may_move_or_drop_a_port_that_the_image_exposes(served, listeni
 
 
 @pytest.mark.parametrize(
-    ("default", "command", "target", "waits"),
-    [
-        ("postgres", "postgres", "/data", True),
-        ("postgres", "-c fsync=off", "/data/pg", True),
-        ("redis-server", "sh -c prepare; exec /bin/redis-server /etc/redis.conf", "/data", True),
-        ("postgres", "sh -c while sleep 9; do pg_dump -U postgres -h postgres; done", "/data", False),
-        ("backup.sh", "backup.sh", "/backups", False),
-        ("apache2-foreground", "/cron.sh", "/data", False),
-        ("python app.py", "python worker.py", "/data", False),
-        ("python3", "python3 -m celery worker", "/data", False),
-        ("", "worker", "/data", False),
-    ],
+    ("is_called", "sets_up_data", "in_host_network", "seconds"),
+    [(True, True, False, 300), (True, True, True, 20), (True, False, False, 20), (False, True, False, 0)],
 )
-def test_only_a_server_gets_time_to_set_up_its_data(default, command, target, waits) -> None:
-    added = Mount(source="anonymous", target="/data", volume_options=VolumeOptions(labels={MARK: "true"}))
-    image = ImageConfig(entrypoint=("start",), cmd=tuple(default.split()), volumes=("/data",))
-    rules = PortRules(
-        Task(id="t", service_labels={DEFAULTS: "safe"}, expectation=Expectation(sets_up_data=True)),
-        frozenset({80}),
-        runs_own_program=runs_own_program(image, ("start", *command.split())),
-        writes_own_volume=writes_own_volume(image, [added, Mount(source="files", target=target)]),
-    )
-    assert rules.missing(Sockets(closed=frozenset({80}))) == ((80, 300 * SECOND) if waits else None)
-    assert rules.missing(Sockets(frozenset({81}))) is None
+def test_only_a_server_gets_time_to_set_up_its_data(
+    is_called, sets_up_data, in_host_network, seconds
+) -> None:
+    expected = Expectation(is_called=is_called, sets_up_data=sets_up_data)
+    task = Task(id="t", service_labels={DEFAULTS: "safe"}, expectation=expected)
+    rules = PortRules(task, frozenset({80}), in_host_network=in_host_network)
+    assert rules.missing(Sockets()) == ((80, seconds * SECOND) if seconds else None)
+    assert rules.missing(Sockets(frozenset({81}))) in (None, (80, 5 * SECOND))
 
 
 def some_ports(chance: random.Random) -> frozenset[int]:

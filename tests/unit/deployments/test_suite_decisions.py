@@ -16,7 +16,7 @@ DECISIONS = {
     "django": {
         "nginx": ("start-first", 3, False, False, False),
         "web": ("stop-first", 1, False, True, True),
-        "worker": ("stop-first", 1, True, False, True),
+        "worker": ("stop-first", 1, True, False, False),
         "db": ("stop-first", 1, False, True, True),
         "redis": ("stop-first", 1, False, True, True),
     },
@@ -26,7 +26,7 @@ DECISIONS = {
     },
     "rabbitmq": {
         "producer": ("start-first", 3, False, False, False),
-        "consumer": ("stop-first", 1, False, False, True),
+        "consumer": ("stop-first", 1, False, False, False),
         "rabbitmq": ("stop-first", 1, False, True, True),
     },
     "sqlite": {"app": ("stop-first", 1, False, False, True)},

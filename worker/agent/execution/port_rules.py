@@ -77,8 +77,7 @@ class PortRules:
     task: Task
     of_image: frozenset[int] = frozenset()
     has_health_check: bool = False
-    runs_own_program: bool = False
-    writes_own_volume: bool = False
+    in_host_network: bool = False
 
     @property
     def declared(self) -> tuple[int, ...]:
@@ -178,13 +177,13 @@ class PortRules:
     def _as_first(self, expectation: Expectation) -> Iterator[Wait]:
         """Yield the waits for a declared port, when no predecessor has listened anywhere."""
         outer, unused = outer_ports_of(self.task), set(self._before.declared)
-        # A worker often shares a server's image, so EXPOSE counts only if something calls the service.
+        # A worker often shares a server's image, so EXPOSE counts only if the managers say so.
         called = self.of_image if expectation.is_called else self.of_image & outer
         if expected := called.union(exposed_ports(self.task.service_labels)) - unused:
             yield Wait(sorted(expected), PORT_TIMEOUT, or_elsewhere=True, rejects_loopback=True)
-        if expectation.sets_up_data and self.runs_own_program:
-            of_server = self.of_image if self.writes_own_volume else called
-            yield Wait(sorted(of_server), SETUP_TIMEOUT if of_server else 0, or_elsewhere=True)
+        # In the host's network, a server may well listen on loopback alone.
+        if expectation.sets_up_data and called and not self.in_host_network:
+            yield Wait(sorted(called), SETUP_TIMEOUT, or_elsewhere=True)
         # An early health check can disturb a server's initialisation, as RabbitMQ's does.
         if possible := expected.union(outer, self.of_image if self.has_health_check else ()) - unused:
             yield Wait(sorted(possible), FIRST_TIMEOUT)

@@ -54,7 +54,6 @@ from worker.agent.execution.node_access import Access, granted, wants_devices
 from worker.agent.execution.port_rules import PortRules, Sockets, is_observed
 from worker.agent.execution.ports import Program, TaskPorts
 from worker.agent.execution.readiness import readiness_of
-from worker.agent.execution.roles import runs_own_program, writes_own_volume
 from worker.agent.execution.task_images import TaskImages, credential
 from worker.agent.execution.template import Template
 from worker.agent.executor import (
@@ -335,9 +334,7 @@ class TaskExecutor:
             task,
             frozenset(tcp_ports(image.exposed_ports)),
             has_health_check=config.healthcheck is not None,
-            # In the host's network, a server may well listen on loopback alone.
-            runs_own_program=config.netns is not None and runs_own_program(image, config.args),
-            writes_own_volume=writes_own_volume(image, task.spec.mounts),
+            in_host_network=config.netns is None,
         )
         folders = tuple(mount.target for mount in task.spec.mounts if mount.source)
         return Program(rules, state.started_at, state.pid, folders)
