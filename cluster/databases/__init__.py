@@ -5,5 +5,5 @@ engine: MySQL and MariaDB, or Redis and Valkey. A *client* only talks to a serve
 own image. *Evidence* is whatever tells an engine: a label, a command, an image, a process or a file.
 
 Invariant. Each fact about an engine stands once, in its row of `table.ENGINES`, and only `recognition` turns
-evidence into an engine. Other packages read the row, and test no image, program, path or port of their own.
+evidence into an engine. No other package recognises a database by an image, program, file or port.
 """

@@ -1,17 +1,18 @@
 """Tells from evidence which engine a service or a container runs."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from cluster.databases.table import ENGINES, Engine
+from cluster.databases.table import ENGINES, Engine, Tools
 from cluster.extensions.database import KIND
 from cluster.extensions.options import Labels
-from cluster.spec import ContainerSpec, TaskSpec
+from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
 
-_BY_KIND = {kind: engine for engine in ENGINES for kind in engine.kinds}
+_BY_KIND = {tools.kind: engine for engine in ENGINES for tools in engine.tools}
 _BY_IMAGE = {image: engine for engine in ENGINES for image in engine.images}
 _BY_PROGRAM = {program: engine for engine in ENGINES for program in engine.programs}
+_BY_PORT = {engine.greeting.default_port: engine for engine in ENGINES if engine.greeting}
 _COMMAND = re.compile(
     r"(?:^|[;&\n]|\bexec |sh -\w*c |entrypoint(?:\.sh)? | -- ) ?(?:/[\w./-]*/)?"
     rf"({'|'.join(_BY_PROGRAM)})(?!\S)"
@@ -35,11 +36,10 @@ def engine_of(spec: TaskSpec, labels: Labels, reported: Iterable[str] = ()) -> R
     if kind := KIND.get(labels):
         return Recognised(_BY_KIND[kind], f"its label {KIND.label} says so") if kind in _BY_KIND else None
     container = spec.container_spec or ContainerSpec()
-    image = image_name(container.image)
-    programs = _COMMAND.findall(" ".join(command_of(container)))
-    if engine := _BY_IMAGE.get(image):
-        if _keeps_default_program(container) or set(programs) & set(engine.programs):
-            return Recognised(engine, f"its image is {image}")
+    image, programs = _image_name(container.image), _programs_in(_command_of(container))
+    engine = _BY_IMAGE.get(image)
+    if engine and (_keeps_default_program(container) or set(programs) & set(engine.programs)):
+        return Recognised(engine, f"its image is {image}")
     if programs:
         return Recognised(_BY_PROGRAM[programs[0]], f"its command starts {programs[0]}")
     names = set(reported)
@@ -47,13 +47,83 @@ def engine_of(spec: TaskSpec, labels: Labels, reported: Iterable[str] = ()) -> R
     return next(found, None)
 
 
-def image_name(reference: str) -> str:
+def engine_of_data(spec: TaskSpec, labels: Labels, path: str) -> Engine | None:
+    """Return the engine of a service that writes data at `path`, which is spelt as `var.lib.mysql`.
+
+    The path is the weakest evidence. It tells of an image that was built on an official one.
+    """
+    if (recognised := engine_of(spec, labels)) or KIND.get(labels):
+        return recognised.engine if recognised else None
+    folders = ((each, each.logins.folder.strip("/").replace("/", ".")) for each in ENGINES if each.logins)
+    return next((engine for engine, folder in folders if f"{path}.".startswith(f"{folder}.")), None)
+
+
+def engine_at_port(labels: Labels, port: int, of_process: Engine | None) -> Engine | None:
+    """Return the engine whose protocol a task's port speaks. `of_process` is that of the listening process.
+
+    The port's number is the weakest evidence. It tells of a compatible server or a proxy, such as PgBouncer.
+    """
+    if kind := KIND.get(labels):
+        return _BY_KIND.get(kind)
+    return of_process or _BY_PORT.get(port)
+
+
+def engines_started_by(command: Sequence[str]) -> list[Engine]:
+    """Return the engines whose servers a command or its inline script starts."""
+    return [_BY_PROGRAM[program] for program in _programs_in(command)]
+
+
+def engine_of_program(name: str) -> Engine | None:
+    """Return the engine whose server has this name as a process."""
+    return _BY_PROGRAM.get(name)
+
+
+def engine_of_files(
+    names: Collection[str], exists: Callable[[str], bool], header: Callable[[str], bytes]
+) -> Engine | None:
+    """Return the engine whose data is a folder with these `names`. `header` returns a file's first bytes."""
+    for engine in ENGINES:
+        if any(all(map(exists, paths.split())) for paths in engine.files):
+            return engine
+    for engine in ENGINES:
+        for file in engine.lone_files:
+            is_alone = file.name in names and all(name.endswith(file.beside) for name in names)
+            if is_alone and header(file.name).startswith(file.headers):
+                return engine
+    return None
+
+
+def tools_of(engine: Engine, spec: ServiceSpec) -> Tools:
+    """Return the commands of the product that a service's label or image names, or else the first's."""
+    named = KIND.get(spec.labels) or spec.task_template.image
+    return next((each for each in reversed(engine.tools) if each.kind in named), engine.tools[0])
+
+
+def major_version(engine: Engine, image: str) -> str:
+    """Return the major version that an image's tag names, if the engine's files depend on it; else ""."""
+    tagged = image.partition("@")[0].rpartition("/")[2]
+    found = re.search(engine.major_in_tag, tagged) if engine.major_in_tag else None
+    return found[1] if found else ""
+
+
+def server_options(engine: Engine, command: Sequence[str]) -> Sequence[str]:
+    """Return the options that a service's command gives its server."""
+    for index, word in enumerate(command):
+        if word.rpartition("/")[2] in engine.programs:
+            return command[index + 1 :]
+    return command if command and command[0].startswith("-") else ()
+
+
+def _programs_in(command: Sequence[str]) -> list[str]:
+    return _COMMAND.findall(" ".join(command))
+
+
+def _image_name(reference: str) -> str:
     """Return an image's name without registry, owner, tag and digest."""
     return reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
-def command_of(container: ContainerSpec) -> Sequence[str]:
-    """Return the words that a spec puts in place of its image's entrypoint and command."""
+def _command_of(container: ContainerSpec) -> Sequence[str]:
     return [*(container.command or ()), *(container.args or ())]
 
 

@@ -61,7 +61,7 @@ LOAD = Option(
     _command,
     "Command that loads the dump from standard input. A restore runs it to refill the volumes that "
     "are excluded from backups",
-    "psql -U postgres",
+    "psql -U postgres -d postgres",
     needs=DUMP.label,
     sensitive=True,
 )

@@ -11,7 +11,6 @@ from cluster.objects import Task, TaskStatus
 from cluster.spec import ServiceSpec, TaskSpec
 from cluster.volumes.task_data import Data, data_of, data_of_spec, is_declared
 
-REDIS = "Redis"
 EMBEDDED = "embedded"
 """A node finds this in place of a server's name where the database is built into the program."""
 

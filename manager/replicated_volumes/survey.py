@@ -1,19 +1,19 @@
 """A survey lists the volumes that a backup takes, as far as the managers know them. Pure."""
 
-import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from functools import cache, partial
 
 from msgspec.structs import replace
 
+from cluster.databases.recognition import engine_of
+from cluster.databases.table import REDIS
 from cluster.extensions.backup import EXCLUDE, excludes
 from cluster.objects import Deployment, Node, ReplicatedVolume, Service, Task
 from cluster.rbac import STACK
 from cluster.states import TaskState
 from cluster.volumes import replicated
 from cluster.volumes.backup import DATA_MISSING, NODE_DOWN, Host, Survey, VolumeSource
-from cluster.volumes.databases import REDIS
 from cluster.volumes.local_data import local_names, local_volumes
 from cluster.volumes.task_data import data_of
 from manager.data.copies import Copies, awaited_data
@@ -22,8 +22,6 @@ from manager.replicated_volumes.nodes import host, knows_leases, owner_host, rea
 from manager.replicated_volumes.operations import exists
 from manager.replicated_volumes.users import volume_names
 from manager.store import View
-
-_REDIS_IMAGE = re.compile(r"(.*/)?(redis|valkey)([:@][^/]*)?")
 
 
 def survey(view: View) -> Survey:
@@ -47,14 +45,20 @@ def _redis_tasks(view: View, volume: VolumeSource) -> tuple[str, ...]:
         for task in view.tasks_of_service(service.id)
         if task.node_id == volume.node_id and task.status.state is TaskState.RUNNING and not task.one_off
     ]
-    recognised = tuple(task.id for task in tasks if task.status.databases.get(volume.name) == REDIS)
-    return recognised or tuple(task.id for task in tasks if _seems_redis(task, volume.name))
+    tasks = [task for task in tasks if _runs_redis(task)]
+    found = tuple(task.id for task in tasks if task.status.databases.get(volume.name) == REDIS.name)
+    # Nodes look only into guarded volumes, and into those that replicas would share.
+    return found or tuple(
+        task.id for task in tasks if not task.status.databases and _writes(task, volume.name)
+    )
 
 
-def _seems_redis(task: Task, volume: str) -> bool:
-    """Nodes look only into volumes that replicas would share. For the others, the image's name tells."""
-    if task.status.databases or not _REDIS_IMAGE.fullmatch(task.spec.image):
-        return False
+def _runs_redis(task: Task) -> bool:
+    recognised = engine_of(task.spec, task.service_labels, task.status.databases.values())
+    return recognised is not None and recognised.engine is REDIS
+
+
+def _writes(task: Task, volume: str) -> bool:
     written = {data.source for data in data_of(task) if data.written}
     return volume in written or volume in replicated.volumes_of(task)
 

@@ -36,11 +36,16 @@ _HARMLESS_ORIGINS = {
     (b"3D000", b"get_database_oid"),
 }
 """These are the same errors in any language, by SQLSTATE and by the server's function that raises them."""
+_IN_USE = (b"55006", b"dropdb")
 _LOCATION = re.compile(rb"(\w+), \w+\.[cyl]:\d+$")
 
 
 class StatementsFailed(QuotingError, Unavailable):
     """PostgreSQL has refused statements of a dump."""
+
+
+class DatabaseInUse(StatementsFailed):
+    """The dump drops a database that is open, usually because psql itself is connected to it."""
 
 
 async def with_error_codes(dump: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
@@ -60,6 +65,7 @@ class LoadErrors:
         self._partial_line = b""
         self._undecided: re.Match[bytes] | None = None  # the last error, until its origin is known
         self._count = 0
+        self._in_use = False
         self._first: list[bytes] = []
 
     def feed(self, piece: bytes) -> None:
@@ -77,6 +83,7 @@ class LoadErrors:
         if error is None:
             return
         code, text = error.groups()
+        self._in_use |= (code, origin) == _IN_USE
         if not _HARMLESS_TEXT.match(text) and (code, origin) not in _HARMLESS_ORIGINS:
             self._count += 1
             self._first = [*self._first, error[0]][:_QUOTED_ERRORS]
@@ -87,4 +94,5 @@ class LoadErrors:
         self._decide()
         if self._count:
             quote = "; ".join(quoted("it", line) for line in self._first)
-            raise StatementsFailed(f"{self._count} of the dump's SQL statements failed", quote)
+            kind = DatabaseInUse if self._in_use else StatementsFailed
+            raise kind(f"{self._count} of the dump's SQL statements failed", quote)

@@ -3,11 +3,13 @@
 import shlex
 from collections.abc import Iterator, Sequence
 
+from cluster.databases.recognition import tools_of
+from cluster.databases.table import MARIADB_TOOLS, POSTGRES, RABBITMQ, Engine
 from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.volumes.task_data import data_of_spec
 from manager.data.upgrades import data_of_step
 from manager.deployments.judging.earlier_images import earlier_services
-from manager.deployments.passwords.servers import POSTGRES, RABBITMQ, SERVERS, Server, data_path
+from manager.deployments.passwords.servers import data_path, server_at
 from manager.deployments.passwords.variables import container_of, variables_of
 from manager.profile.data import written_data
 from manager.store import View
@@ -57,10 +59,10 @@ def _changes(
                 yield change, _how_to_set(server, new, name)
 
 
-def _passwords(server: Server, service: Service, view: View) -> dict[str, str]:
+def _passwords(server: Engine, service: Service, view: View) -> dict[str, str]:
     """Return the passwords that a service sets, with "" for one whose secret no longer exists."""
     values, env = variables_of(service, view), container_of(service).env or ()
-    given = (name for name in server.passwords if name in values)
+    given = (name for name in (server.logins.passwords if server.logins else ()) if name in values)
     return {name: values[name] for name in given if values[name] or f"{name}=" not in env}
 
 
@@ -73,13 +75,13 @@ def _removed(view: View, release: Deployment, step: DeploymentStep) -> Service |
     return None
 
 
-def _server_on_same_data(view: View, old: Service, new: Service) -> Server | None:
+def _server_on_same_data(view: View, old: Service, new: Service) -> Engine | None:
     """Return the known server that a service is, unless it starts on other data than before."""
     before, after = (written_data(view, each.id, each.spec, with_shared=True) for each in (old, new))
     mounts = {data.source: data.mount for data in data_of_spec(new.id, new.spec)}
     mounts |= {mount.source: mount for mount in new.spec.task_template.mounts}
     paths = [data_path(new, source, mounts.get(source)) for source in before & after]
-    return next((server for server in SERVERS for path in paths if server.runs_in(new, path)), None)
+    return next(filter(None, (server_at(new, path) for path in sorted(paths))), None)
 
 
 def _spellings(name: str) -> tuple[str, str]:
@@ -87,7 +89,7 @@ def _spellings(name: str) -> tuple[str, str]:
     return name.replace("MYSQL_", "MARIADB_"), name.replace("MARIADB_", "MYSQL_")
 
 
-def _how_to_set(server: Server, service: Service, variable: str) -> str:
+def _how_to_set(server: Engine, service: Service, variable: str) -> str:
     """The commands read the password from their input, so that no history or audit log has it."""
     run = f"run `shoal exec {service.spec.name}"
     if server is POSTGRES:
@@ -97,7 +99,7 @@ def _how_to_set(server: Server, service: Service, variable: str) -> str:
         user = _user(service, "RABBITMQ_DEFAULT_USER", "guest")
         return f"{run} rabbitmqctl change_password {user}` and enter the new password"
     client, statement = "mysql", "SET PASSWORD = 'NEW'"
-    if variable.startswith("MARIADB_") or "mariadb" in service.spec.task_template.image:
+    if variable.startswith("MARIADB_") or tools_of(server, service.spec) is MARIADB_TOOLS:
         client, statement = "mariadb", "SET PASSWORD = PASSWORD('NEW')"
     user = _user(service, "MYSQL_USER", "USER")
     if "_ROOT_" in variable:

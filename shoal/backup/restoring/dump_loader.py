@@ -8,15 +8,16 @@ from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 from urllib.parse import urlencode
 
+from cluster.databases.table import ENGINES, POSTGRES_TOOLS
 from cluster.engine_json import Json
 from cluster.errors import Conflict, ShoalError, Unavailable
-from cluster.extensions.backup import LOAD
+from cluster.extensions.backup import DUMP, LOAD
 from cluster.objects.restore import NO_FILES, RestoreStep, StepKind
 from cluster.values.task_output import quote_of
 from shoal.backup.dumps import CommandFailed, write_dump
 from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
-from shoal.backup.psql_errors import StatementsFailed
+from shoal.backup.psql_errors import DatabaseInUse, StatementsFailed
 from shoal.backup.restic import Repository, Stored
 from shoal.backup.restoring.dump_plan import NotLoaded, volumes_to_fill
 from shoal.backup.restoring.run import PAUSE_SECONDS, read_restore
@@ -83,7 +84,7 @@ class DumpLoader:
             # The load command and its output may hold a password: as quotes, they stay out of the record.
             quotes = (
                 quote_of(error),
-                _without_seeds(spec) if isinstance(error, StatementsFailed) else "",
+                _better_load(spec, error) if isinstance(error, StatementsFailed) else "",
                 f"{_by_hand(spec)}, and `shoal restore resume --without {name}`",
             )
             raise CommandFailed(
@@ -158,13 +159,39 @@ def _by_hand(spec: Json) -> str:
         "to load the dump manually, first make sure that the database is empty, or rows will be "
         "duplicated. Then run"
     )
-    if command := LOAD.get(spec.get("Labels")):
+    labels = spec.get("Labels")
+    recipes = (tools for engine in ENGINES for tools in engine.tools if tools.dump)
+    matching = (
+        shlex.split(each.load) for each in recipes if tuple(shlex.split(each.dump)) == DUMP.get(labels)
+    )
+    if command := LOAD.get(labels) or next(matching, None):
         return f"{advice} `shoal exec {spec['Name']} {shlex.join(command)} < FILE`"
     return f"{advice} `shoal exec {spec['Name']} COMMAND < FILE`, with the database's client as COMMAND"
 
 
+def _better_load(spec: Json, error: StatementsFailed) -> str:
+    """Advise a load command that avoids PostgreSQL's errors; "" if the service has that command already."""
+    load = LOAD.get(spec["Labels"]) or ()
+    if isinstance(error, DatabaseInUse):
+        if list(load) == shlex.split(POSTGRES_TOOLS.load):
+            return ""
+        why = "psql must not be connected to a database that the dump drops, so it needs `-d postgres`"
+        command = POSTGRES_TOOLS.load
+    elif any(word.startswith("dropdb ") for word in load):
+        return ""
+    else:
+        why = (
+            "if an init script has already filled the database, the load command must drop the database first"
+        )
+        command = _without_seeds(spec)
+    return (
+        f"{why}. Run `shoal service update --detach --backup-load {shlex.quote(command)} {spec['Name']}`, "
+        "and then resume the restore"
+    )
+
+
 def _without_seeds(spec: Json) -> str:
-    """Advise a load command that first drops what PostgreSQL's init scripts have made."""
+    """Return a load command that first drops what PostgreSQL's init scripts have made."""
     variables = dict(
         each.partition("=")[::2] for each in spec["TaskTemplate"]["ContainerSpec"].get("Env") or ()
     )
@@ -172,9 +199,4 @@ def _without_seeds(spec: Json) -> str:
     database = shlex.join(("-U", user, variables.get("POSTGRES_DB") or user))
     script = f"dropdb {database} && createdb {database} && {shlex.join(LOAD.get(spec['Labels']) or ())}"
     escaped = script.replace("\\", "\\\\").replace('"', '\\"')
-    command = shlex.quote(f'sh -c "{escaped}"')
-    return (
-        "if an init script has already filled the database, the load command must drop the database first. "
-        f"Run `shoal service update --detach --backup-load {command} {spec['Name']}`, and then resume the "
-        "restore"
-    )
+    return f'sh -c "{escaped}"'

@@ -6,6 +6,8 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from urllib.parse import urlencode
 
+from cluster.databases.recognition import server_options
+from cluster.databases.table import ENGINES
 from cluster.engine_json import Json
 from cluster.errors import ShoalError, Unavailable
 from cluster.objects.restore import LoginChange
@@ -13,11 +15,9 @@ from cluster.protocol.one_offs import RUN_TIMEOUT
 from cluster.protocol.tunnels import TunnelRequest
 from cluster.seams import SECOND
 from cluster.values.task_output import quote_of
-from manager.deployments.passwords.servers import SERVERS
 from shoal.backup.dumps import CommandFailed, read_dump, tunnel_output
 from shoal.backup.node import Manager
 from shoal.backup.restoring.dump_loader import START_SECONDS
-from shoal.backup.restoring.logins.servers import SCRIPTS, mysql_options
 from shoal.backup.restoring.run import PAUSE_SECONDS
 
 _RETRY_SECONDS = 2.0
@@ -26,13 +26,15 @@ _PLACEMENT_SECONDS = RUN_TIMEOUT / SECOND / 2
 
 async def set_login(proxy: Manager, name: str, change: LoginChange) -> None:
     """Make the data of the service `name` accept its present login. Raises ShoalError."""
-    server = next(each for each in SERVERS if each.folder == change.folder)
-    shell = ("sh", "-c", SCRIPTS[server], "sh")
+    engine, logins = next((e, e.logins) for e in ENGINES if e.logins and e.logins.folder == change.folder)
+    shell = ("sh", "-c", logins.script, "sh")
     try:
         service = await proxy.call("GET", f"/services/{name}")
-        if server.offline:
+        if logins.offline:
             container = service["Spec"]["TaskTemplate"]["ContainerSpec"]
-            options = mysql_options([*(container.get("Command") or ()), *(container.get("Args") or ())])
+            options = server_options(
+                engine, [*(container.get("Command") or ()), *(container.get("Args") or ())]
+            )
             for slot in change.slots:
                 await _in_one_off(proxy, service, slot, (*shell, " ".join(change.variables), *options))
         else:

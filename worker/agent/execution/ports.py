@@ -20,6 +20,7 @@ from cluster.states import TaskReason
 from netplane.kernel import netns
 from netplane.kernel.listening import Bound, tcp_listeners
 from netplane.plane import NetPlane
+from worker.agent.execution.greetings import Container, database_ports, turns_clients_away
 from worker.agent.execution.port_rules import (
     LONG_TIMEOUT,
     PORT_TIMEOUT,
@@ -29,7 +30,7 @@ from worker.agent.execution.port_rules import (
     is_observed,
     outer_ports_of,
 )
-from worker.agent.execution.servers import foreign_sockets, listens_below, turns_clients_away
+from worker.agent.execution.servers import foreign_sockets, listens_below
 from worker.agent.executor import Listening, Obstacle, ObstacleSink
 from worker.model.task_ids import container_id
 
@@ -49,12 +50,22 @@ _MAX_NAMED = 5
 
 
 class Program(NamedTuple):
-    """A task's container began at `started_at` with the process `pid`, and mounts volumes at `folders`."""
+    """A task's container began at `started_at` with the process `pid`, and mounts volumes at `folders`.
+
+    `args` and `env` include the image's defaults.
+    """
 
     rules: PortRules
     started_at: int = 0
     pid: int = 0
     folders: tuple[str, ...] = ()
+    args: tuple[str, ...] = ()
+    env: tuple[str, ...] = ()
+
+    @property
+    def container(self) -> Container:
+        """Return what the greeting of a database needs to know."""
+        return Container(self.rules.task, self.pid, self.args, self.env)
 
 
 class _Look(NamedTuple):
@@ -157,7 +168,7 @@ class TaskPorts:
             missing = program.rules.missing(look.sockets)
             if missing is not None and (missing.limit is None or quiet < missing.limit):
                 blocked(_obstacle(program.rules, missing, look, quiet))
-            elif untried := program.rules.to_try(look.sockets) - tried:
+            elif untried := await self._to_try(program, look) - tried:
                 port = min(untried)
                 if not await self._turns_clients_away(program, port, look) or quiet >= LONG_TIMEOUT:
                     tried.add(port)
@@ -172,9 +183,22 @@ class TaskPorts:
                 return blocked(None)
             await self._clock.sleep(pause)
 
+    async def _to_try(self, program: Program, look: _Look) -> set[int]:
+        """Return the ports of the rules, or else those that a database has opened without declaring them."""
+        if (ports := program.rules.to_try(look.sockets)) or program.rules.is_stated:
+            return ports
+        undeclared = {each.inode: each.port for each in look.bound if each.port in look.sockets.open}
+        if not undeclared:
+            return set()
+        return (
+            await self._inside(program.rules.task, partial(database_ports, program.container, undeclared))
+            or set()
+        )
+
     async def _turns_clients_away(self, program: Program, port: int, look: _Look) -> bool:
         address = min(look.listeners[port])
-        connect = partial(turns_clients_away, _LOCAL.get(address, address), port)
+        inodes = [each.inode for each in look.bound if (each.address, each.port) == (address, port)]
+        connect = partial(turns_clients_away, program.container, (_LOCAL.get(address, address), port), inodes)
         return bool(await self._inside(program.rules.task, connect))
 
     async def listening(self, program: Program) -> Listening:

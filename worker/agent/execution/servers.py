@@ -2,8 +2,6 @@
 in the task's network namespace."""
 
 import os
-import socket
-import struct
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from contextlib import suppress
@@ -11,33 +9,8 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 _DAEMONS_START_WITHIN_SECONDS = 10
-_ANSWER_SECONDS = 0.5
 _ACCEPTS_CONNECTIONS = b"00010000"
 """A listening socket has these flags in /proc/net/unix."""
-_POSTGRES_LOGIN = b"user\0postgres\0application_name\0shoal\0\0"
-
-
-class _Greeting(NamedTuple):
-    question: bytes
-    while_starting: bytes
-
-
-_GREETINGS = {
-    # The start-up message of protocol 3.0, as pg_isready sends it, and the error `cannot_connect_now`.
-    5432: _Greeting(struct.pack("!IHH", 8 + len(_POSTGRES_LOGIN), 3, 0) + _POSTGRES_LOGIN, b"\0C57P03\0"),
-    6379: _Greeting(b"PING\r\n", b"-LOADING"),
-}
-"""PostgreSQL and Redis accept connections while they read their data, and turn each client away."""
-
-
-def turns_clients_away(address: str, port: int) -> bool:
-    """Connect to a port, and return whether its server says that it is still starting. Other servers than
-    those of `_GREETINGS` are sent nothing."""
-    with suppress(OSError), socket.create_connection((address, port), _ANSWER_SECONDS) as connection:
-        if greeting := _GREETINGS.get(port):
-            connection.sendall(greeting.question)
-            return greeting.while_starting in connection.recv(1024)
-    return False
 
 
 def listens_below(folders: Collection[str]) -> bool:
@@ -59,15 +32,21 @@ class _Process(NamedTuple):
 
 def foreign_sockets(main_pid: int, inodes: Collection[int]) -> set[int]:
     """Return those sockets that the container's own program does not hold: an exec's, or the host's."""
-    foreign = {f"socket:[{inode}]": inode for inode in inodes}
+    return set(inodes).difference(socket_holders(main_pid, inodes))
+
+
+def socket_holders(main_pid: int, inodes: Collection[int]) -> dict[int, int]:
+    """Return, by inode, a process of the container's own program that holds each socket, if one does."""
+    unseen, holders = {f"socket:[{inode}]": inode for inode in inodes}, {}
     for pid in _own_processes(main_pid):
         with suppress(FileNotFoundError, ProcessLookupError):  # it has ended
             for descriptor in Path(f"/proc/{pid}/fd").iterdir():
                 with suppress(FileNotFoundError):
-                    foreign.pop(str(descriptor.readlink()), None)
-                if not foreign:
-                    return set()
-    return set(foreign.values())
+                    if (inode := unseen.pop(str(descriptor.readlink()), None)) is not None:
+                        holders[inode] = pid
+                if not unseen:
+                    return holders
+    return holders
 
 
 def _own_processes(main_pid: int) -> Iterator[int]:

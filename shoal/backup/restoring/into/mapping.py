@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from cluster.databases.table import RABBITMQ
 from cluster.extensions.backup import LOAD, excludes
 from cluster.objects import Node
 from cluster.objects.restore import NO_FILES, Restore, RestoreStep, StepKind
@@ -18,7 +19,6 @@ from cluster.volumes.replicated import DRIVER
 from cluster.volumes.task_data import DataKind
 from manager.constraint.enforcer import unfit
 from manager.data.host_names import names_of
-from manager.deployments.passwords.servers import RABBITMQ
 from manager.deployments.passwords.variables import container_of, variables_of
 from shoal.backup.manifest import DumpPart, Manifest, VolumePart
 from shoal.backup.restic import Stored

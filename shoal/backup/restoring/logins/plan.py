@@ -5,10 +5,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from cluster.databases.table import Logins
 from cluster.extensions.depends_on import depends_on
 from cluster.objects import Service
 from cluster.objects.restore import NO_FILES, LoginChange, Restore, RestoreStep, StepKind
-from manager.deployments.passwords.servers import Server
 from manager.deployments.passwords.variables import variables_of
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.replicated import replicas
@@ -21,7 +21,7 @@ from shoal.backup.restoring.sides import Use, uses_of
 class Login(NamedTuple):
     """The data of these `slots` was made with the variables `old`. The `service` has `differing` ones."""
 
-    server: Server
+    server: Logins
     service: Service
     differing: tuple[str, ...]
     old: Mapping[str, str]
@@ -48,7 +48,7 @@ class Login(NamedTuple):
 
 def login_of(use: Use, old: Mapping[str, str], new: Mapping[str, str], *, from_dump: bool) -> Login | None:
     """Return how a known server's `new` variables differ from those that its data was made with."""
-    server = server_of(use)
+    server = engine.logins if (engine := server_of(use)) else None
     if server is None or (server.offline and from_dump):  # a server can't stay stopped and load a dump
         return None
     # Images read a password only for an empty volume, so its removal does not ask for an empty one.

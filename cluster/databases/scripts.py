@@ -1,0 +1,138 @@
+"""The table's longer shell scripts. They run in a service's container, with its variables and secrets.
+
+A script that sets a login reads the present password there. Its arguments are the backup's values of
+`Logins.names`, but never the backup's password, which may be another stack's.
+"""
+
+SET_POSTGRES_LOGIN = r"""
+user=${POSTGRES_USER:-$(cat "${POSTGRES_USER_FILE:-/dev/null}")}
+database=${POSTGRES_DB:-$(cat "${POSTGRES_DB_FILE:-/dev/null}")}
+export PGPASSWORD="${POSTGRES_PASSWORD:-$(cat "${POSTGRES_PASSWORD_FILE:-/dev/null}")}"
+user=${user:-postgres} old_user=${1:-postgres}
+unset PGHOST  # only the local socket needs no password
+admin=$old_user
+psql -Xw -U "$admin" -d template1 -c '' 2>/dev/null || admin=$user
+psql -Xwq -U "$admin" -d template1 -v ON_ERROR_STOP=1 -v VERBOSITY=terse -v user="$user" \
+    -v old_user="$old_user" -v database="${database:-$user}" -v old_database="${2:-$old_user}" <<'SQL'
+SELECT NOT pg_is_in_recovery() AS is_primary \gset
+\if :is_primary
+SET log_statement = none;
+SET log_min_error_statement = panic;
+SET log_min_duration_statement = -1;
+\set password `printf %s "$PGPASSWORD"`
+BEGIN;
+SELECT format('CREATE ROLE %I SUPERUSER LOGIN', :'user')
+    WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = :'user') \gexec
+SELECT format('ALTER ROLE %I PASSWORD %L', rolname, :'password')
+    FROM pg_roles WHERE rolname IN (:'user', :'old_user') \gexec
+SELECT EXISTS (SELECT FROM pg_database WHERE datname = :'old_database' AND datname <> :'database') AS has_old,
+    EXISTS (SELECT FROM pg_database WHERE datname = :'database') AS has_new \gset
+-- The database `postgres` exists everywhere, so its presence does not say that the data is in it.
+SELECT :'has_old' AND NOT (:'has_new' AND :'old_database' = 'postgres') AS renames \gset
+\if :renames
+SELECT format('ALTER DATABASE %I RENAME TO %I', :'database', :'database' || '_replaced')
+    WHERE :'has_new' \gexec
+ALTER DATABASE :"old_database" RENAME TO :"database";
+\endif
+COMMIT;
+\endif
+SQL
+"""
+SET_RABBITMQ_LOGIN = r"""
+set -e
+user=${RABBITMQ_DEFAULT_USER:-guest} vhost=${RABBITMQ_DEFAULT_VHOST:-/} old_user=${1:-guest}
+password=${RABBITMQ_DEFAULT_PASS:-guest}
+rabbitmqctl change_password -- "$old_user" "$password"
+[ "$user $vhost" != "$old_user ${2:-/}" ] || exit 0
+rabbitmqctl add_user -- "$user" "$password" || rabbitmqctl change_password -- "$user" "$password"
+rabbitmqctl set_user_tags "$user" administrator
+rabbitmqctl add_vhost "$vhost"
+rabbitmqctl set_permissions -p "$vhost" "$user" '.*' '.*' '.*'
+"""
+SET_MYSQL_LOGIN = r"""
+set -e
+differing=$1; shift
+setting() {
+    for name in "MARIADB_$1" "MYSQL_$1"; do
+        eval "value=\$$name file=\$${name}_FILE"
+        [ -z "$value" ] || { printf %s "$value"; return; }
+        [ -z "$file" ] || { cat "$file"; return; }
+    done
+}
+quoted() {
+    printf "'%s'\n" "$(printf '%s\n' "$1" | sed -e "s/[\\\\']/\\\\&/g" -e '$!s/$/\\n/' | tr -d '\n')"
+}
+alter() {
+    printf 'ALTER USER IF EXISTS %s@%s IDENTIFIED BY %s;\n' "$(quoted "$1")" "$(quoted "$2")" "$(quoted "$3")"
+}
+accepts() {
+    until answer=$(MYSQL_PWD=$2 "$client" --no-defaults -h localhost --protocol=socket -S "$work/socket" \
+            --user="$1" -e 'DO 1' 2>&1); do
+        case $answer in *"ERROR 1"*) echo "$answer" >&2; return 1 ;; esac
+        kill -0 $pid 2>/dev/null || { grep -F '[ERROR]' "$work/log" | grep -v IDENTIFIED >&2; return 1; }
+        sleep 0.5
+    done
+}
+user= root=
+case $differing in *MARIADB_PASSWORD* | *MYSQL_PASSWORD*) user=$(setting USER) ;; esac
+case $differing in *ROOT_PASSWORD*) root=root root_host=$(setting ROOT_HOST) ;; esac
+[ -n "$user$root" ] || exit 0
+server=$(command -v mariadbd || command -v mysqld) client=$(command -v mariadb || command -v mysql)
+work=$(mktemp -d /dev/shm/login.XXXXXX)
+trap 'rm -rf "$work"' EXIT
+{
+    echo "SET NAMES utf8mb4;"
+    echo "SET sql_mode = '', sql_log_bin = 0;"
+    [ -z "$user" ] || alter "$user" % "$(setting PASSWORD)"
+    [ -z "$root" ] || alter root localhost "$(setting ROOT_PASSWORD)"
+    [ -z "$root" ] || alter root "${root_host:-%}" "$(setting ROOT_PASSWORD)"
+} >"$work/init.sql"
+: >"$work/log"
+if [ "$(id -u)" = 0 ]; then chown -R mysql "$work"; set -- "$@" --user=mysql; fi
+"$server" "$@" --init-file="$work/init.sql" --socket="$work/socket" --pid-file="$work/pid" \
+    --skip-networking --skip-log-error --general-log=0 --slow-query-log=0 --event-scheduler=OFF \
+    --loose-skip-slave-start --loose-skip-replica-start --loose-wsrep-on=OFF --loose-mysqlx=OFF \
+    >>"$work/log" 2>&1 &
+pid=$! code=0
+[ -z "$user" ] || accepts "$user" "$(setting PASSWORD)" || code=1
+[ -z "$root" ] || accepts root "$(setting ROOT_PASSWORD)" || code=1
+kill $pid 2>/dev/null
+wait $pid
+exit $code
+"""
+"""Its arguments are the differing variables, as one word, and the options of the service's server."""
+
+FLUSH_REDIS = r"""
+end() { echo "$1"; exit 0; }
+cli=$(command -v redis-cli || command -v valkey-cli) || end no-client
+read -r port
+user=
+ask() { "$cli" -p "${port:-6379}" ${user:+--user "$user"} "$@" 2>/dev/null </dev/null; }
+answers() { wanted=$1; shift; case $(ask "$@") in *"$wanted"*) return 0;; esac; return 1; }
+await_save() { while answers rdb_bgsave_in_progress:1 info persistence; do sleep 1; done; }
+password() {
+    case $1 in
+    text) printf %s "$2" ;;
+    variable) printenv "$2" ;;
+    file) cat "$2" ;;
+    file-variable) cat "$(printenv "$2")" ;;
+    config) sed -n "s/^ *requirepass  *[\"']\{0,1\}\(.*[^\"' ]\).*/\1/p" "$2" | tail -n 1 ;;
+    esac 2>/dev/null </dev/null
+}
+
+until answers PONG ping; do
+    { read -r user && read -r kind && IFS= read -r value; } || end no-access
+    export REDISCLI_AUTH="$(password "$kind" "$value")"
+done
+answers aof_enabled:1 info persistence && end saved
+answers _mode:sentinel info server && end saved
+# A cache that never saves would load this file at every later start.
+[ "$(ask config get save)" = save ] && end never-saves
+await_save
+answers started bgsave || end failed
+await_save
+answers rdb_last_bgsave_status:ok info persistence && end saved
+end failed
+"""
+"""Prints one word, the outcome. Passwords come as input, since the audit log records commands: the input is
+`redis_access.script_input`."""
