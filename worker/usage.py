@@ -36,7 +36,7 @@ def count(engine: Engine, clock: Clock, connections: Collection[str] = ()) -> No
 
 
 def by_service(requests: Mapping[Requested, int]) -> dict[str, RequestUsage]:
-    """Sum up HTTP requests and 5xx failures by service, for the managers."""
+    """Sum up HTTP requests, 5xx failures and redirects by service, for the managers."""
     totals: dict[str, RequestUsage] = {}
     for each, count in requests.items():
         known = totals.get(each.service_id, RequestUsage())
@@ -45,6 +45,7 @@ def by_service(requests: Mapping[Requested, int]) -> dict[str, RequestUsage]:
             known.failed + (count if each.code == "5xx" else 0),
             known.begun + (count if each.code == BEGUN else 0),
             known.abandoned + (count if each.code == ABANDONED else 0),
+            known.redirected + (count if each.code == "3xx" else 0),
         )
     return totals
 
@@ -61,7 +62,7 @@ class ErrorHistory:
         for service_id, total in totals.items():
             readings = known.get(service_id, ())
             if total.failed != (readings[-1].failed if readings else 0):
-                readings += (ErrorReading(now, total.requests, total.failed),)
+                readings += (ErrorReading(now, total.requests, total.failed, total.redirected),)
             if readings:
                 self._readings[service_id] = readings[-MAX_ERROR_READINGS:]
 

@@ -8,6 +8,8 @@ OOM_KILLS_KEPT = 600 * SECOND
 """A node reports an OOM kill for so long."""
 MAX_ERROR_READINGS = 21
 """A node keeps so many error readings of a service, which span at least its last 20 requests."""
+MAX_REDIRECTS = 5
+"""A probe follows this many redirects, and a visit is assumed to have no more."""
 NO_ANSWER = 0
 """A probe that gets no HTTP answer in time has this status."""
 NOT_SENT = -1
@@ -40,6 +42,32 @@ class RequestUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """So many requests have arrived, while `requests` has those that are over. Older nodes don't tell."""
     abandoned: int = 0
     """The clients of so many have left early. The proxy may count these among `requests`, as 4xx."""
+    redirected: int = 0
+    """This many of `requests` got a 3xx status. Older nodes don't report it."""
+
+    def __add__(self, other: "RequestUsage") -> "RequestUsage":
+        return RequestUsage(
+            self.requests + other.requests,
+            self.failed + other.failed,
+            self.begun + other.begun,
+            self.abandoned + other.abandoned,
+            self.redirected + other.redirected,
+        )
+
+    @property
+    def served(self) -> int:
+        """Return how many requests got neither a server error nor a redirect."""
+        return self.requests - self.failed - self.redirected
+
+    @property
+    def visits(self) -> int:
+        """Return the number of requests by which to divide `failed` for an error rate.
+
+        A redirect and the request that follows it are one visit. Only the redirects that are too many to
+        have led to the other requests are visits of their own: they lead elsewhere, as at a link shortener.
+        """
+        pages = self.requests - self.redirected
+        return pages + max(0, self.redirected - MAX_REDIRECTS * pages)
 
 
 class ErrorReading(msgspec.Struct, frozen=True, array_like=True):
@@ -48,6 +76,7 @@ class ErrorReading(msgspec.Struct, frozen=True, array_like=True):
     at: int
     requests: int
     failed: int
+    redirected: int = 0
 
 
 class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -69,6 +98,8 @@ class TrialUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     """Of these, so many got a status of 500 and above, or no answer."""
     refused: int = 0
     """So many more requests got no connection."""
+    redirected: int = 0
+    """This many of `requests` got a 3xx status. Older nodes don't report it."""
 
 
 class Probe(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -80,15 +111,24 @@ class Probe(msgspec.Struct, frozen=True, omit_defaults=True):
     host: str
     path: str = "/"
     scheme: str = "http"
+    query: str = ""
+    prefix: str = ""
+    """The route strips this prefix from a visitor's path."""
+    visited: tuple[str, ...] = ()
+    """These URLs redirected to this request, in this order."""
 
 
-class ProbeResult(msgspec.Struct, frozen=True):
+class ProbeResult(msgspec.Struct, frozen=True, omit_defaults=True):
     """A probe has got this HTTP status. `sent_at` is by the node's monotonic clock, in ns."""
 
     status: int
     sent_at: int
     timed_out: bool = False
     """The task has neither answered nor closed the connection."""
+    location: str = ""
+    """The Location header of a redirect, as the task sent it. Older nodes don't report it."""
+    request: Probe | None = None
+    """The probe that got the `location`, so that the leader can follow it without remembering anything."""
 
 
 class OomKill(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -189,7 +229,9 @@ def requests_between(before: NodeUsage, now: NodeUsage, service_id: str) -> Requ
     if new.requests < old.requests or new.failed < old.failed:
         return RequestUsage()
     begun, abandoned = max(0, new.begun - old.begun), max(0, new.abandoned - old.abandoned)
-    return RequestUsage(new.requests - old.requests, new.failed - old.failed, begun, abandoned)
+    requests, failed = new.requests - old.requests, new.failed - old.failed
+    redirected = max(0, min(new.redirected - old.redirected, requests - failed))
+    return RequestUsage(requests, failed, begun, abandoned, redirected)
 
 
 def busy(before: NodeUsage | None, now: NodeUsage) -> float | None:

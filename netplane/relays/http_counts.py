@@ -75,6 +75,7 @@ def trial_counts(text: str, *, twice: bool = False) -> Counter[str]:
                 ended = numbers["stot"] - numbers["scur"] - numbers["cli_abrt"]
                 broken = max((broken + 1) // 2, min(broken, ended - answered - refused + numbers["srv_abrt"]))
             total.update(requests=answered + broken, failed=numbers["hrsp_5xx"] + broken, refused=refused)
+            total.update(redirected=numbers["hrsp_3xx"])
     return total
 
 

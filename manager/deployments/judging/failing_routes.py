@@ -1,4 +1,4 @@
-"""A route fails while its recent requests fail, and until it serves some again. Pure."""
+"""Decides whether a route has the problem `route-errors`, from its recent requests and probes. Pure."""
 
 from itertools import takewhile
 
@@ -9,7 +9,7 @@ from manager.orchestrator.updates.request_errors import mostly_fail
 
 _LATEST_REQUESTS, _MIN_ERRORS = 20, 5
 _IN_A_ROW = 3
-"""So many successes end a failure. So many errors begin one, unless they are a single burst."""
+"""This many successes in a row end a failure. This many errors begin one, if they span _BURST."""
 _BURST = 20 * SECOND
 
 
@@ -29,7 +29,7 @@ def _fails_visitors(answers: Answers, released_at: int) -> bool:
     if requests.failed >= _MIN_ERRORS and mostly_fail(requests):
         return True
     newest_first = (count for count in reversed(answers.counts) if count.ended > released_at)
-    streak = list(takewhile(lambda count: count.usage.failed == count.usage.requests, newest_first))
+    streak = list(takewhile(lambda count: count.usage.failed == count.usage.visits, newest_first))
     errors = sum(count.usage.failed for count in streak)
     return errors >= _IN_A_ROW and streak[0].ended - streak[-1].began >= _BURST
 
@@ -40,4 +40,4 @@ def _fails_probes(answers: Answers) -> bool:
     if len(probes) < MIN_ERRORS or any(status < 500 for _, status in probes):
         return False
     visits = answers.latest(_LATEST_REQUESTS, heard_after=probes[0][0])
-    return visits.failed == visits.requests
+    return not visits.served

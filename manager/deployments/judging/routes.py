@@ -4,6 +4,9 @@ Before its first write, a deployment notes which routes work. It watches them fr
 ready, while these are on probation anyway. So the errors of a gap don't count, and a good release takes no
 longer. A route passes on evidence, never because time has passed in silence: a probe has got a good answer,
 and the proxies' counts of the watched time have arrived and are not mostly errors.
+
+A redirect is not an answer: a probe's status is that of the page to which its redirects lead, and visitors
+who were only redirected don't count as served.
 """
 
 from collections.abc import Sequence
@@ -18,7 +21,6 @@ from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, RouteDoubt, RouteState, Stage, StepKind, StepState
 from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, RequestUsage
 from cluster.seams import MILLISECOND, SECOND
-from cluster.spec import ServiceSpec
 from cluster.system.wall_clock import is_future
 from cluster.volumes.task_data import data_of_spec
 from manager.data.upgrades import has_data, is_built, is_database, may_upgrade_while_listening
@@ -28,7 +30,7 @@ from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey
 from manager.deployments.releases import history, services_of
 from manager.dispatcher.queries.answers import Answers, Heard
-from manager.dispatcher.queries.route_probes import newest_serving, probe_of
+from manager.dispatcher.queries.route_probes import has_watched_route, newest_serving, probe_of
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.updates.request_errors import mostly_fail, proxies
 from manager.profile.service import takes_traffic
@@ -241,13 +243,6 @@ def _is_watched(step: DeploymentStep) -> bool:
     return step.service is not None and not step.follows and has_watched_route(step.service)
 
 
-def has_watched_route(spec: ServiceSpec) -> bool:
-    """Return whether a service has a route, and has not opted out of being judged."""
-    if not http_routes(spec):
-        return False
-    return spec.update_config is None or spec.update_config.failure_action != "continue"
-
-
 def _state_before(requests: RequestUsage, probed: int) -> RouteState:
     if mostly_fail(requests) and requests.failed >= MIN_ERRORS:
         return RouteState.FAILING
@@ -261,27 +256,32 @@ def fault_of(answers: Answers, lately: Answers) -> Fault | None:
     fault = _fault_of_requests(answers)
     if fault and fault.is_proven:
         return fault
-    return _fault_of_probes([status for _, status in answers.probes[-MIN_ERRORS:]], lately) or fault
+    return _fault_of_probes(answers, lately) or fault
 
 
 def _fault_of_requests(answers: Answers) -> Fault | None:
     requests = answers.latest(ENOUGH_REQUESTS)
     if not mostly_fail(requests) or _has_recovered(answers):
         return None
-    evidence = f"{requests.failed} of its last {requests.requests} requests have failed"
+    evidence = f"{requests.failed} of its last {requests.visits} requests have failed"
     return Fault(f"answers with server errors (5xx): {evidence}", requests.failed >= MIN_ERRORS)
 
 
-def _fault_of_probes(statuses: Sequence[int], lately: Answers) -> Fault | None:
-    """A probe has to end well. One that ends badly is outweighed by enough visitors who are served."""
+def _fault_of_probes(answers: Answers, lately: Answers) -> Fault | None:
+    """Return a fault unless the last probe got a good answer, or enough visitors were served `lately`."""
+    statuses = [status for _, status in answers.probes[-MIN_ERRORS:]]
     are_bad = [status == NO_ANSWER or status >= 500 for status in statuses]
-    visits = lately.latest(ENOUGH_REQUESTS)
-    serves_visitors = visits.requests >= ENOUGH_REQUESTS and not mostly_fail(visits)
+    requests = lately.latest(ENOUGH_REQUESTS)
+    serves_visitors = (
+        requests.served + requests.failed >= ENOUGH_REQUESTS and requests.served >= requests.failed
+    )
     if statuses and (serves_visitors or not are_bad[-1]):
         return None
     text = "does not answer Shoal's own GET requests"
     if statuses and statuses[-1] != NO_ANSWER:
         text = f"answers with server errors (5xx): Shoal's own GET requests get status {statuses[-1]}"
+    if answers.redirected:
+        text += " after a redirect"
     return Fault(text, sum(are_bad) >= MIN_ERRORS, of_probes=True)
 
 

@@ -13,7 +13,7 @@ from manager.deployments.judging.deadlines import START_TIMEOUT
 from manager.deployments.releases import history
 from manager.deployments.restored.migrations import is_switched_off, with_dependencies
 from manager.dispatcher.queries.answers import Answers
-from manager.dispatcher.queries.route_probes import probe_of
+from manager.dispatcher.queries.route_probes import has_watched_route, probe_of
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.updates.request_errors import proxies
 from manager.store import View
@@ -66,7 +66,7 @@ def servers_of(view: View, names: Collection[str]) -> Iterator[Service]:
 
 def probe_for(view: View, service: Service) -> Probe | None:
     """Return the request by which a deployment would judge a service."""
-    is_watched = routes.has_watched_route(service.spec) and proxies(view)
+    is_watched = has_watched_route(service.spec) and proxies(view)
     return probe_of(view, service.id) if is_watched else None
 
 

@@ -4,14 +4,24 @@ It reads that from the nodes' usage samples, whoever has asked for them. Times a
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from http import HTTPStatus
 from itertools import pairwise
 from typing import NamedTuple
 
-from cluster.protocol.usage import MAX_ERROR_READINGS, ErrorReading, NodeUsage, RequestUsage, requests_between
+from cluster.protocol.usage import (
+    MAX_ERROR_READINGS,
+    NOT_SENT,
+    ErrorReading,
+    NodeUsage,
+    RequestUsage,
+    requests_between,
+)
 from cluster.seams import SECOND
 from manager.dispatcher.queries.stalls import STALL_PROBE, Stall
 
 REMEMBERED = 300 * SECOND
+REDIRECTED = "#"
+"""The key of a probe that follows a redirect is the first probe's key, this mark, and a number."""
 _SAME_ROUND = 2 * SECOND
 """Counts that are this close are taken together, so that no single node speaks for a route."""
 _ERROR_READ_WITHIN = 3 * SECOND
@@ -35,6 +45,8 @@ class Answers(NamedTuple):
     counts: tuple[Count, ...] = ()
     probes: tuple[tuple[int, int], ...] = ()
     stall: Stall = Stall()
+    redirected: bool = False
+    """The last probe got its status after a redirect."""
 
     def since(self, time: int) -> "Answers":
         """Return the answers that were certainly given after a time."""
@@ -42,17 +54,18 @@ class Answers(NamedTuple):
             tuple(count for count in self.counts if count.began >= time),
             tuple(probe for probe in self.probes if probe[0] >= time),
             self.stall if self.stall.visited_at >= time else Stall(),
+            self.redirected and any(at >= time for at, _ in self.probes),
         )
 
-    def latest(self, requests: int, heard_after: int = 0) -> RequestUsage:
-        """Sum up the newest counts, going back until they have this many requests."""
-        total = failed = 0
+    def latest(self, visits: int, heard_after: int = 0) -> RequestUsage:
+        """Sum up the newest counts, going back until they have this many visits."""
+        total = RequestUsage()
         for count in reversed(self.counts):
-            has_enough = total >= requests and count.ended < self.counts[-1].ended - _SAME_ROUND
+            has_enough = total.visits >= visits and count.ended < self.counts[-1].ended - _SAME_ROUND
             if has_enough or count.ended <= heard_after:
                 break
-            total, failed = total + count.usage.requests, failed + count.usage.failed
-        return RequestUsage(total, failed)
+            total += RequestUsage(count.usage.requests, count.usage.failed, redirected=count.usage.redirected)
+        return total
 
 
 _NO_ANSWERS = Answers()
@@ -80,7 +93,7 @@ def _dated_counts(before: NodeUsage | None, usage: NodeUsage, service_id: str, n
 
     def reading_of(sample: NodeUsage) -> ErrorReading:
         total = sample.requests.get(service_id, RequestUsage())
-        return ErrorReading(sample.at, total.requests, total.failed)
+        return ErrorReading(sample.at, total.requests, total.failed, total.redirected)
 
     readings = (usage.error_readings or {}).get(service_id, ())
     complete_since = readings[0].at if len(readings) >= MAX_ERROR_READINGS else 0
@@ -90,10 +103,12 @@ def _dated_counts(before: NodeUsage | None, usage: NodeUsage, service_id: str, n
     offset = now - usage.at
     for old, new in pairwise([*points, reading_of(usage)]):
         requests, failed, began = new.requests - old.requests, new.failed - old.failed, old.at
-        if failed == requests and old.at >= complete_since:
+        redirected = max(0, min(new.redirected - old.redirected, requests - failed))
+        counted = RequestUsage(requests, failed, redirected=redirected)
+        if failed == counted.visits and old.at >= complete_since:
             began = max(began, new.at - _ERROR_READ_WITHIN)
         if requests > 0 and failed >= 0:  # otherwise the proxy may have begun anew
-            yield Count(began + offset, new.at + offset, RequestUsage(requests, failed))
+            yield Count(began + offset, new.at + offset, counted)
 
 
 class AnswerLog:
@@ -106,25 +121,39 @@ class AnswerLog:
 
     def add(self, node_id: str, before: NodeUsage | None, usage: NodeUsage, now: int) -> None:
         """Record what a node has counted since its sample `before`, and what its probes have got."""
-        self._trim(now)
-        began, probed = now - (usage.at - (before or usage).at), usage.probed or {}
+        self.add_probes(usage, now)
+        began = now - (usage.at - (before or usage).at)
         self._spans[node_id] = (*self._spans.get(node_id, ()), (began, now))[-_MAX_SPANS:]
-        for service_id in usage.requests.keys() | {key.removesuffix(STALL_PROBE) for key in probed}:
-            counts, probes, stall = self._answers.get(service_id, _NO_ANSWERS)
+        for service_id in usage.requests:
+            known = self._answers.get(service_id, _NO_ANSWERS)
+            counts, stall = known.counts, known.stall
             routed = requests_between(before or usage, usage, service_id)
             if usage.error_readings is not None and (before is None or routed.failed):
                 dated = _dated_counts(before, usage, service_id, now)
                 counts = tuple(sorted((*counts, *dated), key=lambda count: count.ended))
             elif routed.requests:
                 counts += (Count(began, now, routed),)
-            if result := probed.get(service_id + STALL_PROBE):
-                stall = stall.after_probe(now - (usage.at - result.sent_at), timed_out=result.timed_out)
             if routed.requests or routed.begun:
                 stall = stall.after_requests(routed, now)
-            if result := probed.get(service_id):
-                probes += ((now - (usage.at - result.sent_at), result.status),)
-            if counts or probes or stall.visited_at:
-                self._answers[service_id] = Answers(counts[-_MAX_ENTRIES:], probes[-_MAX_ENTRIES:], stall)
+            if counts or stall.visited_at:
+                self._answers[service_id] = known._replace(counts=counts[-_MAX_ENTRIES:], stall=stall)
+
+    def add_probes(self, usage: NodeUsage, now: int) -> None:
+        """Record only the probe results of a sample, for the services at which the probes began."""
+        self._trim(now)
+        for key, result in sorted((usage.probed or {}).items(), key=lambda each: each[1].sent_at):
+            first_key, redirected, _ = key.partition(REDIRECTED)
+            service_id, sent_at = first_key.removesuffix(STALL_PROBE), now - (usage.at - result.sent_at)
+            known = self._answers.get(service_id, _NO_ANSWERS)
+            if first_key.endswith(STALL_PROBE):
+                known = known._replace(stall=known.stall.after_probe(sent_at, timed_out=result.timed_out))
+            else:
+                # A redirect that could not be followed is still the service's answer.
+                status = HTTPStatus.FOUND.value if redirected and result.status == NOT_SENT else result.status
+                probes = (*known.probes, (sent_at, status))[-_MAX_ENTRIES:]
+                known = known._replace(probes=probes, redirected=bool(redirected))
+            if known != _NO_ANSWERS:
+                self._answers[service_id] = known
 
     def recent(self, now: int) -> Mapping[str, Answers]:
         """Return the answers of the last minutes."""

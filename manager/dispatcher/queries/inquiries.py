@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Collection, Mapping
 from itertools import count
 
+from msgspec.structs import replace
+
 from cluster.protocol.csi import Order, Outcome
 from cluster.protocol.messages import (
     AgentMessage,
@@ -23,7 +25,7 @@ from manager.dispatcher.queries.diagnoses import Diagnoses
 from manager.dispatcher.queries.down_nodes import DownNodes
 from manager.dispatcher.queries.logs import LogBroker
 from manager.dispatcher.queries.observed import Certificate, Observed, Refusals
-from manager.dispatcher.queries.route_probes import probe_of
+from manager.dispatcher.queries.route_probes import follow_redirects, probe_of
 from manager.dispatcher.queries.skews import Skews
 from manager.dispatcher.queries.stalls import STALL_PROBE
 from manager.dispatcher.queries.usages import Usages, Used
@@ -61,11 +63,16 @@ class Inquiries:
             case Diagnosis():
                 self.diagnoses.answered(session, message)
             case Usage():
-                self._usages.answered(session.node_id, message.usage)
+                self._measured(session.node_id, message.usage)
             case UsersSeen():
                 self.users.seen(message.times)
             case VolumeOutcome():
                 self.volume_orders.answered(session, message)
+
+    def _measured(self, node_id: str, usage: NodeUsage) -> None:
+        final, following = follow_redirects(self._store.view(), usage.probed or {})
+        self._usages.answered(node_id, replace(usage, probed=final) if following else usage)
+        self._usages.hurry(following, self._sessions)
 
     def closed(self, session: Session) -> None:
         """Fail the pending requests of a session that ended."""

@@ -26,11 +26,12 @@ class Stall(NamedTuple):
     """The latest probe was sent at this time, and has timed out."""
 
     def after_requests(self, usage: RequestUsage, now: int) -> "Stall":
-        """Return the stall after a node's count."""
-        served = max(0, usage.requests - usage.failed - usage.abandoned)
-        unanswered = max(0, usage.begun - usage.failed - served)
-        if served or not self.requests:
-            return Stall(now, unanswered, now, max(self.next_probe, now + _PROBE_AFTER))
+        """Return the stall after a node's count. A redirect does not wait, but its target may hang."""
+        served = max(0, usage.served - usage.abandoned)
+        # This is negative if a redirected request began in an earlier count.
+        unanswered = max(0, usage.begun - usage.failed - served) - usage.redirected
+        if served or not self.requests or self.requests + unanswered <= 0:
+            return Stall(now, max(0, unanswered), now, max(self.next_probe, now + _PROBE_AFTER))
         return self._replace(requests=self.requests + unanswered, visited_at=now)
 
     def after_probe(self, sent_at: int, *, timed_out: bool) -> "Stall":

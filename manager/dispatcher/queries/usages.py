@@ -64,10 +64,26 @@ class Usages:
         self._probes: dict[str, dict[str, Probe]] = {}
         self._sent_probes: dict[str, dict[str, Probe]] = {}
         self._answers = AnswerLog()
+        self._measuring: set[str] = set()
+        """These nodes have not answered their last request. Until then they would ignore another."""
+        self._hurried: set[str] = set()
+        """These nodes have a probe that must not wait for their next turn."""
+        self._out_of_turn: set[str] = set()
+        """The last request to these nodes was only for such a probe."""
 
     def probe(self, service_id: str, probe: Probe) -> None:
         """Send a probe with the next request to its node."""
         self._probes.setdefault(probe.node_id, {})[service_id] = probe
+
+    def hurry(self, probes: Mapping[str, Probe], sessions: Mapping[str, Session]) -> None:
+        """Send probes as soon as their nodes are free, so that redirects don't delay a release."""
+        for key, probe in probes.items():
+            self.probe(key, probe)
+            self._hurried.add(probe.node_id)
+        for node_id in self._hurried - self._measuring:
+            if (session := sessions.get(node_id)) and session.usage:
+                self._ask(node_id, session)
+                self._out_of_turn.add(node_id)
 
     def answers(self) -> Mapping[str, Answers]:
         """Return how the routes have answered lately, by service id."""
@@ -89,17 +105,18 @@ class Usages:
         for node_id, session in sessions.items():
             if session.usage and node_id not in self._asked:
                 self._asked[node_id] = now
-                if probes := self._probes.pop(node_id, {}):
-                    self._sent_probes[node_id] = probes
-                session.send(
-                    UsageRequest(
-                        connections=self.connections.get(node_id, ()),
-                        trials=dict(self.trials),
-                        probes=probes,
-                    )
-                )
+                self._ask(node_id, session)
         self._used = {id: used for id, used in self._used.items() if now - used.heard < _KEPT}
         return {id: used for id, used in self._used.items() if now - used.heard < STALE}
+
+    def _ask(self, node_id: str, session: Session) -> None:
+        if probes := self._probes.pop(node_id, {}):
+            self._sent_probes[node_id] = probes
+        self._measuring.add(node_id)
+        self._hurried.discard(node_id)
+        self._out_of_turn.discard(node_id)
+        connections = self.connections.get(node_id, ())
+        session.send(UsageRequest(connections=connections, trials=dict(self.trials), probes=probes))
 
     def awaits_counts(self) -> bool:
         """Return whether a node that may route requests was just asked, and has no fresh sample yet."""
@@ -113,6 +130,11 @@ class Usages:
         probes = self._sent_probes.pop(node_id, {})
         if probes and usage.probed is None:  # an older node ignores probes, so nothing must wait for them
             usage = replace(usage, probed=dict.fromkeys(probes, ProbeResult(NOT_SENT, usage.at)))
+        self._measuring.discard(node_id)
+        if node_id in self._out_of_turn:  # rates over a few milliseconds would mislead the autoscaler
+            self._out_of_turn.remove(node_id)
+            self._answers.add_probes(usage, self._clock.now())
+            return
         self._answers.add(node_id, before, usage, self._clock.now())
         self._used[node_id] = Used(
             usage,

@@ -27,11 +27,11 @@ from manager.task_versions import dirty
 
 PERIOD = 5 * SECOND
 ANSWERED = SECOND
-"""By then the nodes that were asked have counted."""
+"""Nodes get this long to answer a request for their counts."""
 COUNTS = 12
-"""Errors are a share of the requests of so many periods, the last minute; of more if these had too few."""
+"""The error rate covers this many periods, or more if these had too few requests."""
 MIN_REQUESTS = 20
-"""Of fewer requests nothing is said."""
+"""A version is not judged by fewer requests. A redirect and its target count as one."""
 SAFE_CANARY_ERRORS = 0.5
 """A safe stack's canary has this limit unless its file sets one."""
 STARTUP = 30 * SECOND
@@ -64,7 +64,7 @@ def on_trial(before: Samples, now: Samples, service_id: str, trial: int, *, leni
     The proxy repeats a refused request at another task. With `lenient`, such requests count
     only as far as clients got errors, too.
     """
-    requests = failed = refused = 0
+    requests = failed = refused = redirected = 0
     for node_id in before.keys() & now.keys():
         old, new = ((each[node_id].trials or {}).get(service_id) for each in (before, now))
         if old is None or new is None or not old.id == new.id == trial:
@@ -72,16 +72,17 @@ def on_trial(before: Samples, now: Samples, service_id: str, trial: int, *, leni
         more = new.requests - old.requests, new.failed - old.failed, new.refused - old.refused
         if min(more) >= 0:
             requests, failed, refused = requests + more[0], failed + more[1], refused + more[2]
+            redirected += max(0, min(new.redirected - old.redirected, more[0] - more[1]))
     if lenient:
         refused = min(refused, between(before, now, service_id).failed)
-    return RequestUsage(requests + refused, failed + refused)
+    return RequestUsage(requests + refused, failed + refused, redirected=redirected)
 
 
 def recent(periods: Sequence[RequestUsage]) -> list[RequestUsage]:
     """Return the last COUNTS periods, and as many earlier ones with requests as it takes to have enough."""
     kept = list(periods[-COUNTS:])
     for earlier in reversed(periods[:-COUNTS]):
-        if earlier.requests and _sum(kept).requests < MIN_REQUESTS:
+        if earlier.requests and _sum(kept).visits < MIN_REQUESTS:
             kept.insert(0, earlier)
     return kept
 
@@ -89,14 +90,14 @@ def recent(periods: Sequence[RequestUsage]) -> list[RequestUsage]:
 def too_many(periods: Iterable[RequestUsage], limit: float) -> str:
     """Return what is wrong with a version that had these requests; "" if nothing is."""
     total = _sum(periods)
-    if total.requests < MIN_REQUESTS or total.failed <= limit * total.requests:
+    if total.visits < MIN_REQUESTS or total.failed <= limit * total.visits:
         return ""
-    return f"{total.failed / total.requests:.0%} of its HTTP requests fail"
+    return f"{total.failed / total.visits:.0%} of its HTTP requests fail"
 
 
 def mostly_fail(usage: RequestUsage) -> bool:
-    """Return whether more than half of these requests have got a server error."""
-    return 2 * usage.failed > usage.requests
+    """Return whether more than half of these visits ended in a server error."""
+    return 2 * usage.failed > usage.visits
 
 
 @dataclass
@@ -167,17 +168,17 @@ class RequestErrors(PeriodicController):
         fallback = not watch.exact and _sum(watch.mixed).requests > 0
         periods = watch.mixed if fallback else watch.own
         total = _sum(periods)
-        reason = f"{total.failed} of the new revision's last {total.requests} HTTP requests failed"
-        if total.requests < MIN_REQUESTS:
+        reason = f"{total.failed} of the new revision's last {total.visits} HTTP requests failed"
+        if total.visits < MIN_REQUESTS:
             reason = (
-                f"the new revision has had {total.requests} of the {MIN_REQUESTS} HTTP requests "
+                f"the new revision has had {total.visits} of the {MIN_REQUESTS} HTTP requests "
                 "that it takes to judge its errors"
             )
         caveat = _BOTH_VERSIONS if fallback else ""
         self.reasons[service.id] = reason + caveat
         if excess := too_many(periods, _error_limit(service)):
             return partial(_record, service=service, reason=excess + caveat)
-        if total.requests >= MIN_REQUESTS and awaits_requests(service):
+        if total.visits >= MIN_REQUESTS and awaits_requests(service):
             return partial(_record, service=service, reason="")
         return None
 
@@ -225,8 +226,8 @@ def proxies(view: View) -> list[str]:
 
 
 def _sum(usages: Iterable[RequestUsage]) -> RequestUsage:
-    known = list(usages)
-    return RequestUsage(sum(each.requests for each in known), sum(each.failed for each in known))
+    counted = (RequestUsage(each.requests, each.failed, redirected=each.redirected) for each in usages)
+    return sum(counted, RequestUsage())
 
 
 def _record(tx: Transaction, service: Service, reason: str) -> None:

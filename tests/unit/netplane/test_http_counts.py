@@ -55,3 +55,8 @@ def test_failures_fall_only_when_the_proxy_counts_anew() -> None:
     before = Counter(requests=10, failed=4)
     assert never_falling(before, Counter(requests=12, failed=2)) == {"requests": 14, "failed": 4}
     assert never_falling(before, Counter(requests=2, failed=1)) == {"requests": 2, "failed": 1}
+
+
+def test_a_trial_counts_its_redirects() -> None:
+    text = "# svname,hrsp_2xx,hrsp_3xx,hrsp_5xx\ntrial,1,4,3\nother,9,9,9\n"
+    assert +trial_counts(text) == {"requests": 8, "failed": 3, "redirected": 4}

@@ -38,6 +38,18 @@ def test_a_share_of_enough_requests_is_too_much() -> None:
     assert too_many(counted((50, 0), (50, 6)), 0.05) == "6% of its HTTP requests fail"
 
 
+def test_redirects_do_not_lower_the_error_rate_of_a_trial() -> None:
+    def period(requests: int, failed: int, redirected: int) -> list[RequestUsage]:
+        before, now = TrialUsage(1, 7, redirected=7), TrialUsage(1, 7 + requests, failed, 0, 7 + redirected)
+        samples = [{"node": NodeUsage(at=0, trials={"web": each})} for each in (before, now)]
+        return [on_trial(*samples, "web", 1, lenient=False)]
+
+    assert too_many(period(40, 20, 20), 0.5).startswith("100%")
+    assert not too_many(period(38, 19, 19), 0.5), "they are too few"
+    assert not too_many(period(5000, 20, 4980), 0.05), "nearly all of its answers are redirects"
+    assert period(20, 0, 20)[0].visits == 20, "a version that only redirects can be promoted"
+
+
 def test_only_nodes_that_counted_both_times_and_went_on_counting_tell_of_a_period() -> None:
     def nodes(**counts: tuple[int, int] | None) -> dict[str, NodeUsage]:
         return {

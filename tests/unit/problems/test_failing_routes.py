@@ -14,6 +14,7 @@ from shoal.daemon.metrics.node import http_metrics
 from worker.usage import ErrorHistory, by_service
 
 SERVED, ERROR, OPEN, LEFT = (BEGUN, "2xx"), (BEGUN, "5xx"), (BEGUN,), (BEGUN, ABANDONED, "4xx")
+REDIRECT = (BEGUN, "3xx")
 
 
 class Site:
@@ -43,6 +44,28 @@ def test_a_hang_lasts_until_a_visitor_is_served(codes):
     assert not site.visit(codes, 25)
     assert "hangs" in site.visit(codes, 10)
     assert not site.visit(SERVED, 1)
+
+
+@pytest.mark.parametrize("redirects", [1, 2, 5])
+def test_redirects_do_not_hide_a_failing_page(redirects):
+    site = Site()
+    assert "5xx" in site.visit(REDIRECT * redirects + ERROR, 15)
+    assert not site.visit(REDIRECT * redirects + SERVED, 3)
+
+
+def test_redirects_do_not_hide_a_hanging_page():
+    assert "hangs" in Site(probed=None).visit(REDIRECT + OPEN, 35)
+
+
+def test_a_route_that_only_redirects_neither_fails_nor_hangs():
+    site = Site(probed=None)
+    for _ in range(30):  # each request begins in one count and ends in the next
+        assert not site.visit(OPEN, 1)
+        assert not site.visit(("3xx",), 1)
+    assert not site.visit(REDIRECT * 50 + ERROR, 30), "a link shortener may have a few errors"
+    assert site.probes == 0
+    assert site.visit(ERROR, 30)
+    assert not site.visit(REDIRECT, 30)
 
 
 def test_a_hang_ends_without_visitors():
