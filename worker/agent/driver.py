@@ -17,15 +17,12 @@ from cluster.extensions.task_ends import TIMEOUT
 from cluster.objects import ContainerStatus, Task, TaskStatus
 from cluster.objects.task import MACHINE_STOPS
 from cluster.seams import SECOND, Clock
-from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskReason, TaskState
 from cluster.values.task_output import quote_of
 from cluster.volumes.databases import common_data, database_in, guarded_data, protected_data, with_databases
-from cluster.volumes.finishing import has_long_grace, makes_way, written_together
-from cluster.volumes.local_data import local_names
-from cluster.volumes.replicated import volumes_of
-from cluster.volumes.task_data import Data, data_of, is_declared
+from cluster.volumes.finishing import has_long_grace
 from netplane.errors import PortUnavailable, PortUnusable
+from worker.agent import writers
 from worker.agent.executor import (
     ContainerPresence,
     DataMissing,
@@ -39,6 +36,7 @@ from worker.agent.executor import (
 )
 from worker.agent.halt_order import longest_wait, needs
 from worker.agent.task_machine import Action, ended_state, next_action
+from worker.agent.writers import Writer
 from worker.runtime.mounts.filesystems import VolumeUnavailable
 
 log = logging.getLogger("shoal.agent")
@@ -46,10 +44,6 @@ log = logging.getLogger("shoal.agent")
 # An unhealthy task stays up this long after it was reported, so that every node's balancer drops it first.
 UNHEALTHY_GRACE = SECOND
 DATA_POLL = 2 * SECOND
-HEAD_START = 5 * SECOND
-"""The first replica on shared data runs alone for so long, so that a database can show itself."""
-MAX_HEAD_START = 30 * SECOND
-"""The head start lasts up to this long while the first replica's checks have yet to pass."""
 
 _AWAITS_REPLICA = "waiting for another replica that has its data, which may be a database"
 NOT_READY = "not ready: it gets no new connections"
@@ -83,7 +77,7 @@ class TaskDriver:
         self._changed = asyncio.Event()
         self._others = others
         self._over = asyncio.Event()
-        self._takes_over = False
+        self._claims_volumes = False
         self._has_data = status.state >= TaskState.PREPARING  # until `_adopt` has looked
         self._first_since: int | None = None  # when it started, if no other replica had its data then
         self._last_answer: Obstacle | None = None  # of the readiness check that took it out of traffic
@@ -121,10 +115,21 @@ class TaskDriver:
         """Wait after `halt` until the task's container does not run."""
         await self._halted.wait()
 
+    async def ended(self) -> None:
+        """Wait until the task has ended for good."""
+        await self._over.wait()
+
+    @property
+    def writer(self) -> Writer:
+        """Return what other tasks must know of this one to decide whether they may start."""
+        leaves = self._removed or self.task.desired_state >= TaskState.SHUTDOWN
+        first_for = None if self._first_since is None else self._clock.monotonic() - self._first_since
+        return Writer(self.task, self.status, leaves, self._claims_volumes, self._has_data, first_for)
+
     @property
     def writes(self) -> bool:
         """Return whether the task may write to a volume, or to a path of the machine."""
-        return bool(_writes_to(self.task))
+        return bool(writers.written_sources(self.task))
 
     async def run(self) -> None:
         """Drive the task until it is removed. Cancelling this leaves a running container untouched."""
@@ -253,8 +258,9 @@ class TaskDriver:
         runs = await self._executor.find(self.task) is ContainerPresence.RUNNING
         if not runs and await self._unless_stopped(self._take_over()) is _STOPPED:
             return
-        if not runs and self.task.one_off is not None:
-            self._check_only_writer()
+        may_be_second = not runs and self.task.one_off is not None
+        if may_be_second and (first := writers.earlier_writer(self.task, self._snapshot())):
+            raise TaskFailed(f"task {first.task.name} has begun to use its volume: run the command again")
         if not self.status.deadline and (timeout := TIMEOUT.get(self.task.service_labels)):
             self.status = replace(self.status, deadline=self._clock.now() + timeout)
             self._monotonic_deadline = self._clock.monotonic() + timeout
@@ -327,19 +333,26 @@ class TaskDriver:
         why = obstacle or Obstacle(TaskReason.NONE, "")
         self._set(state, message, why.reason, error=why.error, quote=why.quote, container=container)
 
+    def _snapshot(self) -> Iterator[Writer]:
+        """Yield the node's other tasks as they are now."""
+        return (each.writer for each in self._others if each is not self)
+
+    def _driver_of(self, writer: Writer) -> "TaskDriver":
+        return next(each for each in self._others if each.task is writer.task)
+
     async def _take_over(self) -> None:
-        for other in self._predecessors():
-            await other._over.wait()
-        guarded = self._others if is_guarded(self.task.service_labels) else ()
-        while leaving := next(filter(self._must_outwait, guarded), None):
+        """Wait until no other task on this node writes this task's data. Raises TaskFailed if one stays."""
+        for other in [self._driver_of(each) for each in writers.predecessors(self.task, self._snapshot())]:
+            await other.ended()
+        while leaving := writers.leaving_writer(self.task, self._snapshot()):
             self._set(self.status.state, "waiting for a task that has yet to stop writing its data")
-            await leaving._over.wait()
-        if twin := next((each for each in guarded if each._runs and self._has_volumes_of(each)), None):
+            await self._driver_of(leaving).ended()
+        if twin := writers.image_volume_writer(self.task, self._snapshot()):
             raise TaskFailed(f"task {twin.task.name} still writes the volumes of its image: stop that first")
-        while self.task.one_off is None and (one_off := next(self._sharing(one_offs=True), None)):
+        while one_off := writers.one_off_writer(self.task, self._snapshot()):
             self._set(self.status.state, f"waiting for {one_off.task.name}, which writes to its volume")
-            await one_off._over.wait()
-        self._takes_over = self.task.one_off is None
+            await self._driver_of(one_off).ended()
+        self._claims_volumes = self.task.one_off is None
         await self._executor.take_over(self.task)
         if self.task.spec.mounts:
             await self._await_only_server()
@@ -351,16 +364,18 @@ class TaskDriver:
         """
         data = protected_data(self.task, self.task.service_labels)
         announced = False
-        while replicas := self._replicas_on(data):
-            proven = next((each for each in replicas if each._had_head_start), None)
+        while sharing := writers.replicas_on(self.task, data, self._snapshot()):
+            # Use the drivers, as their tasks may change while the executor looks for a database.
+            replicas = [self._driver_of(each) for each in sharing]
+            proven = next((each for each in replicas if writers.had_head_start(each.writer)), None)
             found = None
             if proven is not None and not database_in(data, (each.status for each in replicas)):
                 found = await self._executor.databases(proven.task)
-                proven._note_databases(found)
+                proven.note_databases(found)
             database = database_in(data, (each.status for each in replicas))
             if found is not None and database is None:
                 break
-            if database is not None and not all(each._leaves for each in replicas):
+            if database is not None and not all(each.writer.leaves for each in replicas):
                 error = (
                     f"it is not started, as a second server would corrupt {database}: scale back to one "
                     f"replica, or see `shoal service explain {self.task.service_name}`"
@@ -375,29 +390,8 @@ class TaskDriver:
             self._first_since = self._clock.monotonic()
         self._has_data = True
 
-    def _replicas_on(self, data: Collection[Data]) -> "list[TaskDriver]":
-        """Return the service's other tasks that write some of this data, or have been let start."""
-        sources = {each.source for each in data}
-        return [
-            other
-            for other in (self._others if sources else ())
-            if other._has_data
-            and other is not self
-            and other.task.service_id == self.task.service_id
-            and not other.status.state.terminal
-            and any(each.source in sources for each in common_data(other.task))
-        ]
-
-    @property
-    def _had_head_start(self) -> bool:
-        """A job gets none, as its short tasks would then run one by one."""
-        if self._first_since is None or self.task.job_iteration is not None:
-            return True
-        needed = HEAD_START if self.status.state is TaskState.RUNNING else MAX_HEAD_START
-        return self._clock.monotonic() - self._first_since >= needed
-
-    def _note_databases(self, found: dict[str, str] | None) -> None:
-        """A task stays a database's server for life, also while its program restarts."""
+    def note_databases(self, found: dict[str, str] | None) -> None:
+        """Report databases that were found in the task. It stays their server while its program restarts."""
         if found and (status := with_databases(self.status, found)) != self.status:
             self.status = status
             self._report(self.task, self.status)
@@ -410,73 +404,7 @@ class TaskDriver:
 
     async def _watch_databases(self) -> None:
         while True:
-            self._note_databases(await self._executor.databases(self._present, wait=True))
-
-    @property
-    def _runs(self) -> bool:
-        return TaskState.STARTING <= self.status.state <= TaskState.RUNNING
-
-    @property
-    def _leaves(self) -> bool:
-        return self._removed or self.task.desired_state >= TaskState.SHUTDOWN
-
-    def _must_outwait(self, other: "TaskDriver") -> bool:
-        """Return whether the data guard has this task wait until another, which leaves, has ended.
-
-        The managers can't wait for a task that they have given up with its node.
-        """
-        task, labels = self.task, self.task.service_labels
-        if other is self or not (other._runs and other._leaves and is_guarded(labels)):
-            return False
-        if other.task.service_id == task.service_id and other.task.slot != task.slot:
-            return False  # one spec has them write side by side
-        if other.task.service_id == task.service_id and makes_way(other._present, labels):
-            return False
-        own = {each.source for each in data_of(task) if each.written and not is_declared(labels, each)}
-        if not other.task.service_id:  # only its container is left of it, so it may write anything
-            return True
-        theirs = {each.source for each in data_of(other._present) if each.written}
-        contested = (own & theirs) - written_together(task, other.task)
-        return bool(contested) or self._has_volumes_of(other)
-
-    def _has_volumes_of(self, other: "TaskDriver") -> bool:
-        """Return whether this task gets the volumes that the node has named for another of its slot."""
-        named = other.status.container is not None and bool(other.status.container.image_volumes)
-        same = (other.task.service_name, other.task.slot) == (self.task.service_name, self.task.slot)
-        return named and same and other is not self and is_guarded(self.task.service_labels)
-
-    def _sharing(self, *, one_offs: bool = False) -> "Iterator[TaskDriver]":
-        """Yield the live tasks here, or only the one-offs, that write to a volume of this one."""
-        if own := _written_volumes(self.task):
-            for each in self._others:
-                counts = each is not self and (each.task.one_off is not None or not one_offs)
-                if counts and not each.status.state.terminal and own & _written_volumes(each.task):
-                    yield each
-
-    def _check_only_writer(self) -> None:
-        """Raise TaskFailed if a task came to a one-off's volume first. Those that come later wait for it."""
-        for each in self._sharing():
-            if each.status.state >= TaskState.STARTING or each._takes_over:
-                raise TaskFailed(f"task {each.task.name} has begun to use its volume: run the command again")
-
-    def _predecessors(self) -> "list[TaskDriver]":
-        """Return the slot's tasks that are still stopping here, and write to a volume or path of this one.
-
-        The managers do not wait for a task whose node was down, and may place its successor on that node.
-        """
-        if not (data := _writes_to(self.task)):
-            return []
-        running = [
-            each
-            for each in self._others
-            if (each.task.service_id, each.task.slot) == (self.task.service_id, self.task.slot)
-            and each._runs
-            and each is not self
-            and not makes_way(each._present, self.task.service_labels)
-        ]
-        if not all(each._leaves for each in running):
-            return []  # start-first: the overlap is asked for
-        return [each for each in running if data & _writes_to(each.task)]
+            self.note_databases(await self._executor.databases(self._present, wait=True))
 
     async def _await_exit(self) -> None:
         waiting = asyncio.ensure_future(self._executor.wait(self.task))
@@ -645,25 +573,6 @@ class TaskDriver:
 
 
 _STOPPED = object()
-
-
-def _writes_to(task: Task) -> set[str]:
-    container = task.spec.container_spec
-    mounts = (container.mounts if container else None) or ()
-    return {mount.source for mount in mounts if mount.source and not mount.read_only}
-
-
-def _written_volumes(task: Task) -> set[str]:
-    """Return the names of the local and replicated volumes that a task writes to. Of a one-off, those are
-    left out that its service lists as shared: it keeps no task away from them, nor does a task keep it."""
-    mounts = [mount for mount in task.spec.mounts if not mount.read_only]
-    if task.one_off is not None:
-        shared = [each.mount for each in data_of(task) if is_declared(task.service_labels, each)]
-        mounts = [mount for mount in mounts if mount not in shared]
-    if not mounts:
-        return set()
-    writing = replace(task, spec=TaskSpec(container_spec=ContainerSpec(mounts=mounts)))
-    return {*local_names(writing), *volumes_of(writing)}
 
 
 def _message(error: Exception) -> str:

@@ -21,7 +21,7 @@ from netplane.errors import PortUnavailable, PortUnusable
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.executor import FakeExecutor
 from worker.agent import driver as driver_module
-from worker.agent.driver import HEAD_START, TaskDriver
+from worker.agent.driver import TaskDriver
 from worker.agent.execution.hooks import HookFailed, post_start_due
 from worker.agent.executor import (
     ContainerPresence,
@@ -32,6 +32,7 @@ from worker.agent.executor import (
     TaskFailed,
     TaskRejected,
 )
+from worker.agent.writers import HEAD_START
 from worker.runtime.mounts.filesystems import VolumeUnavailable
 
 
