@@ -101,7 +101,7 @@ POSTGRES = Engine(
         ("POSTGRES_PASSWORD",),
         scripts.SET_POSTGRES_LOGIN,
     ),
-    major_in_tag=r"(?:^(?:postgres|postgis):|[:-]pg)(9\.\d|[1-9]\d)(?![0-9a-f]{2}|\d)",
+    major_in_tag=r"(?:^(?:postgres|postgis):|[:-]pg)(9\.\d|[1-9]\d)(?![0-9a-f]{4}|\d)",
 )
 
 # The dumps of MySQL, MariaDB and MongoDB leave the accounts out. The image creates those from the service's

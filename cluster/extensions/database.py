@@ -18,4 +18,4 @@ KIND = Option(
     "recognised by its command, image and files)",
     "postgres",
 )
-DATABASE = Extension("Databases", "reference/data.md#databases", [KIND], who=Who.TEAM, carried=True)
+DATABASE = Extension("Databases", "reference/databases.md", [KIND], who=Who.TEAM, carried=True)

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from cluster.databases.recognition import engine_of
 from cluster.databases.table import REDIS
 from cluster.extensions.backup import EXCLUDE, excludes
+from cluster.extensions.database import KIND, NONE
 from cluster.objects import Deployment, Node, ReplicatedVolume, Service, Task
 from cluster.rbac import STACK
 from cluster.states import TaskState
@@ -45,20 +46,16 @@ def _redis_tasks(view: View, volume: VolumeSource) -> tuple[str, ...]:
         for task in view.tasks_of_service(service.id)
         if task.node_id == volume.node_id and task.status.state is TaskState.RUNNING and not task.one_off
     ]
-    tasks = [task for task in tasks if _runs_redis(task)]
-    found = tuple(task.id for task in tasks if task.status.databases.get(volume.name) == REDIS.name)
-    # Nodes look only into guarded volumes, and into those that replicas would share.
-    return found or tuple(
-        task.id for task in tasks if not task.status.databases and _writes(task, volume.name)
-    )
+    tasks = [task for task in tasks if KIND.get(task.service_labels) != NONE]
+    reported = tuple(task.id for task in tasks if task.status.databases.get(volume.name) == REDIS.name)
+    return reported or tuple(task.id for task in tasks if _seems_redis(task, volume.name))
 
 
-def _runs_redis(task: Task) -> bool:
-    recognised = engine_of(task.spec, task.service_labels, task.status.databases.values())
-    return recognised is not None and recognised.engine is REDIS
-
-
-def _writes(task: Task, volume: str) -> bool:
+def _seems_redis(task: Task, volume: str) -> bool:
+    """Nodes look only into guarded volumes and those that replicas share. For others, the spec tells."""
+    recognised = None if task.status.databases else engine_of(task.spec, task.service_labels)
+    if recognised is None or recognised.engine is not REDIS:
+        return False
     written = {data.source for data in data_of(task) if data.written}
     return volume in written or volume in replicated.volumes_of(task)
 

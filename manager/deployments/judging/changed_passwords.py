@@ -12,6 +12,7 @@ from manager.deployments.judging.earlier_images import earlier_services
 from manager.deployments.passwords.servers import data_path, server_at
 from manager.deployments.passwords.variables import container_of, variables_of
 from manager.profile.data import written_data
+from manager.profile.service import profile
 from manager.store import View
 
 
@@ -81,6 +82,8 @@ def _server_on_same_data(view: View, old: Service, new: Service) -> Engine | Non
     mounts = {data.source: data.mount for data in data_of_spec(new.id, new.spec)}
     mounts |= {mount.source: mount for mount in new.spec.task_template.mounts}
     paths = [data_path(new, source, mounts.get(source)) for source in before & after]
+    if paths and (engine := profile(view, new).engine):
+        return engine
     return next(filter(None, (server_at(new, path) for path in sorted(paths))), None)
 
 

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator, Sequence
 
-from cluster.databases.recognition import engine_of, major_version, tools_of
-from cluster.objects import Deployment, DeploymentStep
+from cluster.databases.recognition import major_version, tools_of
+from cluster.objects import Deployment, DeploymentStep, Service
 from manager.data.upgrades import data_of_step, has_new_image, old_image_name, written_data
+from manager.profile.service import profile
 from manager.store import View
 
 GUIDE = "docs/how-to/databases.md#upgrade-postgresqls-major-version"
@@ -18,9 +19,8 @@ def major_version_warnings(view: View, release: Deployment, steps: Sequence[Depl
     for step in () if release.backup else steps:
         if step.service is None or not has_new_image(step) or not _keeps_data(view, step):
             continue
-        if (recognised := engine_of(step.service.task_template, step.service.labels)) is None:
+        if (engine := profile(view, Service(id=step.object_id, spec=step.service)).engine) is None:
             continue
-        engine = recognised.engine
         old, new = (
             major_version(engine, e) for e in (old_image_name(step), step.service.task_template.image)
         )

@@ -1,5 +1,6 @@
 """A restore loads a dump only where it can tell that no data is replaced, and names every other one."""
 
+import shlex
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -7,6 +8,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from cluster.databases.table import POSTGRES_TOOLS
 from cluster.extensions.backup import EXCLUDE, LOAD
 from cluster.objects import Service
 from cluster.objects.restore import Restore, RestoreStep, StepKind
@@ -16,8 +18,8 @@ from manager.backup.rehearsal import may_be_login
 from manager.store import Transaction, View
 from shoal.backup.dumps import CommandFailed
 from shoal.backup.manifest import Missing, VolumePart
-from shoal.backup.psql_errors import LoadErrors, StatementsFailed, with_error_codes
-from shoal.backup.restoring.dump_loader import DumpLoader, _Empty
+from shoal.backup.psql_errors import DatabaseInUse, LoadErrors, StatementsFailed, with_error_codes
+from shoal.backup.restoring.dump_loader import DumpLoader, _better_load, _Empty
 from shoal.backup.restoring.dump_plan import (
     NotLoaded,
     dump_steps,
@@ -26,6 +28,7 @@ from shoal.backup.restoring.dump_plan import (
 )
 from shoal.backup.restoring.plan import concerns_stack
 from shoal.backup.restoring.run import RECORD, Run
+from tests.support.advice import advised_command
 from tests.unit.backup.dump_manifests import NOTHING, backup
 
 LABELS = {LOAD.label: "psql", EXCLUDE.label: "/data"}
@@ -209,3 +212,19 @@ def test_a_volume_of_an_earlier_backup_needs_no_dump():
     new = backup("new", failed=(Missing(part.key, "", ""), Missing("dump:db", "", "")))
     assert [(step.is_lacking, step.services) for step in dump_steps([new], state, None)] == [(True, ("db",))]
     assert not list(dump_steps([new, replace(backup("old", "db"), volumes=(part,))], state, None))
+
+
+def test_the_advice_after_a_failed_load_does_not_loop():
+    def advised(load, error):
+        advice = _better_load(spec({LOAD.label: load}), error)
+        return shlex.split(advised_command(advice))[-2] if advice else None
+
+    errors = LoadErrors()
+    errors.feed(b"ERROR:  55006: translated\nLOCATION:  dropdb, dbcommands.c:1\n")
+    with pytest.raises(DatabaseInUse) as in_use:
+        errors.check()
+    assert advised("psql -U photos", in_use.value) == POSTGRES_TOOLS.load
+    assert advised(POSTGRES_TOOLS.load, in_use.value) is None
+    dropping = advised("psql -U photos", StatementsFailed("a table exists"))
+    assert shlex.split(dropping)[2].startswith("dropdb ")
+    assert advised(dropping, StatementsFailed("a table exists")) is None

@@ -1,0 +1,74 @@
+"""The table's commands work on real servers, under `shoal deploy` and its backups."""
+
+import json
+import shlex
+from collections.abc import Iterator
+
+import pytest
+
+from cluster.databases.table import MARIADB_TOOLS, POSTGRES_TOOLS, Tools
+from cluster.engine_json import Json
+from tests.apps.real import images
+from tests.apps.real.applications import APPLICATIONS
+from tests.apps.real.project import DEPLOY, Project
+from tests.apps.real.test_logins import DATABASES
+from tests.support.cluster import playground
+
+pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(900)]
+
+PASSWORD, SECRET = "hush $1", "/run/secrets/password"
+
+
+@pytest.fixture(scope="module")
+def project() -> Iterator[Project]:
+    with playground(hosts=1, managers=1) as cluster:
+        folder = cluster.playground.layout.directory.with_name("shop")
+        folder.mkdir()
+        project = Project(APPLICATIONS["django"], cluster, folder)  # only as a shell in the folder
+        for image in (images.POSTGRES, images.MARIADB, images.REDIS):
+            cluster.load(image.archive())
+        (folder / "password").write_text(PASSWORD)
+        project.run(f"shoal backup setup {folder}/repository --passphrase-file password")
+        yield project
+
+
+def deploy(project: Project, stack: str, service: Json) -> None:
+    services = {"db": service | {"restart": "always", "secrets": ["password"]}}
+    rest = {"volumes": {"data": {}}, "secrets": {"password": {"file": "password"}}}
+    text = json.dumps({"name": stack, "services": services} | rest)
+    (project.folder / "compose.yml").write_text(text.replace("$", "$$"))
+    project.run(DEPLOY)
+
+
+def run_in(project: Project, stack: str, script: str) -> str:
+    return project.run(shlex.join(["shoal", "exec", f"{stack}_db", "sh", "-c", script, "sh", PASSWORD]))
+
+
+@pytest.mark.parametrize("tools", [POSTGRES_TOOLS, MARIADB_TOOLS], ids=lambda each: each.kind)
+def test_a_database_with_its_own_user_is_restored_from_its_dump(project: Project, tools: Tools) -> None:
+    database, stack = DATABASES[tools.kind], tools.kind
+    service = {
+        "image": database.image.reference,
+        "environment": database.names | {f"{name}_FILE": SECRET for name in database.passwords},
+        "volumes": [f"data:{database.folder}"],
+        "x-shoal": {"backup": {"exclude": [database.folder], "dump": tools.dump, "load": tools.load}},
+    }
+    deploy(project, stack, service)
+    assert tools.kind in run_in(project, stack, tools.version).lower()
+    run_in(project, stack, database.write)
+    project.run("shoal backup now")
+    assert f"the dump of {stack}_db is loaded" in project.run(f"shoal restore stack {stack}")
+    assert "7" in run_in(project, stack, database.read)
+
+
+def test_a_redis_with_a_secret_is_flushed_and_awaited_on_another_port(project: Project) -> None:
+    slowly = "--key-load-delay 5000 --loading-process-events-interval-bytes 1024"
+    script = f'exec redis-server --port 6380 --requirepass "$(cat {SECRET})" {slowly}'
+    service = {"image": images.REDIS.reference, "command": ["sh", "-c", script], "volumes": ["data:/data"]}
+    client = 'REDISCLI_AUTH="$1" redis-cli -p 6380'
+    deploy(project, "redis", service)
+    run_in(project, "redis", f"seq -f 'set key%g {'x' * 15}' 3000 | {client} >/dev/null")
+    project.run("shoal backup now")
+    assert "dump.rdb" in run_in(project, "redis", "ls /data")
+    deploy(project, "redis", service | {"environment": {"RELEASE": "2"}})
+    assert run_in(project, "redis", f"{client} dbsize").strip() == "3000"
