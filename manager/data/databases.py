@@ -1,6 +1,6 @@
 """The managers know of a database once a node has reported it, and refuse to scale it from then on. Pure.
 
-Until then the node holds the second task back (`worker.agent.driver`).
+Until then the node holds the second task back (`worker.agent.writers`).
 """
 
 from cluster.extensions.autoscaling import MAX, MIN, replicas, scaling

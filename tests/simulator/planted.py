@@ -273,7 +273,7 @@ PLANTS: dict[str, Plant] = {
             rewritten(
                 TaskDriver,
                 "_start",
-                "await self._unless_stopped(self._executor.healthy(self.task, self._blocked))",
+                "await self._unless_stopped(self._executor.healthy(adopted or self.task, self._blocked))",
                 "True",
             )
         ],

@@ -53,7 +53,7 @@ UNAVAILABLE = (NO_ANSWER, 502, 503, 504)
 
 @dataclass
 class Traffic:
-    """A decision reads what was `heard` by the time `now`, and leaves here what to ask the nodes next."""
+    """`heard` has the nodes' reports up to `now`. A decision adds the `probes` that it wants sent next."""
 
     heard: Heard
     now: int
@@ -80,7 +80,7 @@ class Verdict(NamedTuple):
 
 
 class Fault(NamedTuple):
-    """This keeps a route from passing. It `is_proven` once enough requests have shown it."""
+    """Why a route does not pass. The fault `is_proven` once enough requests have shown it."""
 
     text: str
     is_proven: bool
@@ -88,7 +88,7 @@ class Fault(NamedTuple):
 
 
 class RouteWatch:
-    """This looks at a deployment's routes in one decision."""
+    """Judges a deployment's routes during one decision of the controller."""
 
     def __init__(self, view: View, deployment: Deployment, stopwatch: Stopwatch, traffic: Traffic) -> None:
         self._view, self._deployment, self._stopwatch, self._traffic = view, deployment, stopwatch, traffic
@@ -286,7 +286,7 @@ def _fault_of_probes(answers: Answers, lately: Answers) -> Fault | None:
 
 
 def _await_reports(step: DeploymentStep, waited: int) -> Verdict:
-    """A node that reports late is no fault of the release."""
+    """Wait for late reports, then pass with a warning: a slow node is not the release's fault."""
     if waited < REPORT_TIMEOUT:
         return Verdict(pending=True)
     return Verdict(
