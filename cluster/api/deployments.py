@@ -325,6 +325,19 @@ class RunningCommit(_Message, frozen=True):
     confirmed_by: str = ""
 
 
+class ProfileReport(_Message, frozen=True):
+    """What a service is taken for: its `Role`, its kind of `Data`, and its database `Engine` if it has one.
+
+    `Text` says the same in one line, with the reasons.
+    """
+
+    service: str
+    role: str
+    data: str
+    engine: str
+    text: str
+
+
 class Preview(_Message, frozen=True):
     """A deployment would take these steps, which `Lines` tell people.
 
@@ -334,7 +347,7 @@ class Preview(_Message, frozen=True):
     no longer would. `Corrects`: it changes the checks for which a release waits, and would end that release.
     `Obstacles` refuse the stack as a whole; without the query `gather` they are an error.
     `ImageLines` are those of `Lines` about logins and pins, which replace no task.
-    `ToldNotes` are those of the last good release.
+    `ToldNotes` are those of the last good release. `Profiles` are those of a safe stack's wanted services.
     """
 
     revision: str
@@ -355,3 +368,4 @@ class Preview(_Message, frozen=True):
     image_lines: list[str] = []
     inputs: InputVerdict | None = None
     told_notes: list[str] = []
+    profiles: list[ProfileReport] = []

@@ -22,6 +22,8 @@ OBSERVES_PORTS = "observed-ports"
 """A node with this feature obeys `Task.expectation`. Earlier ones wait only for the ports of the label."""
 MAX_PORTS = 32
 """So many of a task's exposed ports count, and so many of those that it serves."""
+SETUP_TIMEOUT = 300 * SECOND
+"""A server gets this long to set up its data and open its first port."""
 _FIRST_RANDOM_PORT = 32768
 """The kernel picks ports from here on for programs that ask for any, as JMX and Erlang do."""
 _EXPOSED = re.compile(r"([1-9][0-9]{0,4})(/tcp)?")

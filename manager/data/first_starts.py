@@ -1,16 +1,26 @@
-"""A service's first task may count as running while it still sets up its data. This says when. Pure.
+"""Tells whether a service's first task is still setting up its data. Pure.
 
-A node waits only so long for a first port, because a worker never opens one. Dependents may start then, but
-the end of that wait is no evidence that the task can be stopped safely.
+A server sets up its data before it listens. If it is stopped half-way, its successor usually takes the
+half-made data for complete. So neither a drain nor an update stops such a task.
+
+A node waits only a limited time for a first port, and then reports the task as running. Dependents may start
+then, but that is no evidence that the set-up is over.
 """
 
 from enum import Enum, auto
 
-from cluster.extensions.readiness import PORTS, readiness
+from cluster.extensions.readiness import PORTS, SETUP_TIMEOUT, outer_ports, readiness
+from cluster.extensions.role import ROLE
 from cluster.objects import Service, Task
+from cluster.seams import SECOND
+from cluster.states import TaskReason, TaskState
+from cluster.values.stack_label import STACK
 from cluster.volumes.finishing import has_listened
+from manager.failover.awaited import on_down_node
 from manager.profile import Role, profile
 from manager.store import View
+
+_FAILED_CHECKS = (TaskReason.UNHEALTHY, TaskReason.NEVER_HEALTHY, TaskReason.NOT_READY)
 
 
 class FirstStart(Enum):
@@ -40,13 +50,61 @@ def first_start(view: View, task: Task) -> FirstStart:
     return FirstStart.OVER if known.borrows_image else FirstStart.UNKNOWN
 
 
+def first_set_up(view: View, task: Task, now: int) -> str:
+    """Return why an update does not replace a task yet, and how to end that wait; or "".
+
+    A recognised database is awaited until it listens. Any other program may be hanging on the very mistake
+    that the update corrects, so it is awaited for a limited time, and not after a cancelled deployment.
+    """
+    service = view.get(Service, task.service_id)
+    if service is None or task.expectation is None or not task.expectation.sets_up_data:
+        return ""
+    if (
+        task.desired_state is not TaskState.RUNNING
+        or on_down_node(view, task)
+        or _is_overruled(service, task)
+    ):
+        return ""
+    is_database = profile(view, service).engine is not None
+    # A node runs a task's checks only once its port is open. A database sets itself up on loopback.
+    status = task.status
+    is_starting = status.state is TaskState.STARTING and status.reason not in _FAILED_CHECKS
+    is_starting = is_starting and (is_database or not status.confined)
+    if not is_starting and first_start(view, task) is not FirstStart.UNFINISHED:
+        return ""
+    limit = ""
+    if not is_database:
+        if abs(now - (task.running_at or task.updated_at)) >= SETUP_TIMEOUT or _was_cancelled(view, task):
+            return ""
+        limit = f" for up to {SETUP_TIMEOUT // SECOND} s"
+    return (
+        f"it waits{limit} for the first task to listen, since that task may be setting up its data. To "
+        f"replace the task now, run `shoal service update --force --detach {service.spec.name}`"
+    )
+
+
+def _is_overruled(service: Service, task: Task) -> bool:
+    """Return whether the user has forced the update, or has corrected which ports the service has."""
+    spec, endpoint = service.spec, task.endpoint.spec if task.endpoint else None
+    return (
+        task.spec.force_update < spec.task_template.force_update
+        or ROLE.get(spec.labels) in (Role.WORKER, Role.JOB)
+        or task.service_labels.get(PORTS) != (spec.labels or {}).get(PORTS)
+        or not outer_ports(task.service_labels, endpoint) <= outer_ports(spec.labels, spec.endpoint_spec)
+    )
+
+
+def _was_cancelled(view: View, task: Task) -> bool:
+    releases = view.deployments_of(task.service_labels.get(STACK, ""))
+    return any(each.cancelled_by and each.ended_at >= task.created_at for each in releases)
+
+
 def unopened_port(view: View, task: Task) -> str:
     """Return a warning if the node timed out waiting for a first task to open its port, or ""."""
     port = task.status.served.awaited_in_vain if task.status.served else 0
     if not port or first_start(view, task) is not FirstStart.UNFINISHED:
         return ""
     return (
-        f"nothing listens on port {port} yet. The task may still be setting up its data, so a drain waits "
-        "for it, and a new deployment would interrupt it. If the service does not listen on any port, set "
-        "`x-shoal: {ready: {ports: none}}`"
+        f"nothing listens on port {port} yet. The task may still be setting up its data, so drains and "
+        "deployments wait for it. If the service does not listen on any port, set `x-shoal: {role: worker}`"
     )

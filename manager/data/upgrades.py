@@ -10,7 +10,7 @@ from cluster.states import TaskReason, TaskState, UpdateState
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.stack_label import DEFAULTS, STACK
 from cluster.volumes.task_data import data_of, data_of_spec
-from manager.data.first_starts import FirstStart, first_start
+from manager.data.first_starts import FirstStart, first_set_up, first_start
 from manager.failover.awaited import on_down_node
 from manager.profile import DataKind, profile
 from manager.profile.data import written_data
@@ -116,15 +116,32 @@ def steps_setting_up(view: View, release: Deployment) -> list[DeploymentStep]:
     return [step for step in view.steps_of(release.id) if _is_working_on_data(view, step)]
 
 
-def interruption_warnings(view: View, steps: Sequence[DeploymentStep]) -> list[str]:
-    """Warn of each planned step that replaces a task which may be working on its data."""
-    return [
-        f"service {step.name} is still starting, and may be setting up or upgrading its data. Replacing its "
-        f"task now can damage the data. Check its progress with `shoal service logs {step.name}`"
+def interruption_warnings(view: View, after: View, steps: Sequence[DeploymentStep], now: int) -> list[str]:
+    """Warn of each planned step whose service is still at work. `after` has the plan's writes."""
+    replacing = (
+        step
         for step in steps
         if step.changed and step.before and step.service and DEFAULTS in (step.service.labels or ())
-        if _is_working_on_data(view, step) and not same_version(step.before.spec, step.service)
-    ]
+        if not same_version(step.before.spec, step.service)
+    )
+    return [text for step in replacing if (text := _interruption(view, after, step, now))]
+
+
+def _interruption(view: View, after: View, step: DeploymentStep, now: int) -> str:
+    tasks, logs = view.tasks_of_service(step.object_id), f"`shoal service logs {step.name}`"
+    if any(first_set_up(after, task, now) for task in tasks):
+        return (
+            f"service {step.name} may still be setting up its data, so its task is replaced only once it "
+            f"listens. Check its progress with {logs}"
+        )
+    if step.migration and any(task.running and task.job_iteration is None for task in tasks):
+        return f"job {step.name} is still running, and this deployment interrupts it. See {logs}"
+    if not _is_working_on_data(view, step):
+        return ""
+    return (
+        f"service {step.name} is still starting, and may be setting up or upgrading its data. Replacing its "
+        f"task now can damage the data. Check its progress with {logs}"
+    )
 
 
 def _is_working_on_data(view: View, step: DeploymentStep) -> bool:

@@ -67,7 +67,7 @@ def decide(view: View, context: Context, term: Term) -> Plan:
     else:
         ending = decision.roll_out()
     if ending is not None:
-        ending = endings.with_lost_ports(view, deployment, ending)
+        ending = endings.with_changed_behaviour(view, deployment, ending)
         status, message, kept, failing = endings.with_running_migrations(view, deployment, ending)
         ended = replace(deployment, kept=kept, failing=failing, doubted={})
         decision.plan.do(SetStatus(ended, status, message, context.now))

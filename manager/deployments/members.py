@@ -20,6 +20,13 @@ class Member:
     dependencies: Sequence[Dependency]
     dependents: Sequence[Dependency]
     waits: tuple[Wait, ...]
+    is_one_off: bool = False
+    """Its profile makes it a one-off job, although its mode is not a job's."""
+
+    @property
+    def runs_first(self) -> bool:
+        """Return whether the deployment waits for its completion before it updates other services."""
+        return self.migration or self.is_one_off
 
     @property
     def name(self) -> str:
@@ -28,7 +35,7 @@ class Member:
 
     @property
     def migration(self) -> bool:
-        """Return whether it completes before the other services are updated."""
+        """Return whether the files say that it must complete before the other services are updated."""
         return self.wanted.migration or (runs_once(self.wanted.spec) and bool(self._awaiting))
 
     @property
@@ -87,7 +94,7 @@ def first_members(ordered: Sequence[Member], new: Collection[str]) -> set[str]:
     These are the migrations with what they need, and the `new` services that wait for none: a migration may
     need one without saying so.
     """
-    needed = {each.name for each in ordered if each.migration}
+    needed = {each.name for each in ordered if each.runs_first}
     if not needed:
         return set()
     free: set[str] = set()

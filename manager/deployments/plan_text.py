@@ -124,7 +124,8 @@ def _defaults(steps: Iterable[DeploymentStep]) -> Iterable[str]:
 
 
 def _heading(step: DeploymentStep, remade: set[str]) -> str:
-    kind = "migration" if step.migration else step.object_kind
+    is_migration = step.migration and step.service is not None and runs_once(step.service)
+    kind = "migration" if is_migration else step.object_kind
     way = "; ".join(filter(None, (_way(step, remade), _handover(step))))
     return f"{_SIGNS.get(step.action, '~')} {kind} {step.name}{f' ({way})' if way else ''}"
 
@@ -146,7 +147,7 @@ def _way(step: DeploymentStep, remade: set[str]) -> str:
         return "unavailable while its network is recreated"
     if before is not None and same_version(before.spec, spec):
         return "no restart" if step.changes else "only Shoal's own labels change; no restart"
-    if step.migration:
+    if step.migration and not (step.had_ended and step.optional and not runs_once(spec)):
         return "runs before the services are updated"
     if before is None:
         return ""

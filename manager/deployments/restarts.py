@@ -43,7 +43,7 @@ def continued(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:
 
 def is_only_restarted(step: DeploymentStep) -> bool:
     """Return whether a step changes a service in nothing but its count of restarts."""
-    if step.service is None or step.before is None or step.migration:
+    if step.service is None or step.before is None or (step.migration and is_job(step.before)):
         return False
     return with_defaults(continued(step.service, step.before.spec)) == with_defaults(step.before.spec)
 

@@ -18,6 +18,7 @@ from manager.deployments import expiry
 from manager.deployments.changes import undone_between_releases
 from manager.deployments.kinds.networks import is_remade
 from manager.deployments.kinds.services import way_back
+from manager.deployments.one_off_jobs import is_never_undone
 from manager.deployments.releases import history, last_good, services_of
 from manager.deployments.restored.rollbacks import undone_job_warnings
 from manager.planning.comparison import listed, printable
@@ -48,9 +49,11 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
     later = [
         (each, step) for each in releases if each.number > release.number for step in view.steps_of(each.id)
     ]
-    added = {step.name for _, step in later if _is_own(step) and step.action is StepAction.CREATE}
+    # A service's first run shows that it is a one-off job, so its first release did not know that.
+    jobs = {each.spec.name for each in services_of(view, stack) if is_never_undone(view, each)}
+    added = {step.name for _, step in later if _is_own(step) and step.action is StepAction.CREATE} - jobs
     steps = [*steps, *_left_alone(steps, [step for _, step in later])]
-    services = [step for step in steps if _is_own(step)]
+    services = [step for step in steps if _is_own(step) and step.name not in jobs]
     request = {key: value for key, value in asdict(asked).items() if key != "release"}
     wanted = WantedStack(
         services=[_wanted(step, stack) for step in services],
@@ -67,7 +70,7 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
     ran = {
         step.name: each.number
         for each, step in reversed(later)
-        if step.one_way and step.service and step.since and step.changed
+        if (step.one_way or step.name in jobs) and step.service and step.since and step.changed
     }
     irreversible = [
         f"job {name} ran in release {number}. Its changes to the data remain, and it is not run again"

@@ -27,6 +27,7 @@ from manager.deployments import restarts
 from manager.deployments.context import Context
 from manager.deployments.local_volumes import with_volume_marks
 from manager.deployments.members import Member, runs_once
+from manager.deployments.one_off_jobs import is_never_undone, only_repeats
 from manager.deployments.releases import needs_of
 from manager.orchestrator.jobs.job import is_job, is_undone
 from manager.orchestrator.jobs.job_outcome import silent_hosts
@@ -73,10 +74,10 @@ def draft(
     step = replace(
         _step(tx, context, spec, old),
         waits=member.waits,
-        gate=member.migration,
-        migration=member.migration,
-        optional=member.migration and member.optional,
-        one_way=member.migration or runs_once(spec),
+        gate=member.runs_first,
+        migration=member.runs_first,
+        optional=member.optional if member.migration else member.is_one_off and only_repeats(tx, spec, old),
+        one_way=member.runs_first or runs_once(spec),
         network_names={id: each.spec.name for id in targets if (each := unscoped(tx).get(Network, id))},
         sent_objects=sent_objects(wanted.spec.task_template),
         registry_auth=wanted.registry_auth,
@@ -123,7 +124,7 @@ def draft_record(
         state=StepState.APPLIED,
         recorded=True,
         waits=member.waits,
-        one_way=member.migration or runs_once(old.spec),
+        one_way=member.migration or is_never_undone(tx, old),
         network_names={id: each.spec.name for id in targets if (each := unscoped(tx).get(Network, id))},
         keeps_scale=released is not None and released.keeps_scale,
     )
@@ -131,7 +132,7 @@ def draft_record(
 
 def draft_follower(tx: Transaction, context: Context, old: Service, spec: ServiceSpec) -> DeploymentStep:
     """Return the step of a service outside the files, which gets new secrets and configs with `spec`."""
-    return replace(_step(tx, context, spec, old), follows=True, one_way=runs_once(spec))
+    return replace(_step(tx, context, spec, old), follows=True, one_way=is_never_undone(tx, old))
 
 
 def draft_removal(tx: Transaction, context: Context, old: Service, *, replaced: bool) -> DeploymentStep:
@@ -144,7 +145,7 @@ def draft_removal(tx: Transaction, context: Context, old: Service, *, replaced: 
         action=StepAction.REMOVE,
         service=None,
         before=_before(old),
-        one_way=replaced or runs_once(old.spec),
+        one_way=replaced or is_never_undone(tx, old),
     )
 
 

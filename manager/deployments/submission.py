@@ -166,7 +166,7 @@ def _planned(
     steps, refusals = with_earlier_images(view, stack, planner.steps), planner.refusals
     told = [*password_warnings(view, planner.view, deployment, steps), *told]
     told += (*major_version_warnings(view, deployment, steps), *downgrade_warnings(view, deployment, steps))
-    told += interruption_warnings(view, steps) if policy.checks_data else []
+    told += interruption_warnings(view, planner.view, steps, planner.now) if policy.checks_data else []
     releases = history(view, stack) if present and policy.from_files else []
     warnings = (*_crash_warning(view, releases), *opt_out_warnings(view, deployment), *told[:_MAX_TOLD])
     if last is not None and is_unfinished(last) and policy.rolls_back:

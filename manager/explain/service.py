@@ -40,6 +40,7 @@ from manager.orchestrator.orchestrator import reconcile
 from manager.orchestrator.readiness import is_well
 from manager.orchestrator.replicated import replicas
 from manager.orchestrator.snapshot import Slot, age, update_paused
+from manager.profile import profile
 from manager.replicated_volumes.problems import volume_problems
 from manager.replicated_volumes.status import sentences
 from manager.replicated_volumes.visible import volumes_of_services
@@ -227,6 +228,8 @@ def _standing(view: View, service: Service) -> str:
     sick = f", {running - serving} of them not receiving connections" if serving < running else ""
     if standbys := sum(task.status.stands_by for task in wanted):
         sick += f" ({standbys} on standby{'' if serving else ', and no primary'})"
+    if done := len(profile(view, service).completed_slots):
+        return f"{name}: {many(done, 'task')} completed, {running} running"
     if is_global(service):
         return f"{name}: {running} of {len(wanted)} tasks run{sick}, one on each node that may run it"
     return f"{name}: {running} of {replicas(service)} replicas run{sick}"
@@ -238,10 +241,10 @@ def unhealthy_tasks(view: View, service: Service, now: int) -> list[Task]:
     for task in view.tasks_of_service(service.id):
         if task.desired_state < TaskState.REMOVE and (not is_job(service) or of_iteration(service, task)):
             slots.setdefault(task.slot_key, []).append(task)
-    unhealthy = []
+    unhealthy, done = [], profile(view, service).completed_slots
     for (number, node_id), tasks in sorted(slots.items()):
         slot = Slot(number, node_id, tuple(sorted(tasks, key=age)))
-        if is_job(service) and completed(slot):
+        if (number, node_id) in done or (is_job(service) and completed(slot)):
             continue
         newest = slot.newest
         node = view.get(Node, newest.node_id)

@@ -19,6 +19,7 @@ from manager.certificate_status import statuses
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.jobs.job_outcome import present_run, problems
 from manager.orchestrator.replicated import is_replicated, replicas
+from manager.profile import profile
 from manager.store import View
 from manager.store.tables import KINDS
 
@@ -91,7 +92,7 @@ def _tasks(view: View) -> Iterator[Metric]:
         (service, (service.spec.name, stack_of(service.spec.labels))) for service in view.all(Service)
     ]
     lasting = [each for each in services if not is_job(each[0])]
-    desired: Values = [(labels, _desired(service, wanted)) for service, labels in lasting]
+    desired: Values = [(labels, _desired(view, service, wanted)) for service, labels in lasting]
     yield gauge(
         "shoal_service_tasks_desired",
         "Tasks that a service should have; jobs are left out",
@@ -122,8 +123,10 @@ def _tasks(view: View) -> Iterator[Metric]:
     )
 
 
-def _desired(service: Service, wanted: Mapping[str, int]) -> int:
-    return replicas(service) if is_replicated(service) else wanted[service.id]
+def _desired(view: View, service: Service, wanted: Mapping[str, int]) -> int:
+    if not is_replicated(service):
+        return wanted[service.id]
+    return max(0, replicas(service) - len(profile(view, service).completed_slots))
 
 
 def _as_docker(view: View, states: Mapping[TaskState, int]) -> Iterator[Metric]:

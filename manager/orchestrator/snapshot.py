@@ -26,6 +26,7 @@ from cluster.rbac import STACK, matches, patterns_of
 from cluster.seams import Random
 from cluster.spec import DriverConfig, EndpointSpec, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState, UpdateState
+from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.finishing import makes_way
 from cluster.volumes.local_data import started
 from manager.constraint.enforcer import violation
@@ -35,6 +36,7 @@ from manager.failover.data_node import LocalData
 from manager.orchestrator.data_moves import Carried, carried
 from manager.orchestrator.expectations import expectation
 from manager.orchestrator.task_labels import task_labels
+from manager.profile import Profile, profile
 from manager.store import View
 from manager.store.persistent import PersistentMap
 from manager.task_versions import dirty, task_spec
@@ -221,6 +223,16 @@ class ServiceSnapshot:
         if task.spec_version and task.spec_version == self.service.spec_version:
             return False
         return dirty(self.service, task, self.nodes.get(task.node_id))
+
+    @cached_property
+    def safe_profile(self) -> Profile | None:
+        """Return the profile of a safe stack's service. Other services are updated as Swarm does it."""
+        view = self.factory.view
+        return (
+            profile(view, self.service)
+            if view is not None and DEFAULTS in (self.service.spec.labels or ())
+            else None
+        )
 
     def is_upgrading(self, task: Task) -> bool:
         """Return whether the task may be upgrading its data, so that no move stops it."""

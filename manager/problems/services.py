@@ -87,7 +87,7 @@ BY_CAUSE = {
         "service-stopped",
         meaning="A task has exited, and the restart policy does not allow a replacement.",
         cure="To start the service again, run `shoal service update --force NAME`. If the program is meant "
-        "to exit, run it as a job.",
+        "to exit with 0 and has ports, set `x-shoal: {role: job}`.",
     ),
     Cause.UNPLACED: _of_tasks(
         "service-unplaced",

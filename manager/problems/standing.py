@@ -19,6 +19,7 @@ from manager.orchestrator.readiness import is_well
 from manager.orchestrator.replicated import replicas
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import update_paused
+from manager.profile import profile
 from manager.store import View
 
 START_GRACE = 300 * SECOND
@@ -73,7 +74,8 @@ class Standing:
         self.running = [task for task in self.wanted if _well(view, task)]
         done = sum(task.status.state is TaskState.COMPLETE for task in tasks) if is_job(service) else 0
         fixed = service.spec.mode.replicated is not None or mode_word(service.spec) == "replicated"
-        self.desired = replicas(service) if fixed else len(self.wanted)
+        completed = len(profile(view, service).completed_slots)
+        self.desired = max(0, replicas(service) - completed) if fixed else len(self.wanted)
         self._short = len(self.running) + done < self.desired and not never_ran(service)
         self._restarted = [task for task in self.running if task.restarts.count > 1]
         self.closed_ports = [] if service.stopped else closed_ports(service, taken)

@@ -4,7 +4,7 @@ from itertools import pairwise
 
 from msgspec.structs import replace
 
-from cluster.objects import Service, Task
+from cluster.objects import DeploymentStep, Service, Task
 from cluster.objects.service import Served
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, TaskSpec
@@ -68,13 +68,27 @@ def last_completion(view: View, service: Service) -> Task | None:
     started = [task for task in replica_tasks(view, service) if task.running_at or _has_completed(task)]
     for task, earlier in pairwise([*started, None]):
         assert task is not None
-        if task.status.state is TaskState.SHUTDOWN and run_time(task) > LONG_RUN:
+        if _was_long_running(task):
             break
-        if _has_completed(task) and (has_command(task.spec) or not has_command(service.spec.task_template)):
+        if _has_completed(task) and _is_same_kind(task.spec, service):
             completed.append(task)
             if len(completed) > 1 or earlier is None or not _was_interrupted_by(earlier, task):
                 return completed[0]
     return None
+
+
+def last_job_step(view: View, service: Service) -> DeploymentStep | None:
+    """Return the service's step in its newest release, if that release took the service for a job.
+
+    This outlasts the tasks: failed runs push the one that completed out of the history.
+    """
+    steps = (step for step in view.steps_about(service.spec.name) if step.object_id == service.id)
+    own = (step for step in steps if not (step.recorded or step.follows))
+    step = max(own, key=lambda each: each.created_version, default=None)
+    if step is None or step.service is None or not step.migration:
+        return None
+    is_refuted = any(map(_was_long_running, replica_tasks(view, service)))
+    return step if _is_same_kind(step.service.task_template, service) and not is_refuted else None
 
 
 def run_time(task: Task) -> int:
@@ -86,6 +100,14 @@ def has_command(spec: TaskSpec) -> bool:
     """Return whether a spec replaces its image's command. Options alone are passed on to that command."""
     container = spec.container_spec or ContainerSpec()
     return bool(container.command) or not next(iter(container.args or ()), "-").startswith("-")
+
+
+def _is_same_kind(earlier: TaskSpec, service: Service) -> bool:
+    return has_command(earlier) or not has_command(service.spec.task_template)
+
+
+def _was_long_running(task: Task) -> bool:
+    return task.status.state is TaskState.SHUTDOWN and run_time(task) > LONG_RUN
 
 
 def _has_completed(task: Task) -> bool:

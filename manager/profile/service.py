@@ -15,7 +15,7 @@ from cluster.spec import ServiceSpec
 from cluster.states import TaskState
 from manager.profile.data import written_data
 from manager.profile.groups import Group, group_of
-from manager.profile.history import has_command, last_completion, last_served
+from manager.profile.history import has_command, last_completion, last_job_step, last_served, replica_tasks
 from manager.profile.neighbours import callers, stack_specs
 from manager.store import View
 from manager.task_versions import image_id
@@ -85,7 +85,7 @@ class Profile:
         if reason := self._why_clients:
             return reason
         if self.engine is not None:
-            return f"it is {self.engine.name}"
+            return "it runs a database server"
         if exposed_ports(self._spec.labels) or ready_ports(self._spec.labels):
             return "its file lists a port"
         return "it was seen to listen" if self.has_listened else ""
@@ -99,14 +99,14 @@ class Profile:
 
     @cached_property
     def _why_job(self) -> str:
-        mode = self._spec.mode
-        if mode.replicated_job is not None or mode.global_job is not None:
+        if self._has_job_mode:
             return "it has a schedule" if SCHEDULE in (self._spec.labels or ()) else "it runs to completion"
         if not self.may_end:
             return ""
         if self.stated_role is Role.JOB:
             return _STATED
-        return "it has exited with 0, and is not restarted" if self.last_completion else ""
+        has_ended = self.last_completion or last_job_step(self._view, self._service)
+        return "it has exited with 0, and is not restarted" if has_ended else ""
 
     @cached_property
     def may_end(self) -> bool:
@@ -125,6 +125,22 @@ class Profile:
     def is_completed_by(self, task: Task) -> bool:
         """Return whether a task has done the work of its slot, so that the slot needs no other."""
         return task.status.state is TaskState.COMPLETE and self.may_end
+
+    @property
+    def completed_slots(self) -> set[tuple[int, str]]:
+        """Return the keys of the slots whose newest task has completed. A job's mode counts otherwise."""
+        if not self.may_end or self._has_job_mode:
+            return set()
+        newest = {task.slot_key: task for task in reversed(replica_tasks(self._view, self._service))}
+        return {
+            key
+            for key, task in newest.items()
+            if self.is_completed_by(task) and task.desired_state < TaskState.REMOVE
+        }
+
+    @property
+    def _has_job_mode(self) -> bool:
+        return self._spec.mode.replicated_job is not None or self._spec.mode.global_job is not None
 
     # Servers
 

@@ -4,6 +4,7 @@ import hashlib
 from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 
+from cluster.api.deployments import ProfileReport
 from shoal.compose.syntax.notes import ForSeveralNodes, Note, Reminder
 
 ALL_NOTES = "--all-notes"
@@ -29,6 +30,13 @@ def sift(
     if (hidden := len(relevant) - len(shown)) > 0:
         lines.append(f"{hidden} unchanged note{'s' * (hidden > 1)} not shown: see {ALL_NOTES}")
     return Sifted(lines, sorted(set(digests.values())))
+
+
+def profile_note(report: ProfileReport) -> Note:
+    """Return the note on what a service is taken for. Another reason for the same profile is no news."""
+    note = Note(f"{report.service} is {report.text}")
+    note.identity = f"profile {report.service} {report.role} {report.data} {report.engine}"
+    return note
 
 
 def _digest(note: str) -> str:

@@ -116,6 +116,7 @@ class Preparation:
         self._image_volumes = ImageVolumes(engine, self._namespace, self._registries)
         self._planned: list[SpecJson] = []
         self._warned: list[str] = []
+        self._profile_notes: Sequence[str] = ()
         self._told_notes: list[str] = []
         """These are the digests of the last release's notes, and after the plan those of its own."""
         self._prunes = choices.prune or project.removes_orphans
@@ -328,7 +329,7 @@ class Preparation:
             (*map(Reminder, self._verdict.notes), *project.notes, *stack.warnings, *left, *inputs)
         )
         result.warnings += self._inputs.warnings
-        own = [note for note in notes if note not in project.warnings]
+        own = [*(note for note in notes if note not in project.warnings), *self._profile_notes]
         result.notes = list(map(str, own))
         self._planned, self._warned = specs, []
         self._warned = [

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
+import msgspec
 from aiohttp import web
 
 from cluster.api.documented import documented
@@ -25,6 +26,7 @@ from manager.explain.service import AS_ITS_SPEC_ASKS, last_change
 from manager.explain.volumes import with_volume_problems
 from manager.orchestrator.snapshot import age
 from manager.problems.services import see_explain
+from manager.profile.report import profile_report
 from manager.rbac.task_secrets import shown_to
 from manager.store import View
 
@@ -43,7 +45,8 @@ async def service_explanation(request: web.Request) -> web.Response:
     if any(not each.expected for each in problems):
         report.next = [each for each in report.next if each != AS_ITS_SPEC_ASKS]
     report.tasks = [_shown(request, view, each) for each in report.tasks]
-    return answer(service_json(report) | {"ProblemDetails": problem_rows(problems)})
+    known = msgspec.to_builtins(profile_report(view, service))
+    return answer(service_json(report) | {"ProblemDetails": problem_rows(problems), "Profile": known})
 
 
 @documented(returns=Json)

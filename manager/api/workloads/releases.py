@@ -7,11 +7,11 @@ import msgspec
 from aiohttp import web
 from msgspec.structs import replace
 
-from cluster.api.deployments import Preview, Release, Releases, WantedRelease, WantedStack
+from cluster.api.deployments import Preview, ProfileReport, Release, Releases, WantedRelease, WantedStack
 from cluster.api.documented import Query, documented
 from cluster.api.request import body, strict_flag
 from cluster.errors import InvalidArgument, NotFound
-from cluster.objects import Config, Deployment, DeploymentStep, Secret
+from cluster.objects import Config, Deployment, DeploymentStep, Secret, Service
 from cluster.objects.deployment import StepAction, StepKind, StepState
 from cluster.objects.formats import DEPLOYMENTS, STORED_STACKS
 from cluster.rbac import UserRole
@@ -40,6 +40,7 @@ from manager.deployments.rollback import Rollback, rollback
 from manager.deployments.steps import kind_of
 from manager.planning.comparison import printable
 from manager.planning.proposal import Applied
+from manager.profile.report import profile_report
 from manager.stacks.records import is_safe, read_expiry
 from manager.store import Transaction, View
 from manager.store.format import check_allows, managers_know
@@ -163,9 +164,17 @@ async def _preview(request: web.Request, planned: submission.Planned, irreversib
         restores=deployment.restores,
         running_commit=running,
         told_notes=told_notes(planned.before, deployment.stack),
+        profiles=await computed(request, planned.after, partial(_profiles, planned)),
         irreversible=irreversible,
         outcome=await _outcome(request, planned) if simulates else None,
     )
+
+
+def _profiles(planned: submission.Planned) -> list[ProfileReport]:
+    steps = planned.steps if planned.deployment.safe else ()
+    wanted = (step for step in steps if step.service and not (step.follows or step.recorded))
+    services = filter(None, (planned.after.get(Service, step.object_id) for step in wanted))
+    return [profile_report(planned.after, service) for service in services]
 
 
 async def _outcome(request: web.Request, planned: submission.Planned) -> dict[str, object]:

@@ -16,6 +16,7 @@ from manager.deployments.judging.survey import Survey
 from manager.deployments.writes import Fail
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.readiness import MAX_PROBATION, held_by_restore
+from manager.profile.history import LONG_RUN
 from manager.store import View
 
 TIMEOUT = 600 * SECOND
@@ -90,7 +91,7 @@ class Deadlines:
             if failure:
                 self._plan.do(Fail(step, standing._replace(text=f"{step.object_kind} {step.name} {failure}")))
             elif standing.until:
-                self._plan.wake(standing.until, MAX_PROBATION)
+                self._plan.wake(standing.until, LONG_RUN if step.migration else MAX_PROBATION)
 
     def _time_without_progress(self, survey: Survey) -> int:
         last_write = max(self._deployment.version, *(step.since_version for step in survey.steps))
@@ -117,7 +118,7 @@ class Deadlines:
         return f"is not ready after {limit / SECOND:.0f} s ({origin}): {standing.text}"
 
     def _has_start_timeout(self, step: DeploymentStep, task: Task) -> bool:
-        if self._deployment.timeout:
+        if self._deployment.timeout or step.migration:  # a job may have a server's image and health check
             return False
         replaces_working_task = self._deployment.policy.rolls_back and step.was_ready and step.changed
         return task.status.confined or (replaces_working_task and task.status.awaits_readiness)

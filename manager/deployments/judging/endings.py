@@ -13,16 +13,23 @@ from cluster.states import UpdateState
 from manager.data.upgrades import has_data, has_new_image, replaced_volumes
 from manager.deployments.judging.deadlines import TIMEOUT
 from manager.deployments.judging.drains import is_moving
+from manager.deployments.judging.keeping import is_at_first_work
 from manager.deployments.judging.ports import lost_ports
 from manager.deployments.judging.routes import RouteFailure, Verdict, has_to_work, serving_task
 from manager.deployments.judging.survey import Survey
 from manager.deployments.kinds.services import interference, keeps_change
+from manager.deployments.one_off_jobs import unexpected_end
 from manager.deployments.releases import history, inherited
 from manager.orchestrator.readiness import Readiness, readiness
 from manager.store import View
 
 _MAX_LISTED = 10
-_GIVEN_UP = (DeploymentStatus.FAILED, DeploymentStatus.CANCELLED, DeploymentStatus.ROLLED_BACK)
+_ENDED = (
+    DeploymentStatus.DEPLOYED,
+    DeploymentStatus.FAILED,
+    DeploymentStatus.CANCELLED,
+    DeploymentStatus.ROLLED_BACK,
+)
 
 
 class Ending(NamedTuple):
@@ -144,25 +151,27 @@ def unproven(view: View, survey: Survey, now: int) -> Iterator[tuple[DeploymentS
 
 
 def with_running_migrations(view: View, deployment: Deployment, ending: Ending) -> Ending:
-    """Add to a failure's message which migrations are left to finish."""
+    """Add to the message which migrations and one-off jobs are left to finish."""
     running = [
         step.name
-        for step in (view.steps_of(deployment.id) if ending.status in _GIVEN_UP else ())
+        for step in (view.steps_of(deployment.id) if ending.status in _ENDED else ())
         if step.migration and not all(map(_is_over, view.tasks_of_service(step.object_id)))
     ]
     note = (
-        f"\nStill running when the deployment ended: {_listed(running, ', ')}. Migrations are allowed to "
-        "finish"
+        f"\nStill running when the deployment ended: {_listed(running, ', ')}. Migrations and jobs are "
+        "allowed to finish"
     )
-    return ending._replace(message=ending.message + note) if running else ending
+    return ending._replace(message=(ending.message + note).lstrip()) if running else ending
 
 
-def with_lost_ports(view: View, deployment: Deployment, ending: Ending) -> Ending:
-    """Add to the message which ports the new tasks no longer serve. A rollback adds only what it kept."""
+def with_changed_behaviour(view: View, deployment: Deployment, ending: Ending) -> Ending:
+    """Add to the message which new tasks have stopped serving a port, or have exited unexpectedly."""
     has_succeeded = (
         ending.status in (DeploymentStatus.DEPLOYED, DeploymentStatus.CANARY) and not ending.failing
     )
-    notes = _listed(lost_ports(view, deployment, has_succeeded=has_succeeded))
+    steps = view.steps_of(deployment.id) if has_succeeded and deployment.safe else ()
+    ends = filter(None, (unexpected_end(view, step) for step in steps))
+    notes = _listed([*lost_ports(view, deployment, has_succeeded=has_succeeded), *ends])
     return ending._replace(message="\n".join(filter(None, (ending.message, notes))))
 
 
@@ -208,6 +217,14 @@ def _not_undone(
                 f"Service {step.name} uses its previous data again. What it wrote during this release is "
                 f"kept in {volumes}"
             )
+    at_work = [step for step in kept if is_at_first_work(view, step)]
+    if at_work:
+        yield (
+            f"Left running: {_listed(_names(at_work), ', ')}. A new service is not removed while it may be "
+            "a one-off job, or may be setting up its data. To remove it, run `shoal service rm "
+            f"{' '.join(_names(at_work)[:_MAX_LISTED])}`"
+        )
+    kept = [step for step in kept if step not in at_work]
     if kept and deployment.policy.is_rollback:
         yield (
             f"These services were rolled back to release {deployment.restores} and stay on it: "

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import StepAction, StepKind, StepState
 from cluster.values.stack_label import IMAGE
+from manager.data.first_starts import FirstStart, first_start
 from manager.data.shared_upgrades import may_share_database, release_decides_rollback
 from manager.data.upgrades import (
     data_kind,
@@ -25,6 +26,7 @@ from manager.data.upgrades import (
     upgrading_task,
 )
 from manager.deployments.kinds.services import way_back
+from manager.deployments.one_off_jobs import is_at_first_run
 from manager.deployments.releases import needs_of
 from manager.orchestrator.snapshot import update_paused
 from manager.profile import DataKind
@@ -60,6 +62,8 @@ def keeping(view: View, deployment: Deployment, steps: Sequence[DeploymentStep])
     staying = [step for step in sound if new_image(step) in kept_images]
     staying += [step for step in sound if step.id in on_data and _owns_data(view, step, steps)]
     staying += [step for step in steps if step.id in upgrading or step.id in successors]
+    if not deployment.cancelled_by:
+        staying += [step for step in steps if step.id not in failed and is_at_first_work(view, step)]
     if not deployment.allow_empty_volumes:  # else the earlier volume has data that the new one lacks
         staying += [step for step in steps if step.id not in failed and _runs_on_new_volume(view, step)]
     if not deployment.policy.is_rollback:  # the way back from a rollback leads to the newer image
@@ -69,6 +73,15 @@ def keeping(view: View, deployment: Deployment, steps: Sequence[DeploymentStep])
         ]
         staying += [step for step in upgraded if _is_bound_to(view, step, owners)]
     return _with_renames(view, staying, [step for step in steps if step.id not in failed], upgrading)
+
+
+def is_at_first_work(view: View, step: DeploymentStep) -> bool:
+    """Return whether a step has created a service that may be a running job, or is setting up its data."""
+    service = view.get(Service, step.object_id)
+    if service is None or step.action is not StepAction.CREATE or step.one_way or step.earlier_image:
+        return False
+    starts = (first_start(view, task) for task in view.tasks_of_service(service.id))
+    return is_at_first_run(view, service) or FirstStart.UNFINISHED in starts
 
 
 def _runs_on_new_volume(view: View, step: DeploymentStep) -> bool:

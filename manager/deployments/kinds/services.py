@@ -22,7 +22,9 @@ from manager.admission.services import Origin, admit
 from manager.allocator.routes import https_warnings
 from manager.allocator.shared_ports import handover_warnings
 from manager.data.databases import second_server
+from manager.data.first_starts import first_set_up
 from manager.data.upgrades import is_back
+from manager.deployments import one_off_jobs
 from manager.deployments.context import DONE, Context, Standing
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import READY, Readiness, failure_text, held_by_restore, readiness
@@ -31,7 +33,7 @@ from manager.orchestrator.rollout import as_good, returned
 from manager.orchestrator.snapshot import update_paused
 from manager.rbac.scoped import unscoped
 from manager.store import Transaction, View
-from manager.task_versions import same_version
+from manager.task_versions import dirty, same_version
 
 
 def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
@@ -172,7 +174,8 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
     if step.action is StepAction.UPDATE and status is not None and is_back(service):
         text = f"the update of service {step.name} was aborted: {status.cause or status.message}"
         return Standing(Progress.FAILED, text, _last_failure(view, step))
-    state = readiness(view, service, COMPLETED if step.migration else READY, now)
+    condition = one_off_jobs.awaited_condition(view, step, service)
+    state = readiness(view, service, condition, now)
     if state.failed:
         task = (None if update_paused(service) else state.task) or _last_failure(view, step)
         progress = Progress.SKIPPED if step.optional else Progress.FAILED
@@ -187,15 +190,21 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
         )
         return Standing(Progress.FAILED, text, _last_failure(view, step))
     progress = Progress.DONE if state.met else Progress.CANARY if state.canary else Progress.RUNNING
-    return Standing(
-        progress,
-        state.text,
-        state.task,
-        state.until,
-        state.crashes - step.crashes,
-        state.reached,
-        state.works,
-    )
+    crashes = state.crashes - step.crashes
+    found = Standing(progress, state.text, state.task, state.until, crashes, state.reached, state.works)
+    if progress is not Progress.RUNNING:
+        return found
+    if condition == COMPLETED:
+        return one_off_jobs.with_limited_wait(view, step, service, found, now)
+    return _with_awaited_set_up(view, service, found, now)
+
+
+def _with_awaited_set_up(view: View, service: Service, found: Standing, now: int) -> Standing:
+    """Say so if the service's update waits for an old task that is setting up its data."""
+    for task in view.tasks_of_service(service.id) if service.updating else ():
+        if (why := first_set_up(view, task, now)) and dirty(service, task, None):
+            return found._replace(text=why, task=task, upgrading=True)
+    return found
 
 
 def _failure(view: View, step: DeploymentStep, service: Service, state: Readiness) -> str:

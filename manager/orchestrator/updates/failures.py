@@ -91,7 +91,13 @@ def _failure(snapshot: ServiceSnapshot, slot: Slot, since: int, config: UpdateCo
 
 
 def _meant_to_end(snapshot: ServiceSnapshot, slot: Slot, task: Task) -> bool:
-    """Return whether a task has completed for good, in a slot whose old version ended by itself, too."""
+    """Return whether a task has completed for good.
+
+    Swarm takes every early exit for a failure. So without the safe defaults, the slot's old version must have
+    ended by itself, too.
+    """
+    if snapshot.safe_profile is not None:
+        return snapshot.safe_profile.is_completed_by(task)
     policy = task.spec.restart_policy
     if task.status.state is not TaskState.COMPLETE or policy is None or policy.condition in ("", "any"):
         return False

@@ -1,14 +1,30 @@
-"""Reasons to leave a slot's running task alone for now, because its successor could not start yet.
+"""Reasons to leave a slot's running task alone for now, although the update would replace it.
 
 Each function returns the reason as a note for `shoal service explain`, or "" if there is none.
 """
 
 from cluster.objects.cluster_image import images_of
+from cluster.seams import SECOND
 from cluster.states import TaskState
 from cluster.values.cluster_images import short
 from manager.constraint.enforcer import unfit
+from manager.controller.plan import Plan
+from manager.data.first_starts import first_set_up
 from manager.images.holders import is_up, takes_images, up
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot
+
+_LOOK_AGAIN = 2 * SECOND
+"""The orchestrator is not told when a running task opens a port."""
+
+
+def awaited_set_up(plan: Plan, snapshot: ServiceSnapshot, slot: Slot) -> str:
+    """Hold a task that is setting up its data for the first time. No successor would finish that work."""
+    view = snapshot.factory.view
+    for task in slot.runnable:
+        if view is not None and (why := first_set_up(view, task, snapshot.now)):
+            plan.wake(snapshot.now + _LOOK_AGAIN, _LOOK_AGAIN)
+            return why
+    return ""
 
 
 def awaited_data(snapshot: ServiceSnapshot, slot: Slot) -> str:

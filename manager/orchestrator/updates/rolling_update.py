@@ -33,6 +33,9 @@ def config_of(snapshot: ServiceSnapshot) -> UpdateConfig:
         return update_config(UpdateConfig(parallelism=0, order="stop-first", failure_action="continue"))
     config = spec.rollback_config if snapshot.rolls_back else spec.update_config
     config = update_config(config)
+    if snapshot.safe_profile is not None and snapshot.safe_profile.is_job:
+        # A job's earlier version would not undo a failed run, and two runs must not overlap.
+        return replace(config, order="stop-first", failure_action="continue")
     return replace(config, order="stop-first") if stops_first(snapshot.service, snapshot.tasks) else config
 
 

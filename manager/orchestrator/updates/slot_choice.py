@@ -19,7 +19,7 @@ from manager.orchestrator.snapshot import ServiceSnapshot, Slot
 from manager.orchestrator.updates.attempts import is_outdated, under_way_until
 from manager.orchestrator.updates.canary import Split
 from manager.orchestrator.updates.disruption_budget import out_of_service, spare
-from manager.orchestrator.updates.holds import awaited_data, awaited_image, awaited_space
+from manager.orchestrator.updates.holds import awaited_data, awaited_image, awaited_set_up, awaited_space
 
 
 @dataclass
@@ -61,7 +61,7 @@ def choose_slots(
 
     candidates = (slot for slot in outdated if slot.name not in busy and (room > 0 or slot.name in double))
     due = [slot for slot in candidates if not _has_new_task(_coming(split, slot), slot, config)]
-    choice.held = _holds(split, due, config)
+    choice.held = _holds(plan, split, due, config)
     if has_standbys(snapshot.service.spec.labels) and not snapshot.service.updates_at_once:
         can_stop = min(can_stop, 1)
         due.sort(key=lambda slot: any(task.running and task.status.ready for task in slot.runnable))
@@ -119,10 +119,11 @@ def _begun(plan: Plan, split: Split, slots: Sequence[Slot], config: UpdateConfig
     return begun
 
 
-def _holds(split: Split, due: Sequence[Slot], config: UpdateConfig) -> dict[str, str]:
-    """Return why slots wait for an image, for their data or for disk space, by slot name."""
+def _holds(plan: Plan, split: Split, due: Sequence[Slot], config: UpdateConfig) -> dict[str, str]:
+    """Return why slots wait for an image, for their data, for a set-up or for disk space, by slot name."""
     held = {slot.name: why for slot in due if (why := awaited_image(_coming(split, slot), slot))}
     held |= {slot.name: why for slot in due if (why := awaited_data(split.trial, slot))}
+    held |= {slot.name: why for slot in due if (why := awaited_set_up(plan, split.trial, slot))}
     if config.order != "start-first":
         held |= {slot.name: why for slot in due if (why := awaited_space(split.trial, slot))}
     return held

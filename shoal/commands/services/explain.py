@@ -18,6 +18,7 @@ _WIDTH = 100
 _SENTENCE_END = re.compile(r"(?<=\.) (?=[A-Z`])")
 _AGE = re.compile(r"[\d.]+ \w+ ago")
 _SECTIONS = (
+    ("Role", "role"),
     ("Why", "why"),
     ("Problems", "listed"),
     ("Placement", "where"),
@@ -38,7 +39,8 @@ def service_explain(session: Session, name: str, as_json: bool) -> None:
         print_json(report)
         return
     print_line(report["Summary"])
-    _print_sections(_with_problems(report))
+    role = [f"It is {report['Profile']['Text']}."] if "Profile" in report else []  # 0.4.0 sends none
+    _print_sections(_with_problems(report) | {"Role": role})
     for task in report["Tasks"]:
         print_line("", f"{task['Summary']} ({task['ID']})")
         _print_sections({key: value for key, value in task.items() if key != "Advice"})

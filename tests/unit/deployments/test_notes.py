@@ -47,9 +47,18 @@ async def test_a_note_that_the_last_good_release_lacks_is_new(shoal):
     Path("compose.yml").write_text(
         "services: {web: {image: 'v1:1', deploy: {restart_policy: {condition: any}}}}"
     )
-    assert (await shoal.deploy())["Notes"] == []
+    (profile,) = (await shoal.deploy())["Notes"]
+    assert profile.startswith("shop_web is a server")
     assert NOTE in await told(shoal, NAMED, "", 3, IMAGE="crash")
     assert NOTE in await told(shoal, NAMED, IMAGE="v2")
+
+
+async def test_a_profile_is_shown_when_it_is_new_or_has_changed(shoal):
+    assert "shop_web is a worker" in await told(shoal, "")
+    assert "shop_web is a server" in await told(shoal, "", IMAGE="v2")  # its task has listened meanwhile
+    assert "shop_web is" not in await told(shoal, "    ports: ['80:80']\n", IMAGE="v3")
+    assert "is a server" in (await shoal("service explain shop_web")).out
+    assert "shop_web is a worker" in await told(shoal, "    x-shoal: {role: worker}\n", IMAGE="v3")
 
 
 async def test_a_loss_is_told_every_time(shoal):

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from cluster.extensions.readiness import (
     PORTS,
+    SETUP_TIMEOUT,
     exposed_ports,
     fixed_ports,
     outer_ports,
@@ -31,8 +32,6 @@ LONG_TIMEOUT = 60 * SECOND
 """An unchanged image gets this long for what a new one would require. Perhaps only a leader listens."""
 FIRST_TIMEOUT = 5 * SECOND
 """A task that may be a worker gets this long to open its service's first port."""
-SETUP_TIMEOUT = 300 * SECOND
-"""A server gets this long to set up its data and open its first port."""
 
 
 class Sockets(NamedTuple):

@@ -1,0 +1,53 @@
+"""Puts a profile into the line that plans and `shoal service explain` show. Pure."""
+
+from cluster.api.deployments import ProfileReport
+from cluster.extensions.role import Role
+from cluster.objects import Service
+from manager.profile.service import DataKind, Profile, profile
+from manager.store import View
+
+_MAX_NAMED = 3
+
+
+def profile_report(view: View, service: Service) -> ProfileReport:
+    """Return a service's profile as clients see it."""
+    known = profile(view, service)
+    text = f"{_role(known, service)} ({known.role_reason}), {_data(known)}{_doubt(known)}"
+    engine = known.engine.name if known.engine else ""
+    return ProfileReport(
+        service=service.spec.name, role=known.role, data=known.data, engine=engine, text=text
+    )
+
+
+def _role(known: Profile, service: Service) -> str:
+    if known.role is Role.JOB:
+        return "a one-off job"
+    if known.role is not Role.MEMBER:
+        return f"a {known.role}"
+    others = [name for name in known.group if name != service.spec.name]
+    return f"a member of a group with {_listed(others)}" if others else "a group of members"
+
+
+def _data(known: Profile) -> str:
+    if known.engine is not None:
+        kept = "a database" if known.data is DataKind.DATABASE else "a database without a volume"
+        return f"with {kept}: {known.engine.name} ({known.engine_reason})"
+    if known.data is DataKind.EMBEDDED:
+        return "with an embedded database (its node found the files)"
+    if known.data is DataKind.FILES:
+        return f"with data (it writes {_listed(sorted(known.written))})"
+    return "with shared files only" if known.data is DataKind.SHARED else "without data"
+
+
+def _doubt(known: Profile) -> str:
+    """Say what Shoal has not checked about a service that nothing but a lack of evidence makes a worker."""
+    if known.role is not Role.WORKER or known.stated_role is not None:
+        return ""
+    if known.may_end:
+        return "; if it exits with 0, it is a one-off job"
+    return "; no port is awaited" if known.served is None else ""
+
+
+def _listed(names: list[str]) -> str:
+    more = len(names) - _MAX_NAMED
+    return ", ".join(names[:_MAX_NAMED]) + (f" and {more} more" if more > 0 else "")
