@@ -4,7 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from cluster.databases.recognition import major_version, tools_of
 from cluster.objects import Deployment, DeploymentStep, Service
-from manager.data.upgrades import data_of_step, has_new_image, old_image_name, written_data
+from manager.data.upgrades import data_of_step, has_new_image, old_image_name
+from manager.profile.data import written_data
 from manager.profile.service import profile
 from manager.store import View
 
