@@ -1,20 +1,24 @@
 """Finds the members of a group: servers of one program that each keep their own copy of the data. Pure.
 
-The members are either the replicas of one service, or services of their own.
+The members are either the replicas of one service, or services of their own. Only specs count as evidence,
+so a group does not change while its tasks come and go.
 """
 
 import re
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
-from cluster.databases.recognition import image_name
+from cluster.databases.recognition import engine_of, image_name
 from cluster.extensions.autoscaling import replicas
 from cluster.extensions.role import ROLE, Role
-from cluster.objects import Service
+from cluster.objects import Deployment, DeploymentStep, Service
 from cluster.spec import ContainerSpec, ServiceSpec
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.stack_label import STACK
-from cluster.volumes.task_data import data_of_spec
-from manager.profile.data import written_data
+from cluster.volumes.image_volumes import anonymous_name
+from cluster.volumes.task_data import data_of_spec, is_declared
 from manager.profile.neighbours import stack_specs
 from manager.store import View
 
@@ -34,29 +38,53 @@ class Group(NamedTuple):
 def group_of(view: View, service: Service) -> Group | None:
     """Return the group that a service is a member of, if there is one."""
     spec, stated = service.spec, ROLE.get(service.spec.labels)
-    if stated is Role.MEMBER:
-        others = (each for each in stack_specs(view, service) if ROLE.get(each.labels) is Role.MEMBER)
-        return _group(spec, [each for each in others if _program(each) == _program(spec)], "")
-    if stated is not None or not (data := written_data(view, service.id, spec)):
+    if stated is not Role.MEMBER and (stated is not None or not spec.task_template.mounts):
         return None
-    alike = [
-        other
-        for other in stack_specs(view, service)
-        if other.name != spec.name and _program(other) == _program(spec) and ROLE.get(other.labels) is None
-        if (theirs := _data(view, other)) and theirs.isdisjoint(data)
-    ]
-    if peers := _naming_each_other(spec, alike):
-        return _group(spec, peers, "they have the same image and their own data, and name each other")
-    numbered = [each for each in alike if _NUMBER.sub("0", each.name) == _NUMBER.sub("0", spec.name)]
-    if len(numbered) + 1 >= MIN_NUMBERED:
-        return _group(spec, numbered, "they have the same image, their own data and numbered names")
-    if replicas(spec) > 1 and _has_data_per_replica(service):
-        return _group(spec, [], "each replica has its own data")
+    known = _remembered(*(view.table(each.kind) for each in (Service, Deployment, DeploymentStep)))
+    stack = (spec.labels or {}).get(STACK, "")
+    if stack not in known:
+        known[stack] = {name: each for each in _groups(stack_specs(view, service)) for name in each.names}
+    if group := known[stack].get(spec.name):
+        return group
+    if stated is Role.MEMBER or (replicas(spec) > 1 and _has_data_per_replica(spec)):
+        return Group((spec.name,), "each replica has its own data")
     return None
 
 
-def _group(spec: ServiceSpec, others: list[ServiceSpec], reason: str) -> Group:
-    return Group(tuple(sorted({spec.name, *(each.name for each in others)})), reason)
+@lru_cache(maxsize=2)
+def _remembered(*tables: object) -> dict[str, dict[str, Group]]:
+    """Return the groups found so far in these immutable tables, by stack and service name.
+
+    Each service of a stack asks for its group, and the answer depends on all the others.
+    """
+    return {}
+
+
+def _groups(specs: Sequence[ServiceSpec]) -> Iterator[Group]:
+    """Yield the groups of several services among those of one stack."""
+    for alike in _by(_program, specs):
+        if stated := [each for each in alike if ROLE.get(each.labels) is Role.MEMBER]:
+            yield _group(stated, "")
+        candidates = _with_own_data([each for each in alike if ROLE.get(each.labels) is None])
+        peers = list(_naming_each_other(candidates))
+        for group in peers:
+            yield _group(group, "they have the same image and their own data, and name each other")
+        taken = {each.name for group in peers for each in group}
+        rest = (each for each in candidates if each.name not in taken)
+        for group in _by(lambda spec: _NUMBER.sub("0", spec.name), rest):
+            if len(group) >= MIN_NUMBERED:
+                yield _group(group, "they have the same image, their own data and numbered names")
+
+
+def _group(specs: Iterable[ServiceSpec], reason: str) -> Group:
+    return Group(tuple(sorted(each.name for each in specs)), reason)
+
+
+def _by(key: Callable[[ServiceSpec], str], specs: Iterable[ServiceSpec]) -> Iterable[list[ServiceSpec]]:
+    alike = defaultdict(list)
+    for spec in specs:
+        alike[key(spec)].append(spec)
+    return alike.values()
 
 
 def _program(spec: ServiceSpec) -> str:
@@ -65,22 +93,38 @@ def _program(spec: ServiceSpec) -> str:
     return "" if is_cluster_image(image) else image_name(image)  # each built service has its own name
 
 
-def _data(view: View, spec: ServiceSpec) -> set[str]:
-    stored = view.by_name(Service, spec.name)
-    return written_data(view, stored.id if stored else "", spec)
+def _with_own_data(specs: Sequence[ServiceSpec]) -> list[ServiceSpec]:
+    """Return the services that write something which none of the others writes. They may share the rest."""
+    data = {spec.name: _data(spec) for spec in specs}
+    writers = Counter(source for sources in data.values() for source in sources)
+    return [spec for spec in specs if any(writers[source] == 1 for source in data[spec.name])]
 
 
-def _naming_each_other(spec: ServiceSpec, alike: list[ServiceSpec]) -> list[ServiceSpec]:
-    """Return the services that this one names and that name it, directly or through a common peer."""
-    words = {each.name: _words(each) for each in (spec, *alike)}
-    found, unvisited, rest = [], [spec], alike
-    while unvisited:
-        one = unvisited.pop()
-        peers = [e for e in rest if _names(e) & words[one.name] and _names(one) & words[e.name]]
-        rest = [each for each in rest if each not in peers]
-        found += peers
-        unvisited += peers
-    return found
+def _data(spec: ServiceSpec, slot: int = 1) -> set[str]:
+    """Return what a slot writes. An anonymous volume, which may be a cache, counts only for a database."""
+    if spec.mode.replicated_job is not None or spec.mode.global_job is not None:
+        return set()
+    written = [e for e in data_of_spec("", spec, slot) if e.written and not is_declared(spec.labels, e)]
+    named = [e for e in written if e.mount and e.mount.source != anonymous_name(spec.name, e.mount.target)]
+    counts_all = len(named) < len(written) and engine_of(spec.task_template, spec.labels) is not None
+    return {each.source for each in (written if counts_all else named)}
+
+
+def _naming_each_other(specs: Sequence[ServiceSpec]) -> Iterator[list[ServiceSpec]]:
+    """Yield each set of services that name each other, directly or through a common peer."""
+    by_name = {spec.name: spec for spec in specs}
+    owners = {name: spec.name for spec in specs for name in _names(spec)}
+    named = {spec.name: {owners[word] for word in _words(spec) if word in owners} for spec in specs}
+    unvisited = set(by_name)
+    for first in by_name:
+        found = [first] if first in unvisited else []
+        unvisited.discard(first)
+        for name in found:  # the list grows while it is read
+            peers = sorted(other for other in named[name] & unvisited if name in named[other])
+            unvisited.difference_update(peers)
+            found += peers
+        if len(found) > 1:
+            yield [by_name[name] for name in found]
 
 
 def _names(spec: ServiceSpec) -> set[str]:
@@ -91,21 +135,16 @@ def _names(spec: ServiceSpec) -> set[str]:
 
 
 def _words(spec: ServiceSpec) -> set[str]:
-    """Return the words of a service's command and variables that may be other services' host names."""
+    """Return the words of a service's command and variables, which may include other services' names."""
     container = _container(spec)
     values = (each.partition("=")[2] for each in container.env or ())
-    text = " ".join((*(container.command or ()), *(container.args or ()), *values))
-    return set(_HOST_NAME.findall(text)) - _names(spec)
+    return set(_HOST_NAME.findall(" ".join((*(container.command or ()), *(container.args or ()), *values))))
 
 
-def _has_data_per_replica(service: Service) -> bool:
-    """Return whether a mount has the slot in its name, or no two replicas may be on a node with its data."""
-    placement = service.spec.task_template.placement
-    first, second = (
-        {each.source for each in data_of_spec(service.id, service.spec, slot) if each.written}
-        for slot in (1, 2)
-    )
-    return first != second or (bool(first) and placement is not None and placement.max_replicas == 1)
+def _has_data_per_replica(spec: ServiceSpec) -> bool:
+    """Return whether a mount has the slot in its name, or each replica is alone on a node with its data."""
+    placement, data = spec.task_template.placement, _data(spec)
+    return data != _data(spec, 2) or (bool(data) and placement is not None and placement.max_replicas == 1)
 
 
 def _container(spec: ServiceSpec) -> ContainerSpec:

@@ -58,9 +58,10 @@ CASES = {
     "replicas": (
         {
             "apart": own("slot", "store:1", deploy={"replicas": 3}),
+            "caches": {**APP, "volumes": ["/cache"], "deploy": {"replicas": 3}},
             "together": own("a", "app:1", deploy={"replicas": 3}),
         },
-        {"apart": "member", "together": "worker"},
+        {"apart": "member", "together": "worker", "caches": "worker"},
     ),
 }
 
