@@ -18,7 +18,7 @@ from cluster.seams import SystemClock
 from cluster.states import NodeState, TaskState
 from manager.controller.board import Board
 from manager.controller.retries import Retries
-from manager.dispatcher.gaps import holds_clients
+from manager.dispatcher.gaps import awaits_its_group, holds_clients
 from manager.dispatcher.peer_log import PeerLog
 from manager.dispatcher.records import (
     NetworkRecords,
@@ -229,8 +229,12 @@ class DataplaneIndex:
         )
 
     def _holding_changed(self, view: View, service: Service) -> bool:
-        record = next(iter(self._of_service.get(service.id, {}).values()), None)
-        return record is not None and record.holds != holds_clients(view, service)
+        holds = holds_clients(view, service)
+        holds_inside = holds and not awaits_its_group(view, service)
+        records = self._of_service.get(service.id, {}).values()
+        return any(
+            each.holds != (holds if each.network_id in self.ingress else holds_inside) for each in records
+        )
 
     def _targets(self, service_id: str) -> list[int]:
         return [port.target for each in self._of_service.get(service_id, {}).values() for port in each.ports]

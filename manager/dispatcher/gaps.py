@@ -2,13 +2,18 @@
 
 The answer is yes already while a task serves. A node withdraws a crashed task before the managers know of it,
 and must not refuse clients until they do. Each node limits the wait itself (netplane.networks.gaps).
+
+The members of a group are the exception. They get ready only once they have met, so inside the cluster's
+networks a member's name leads to its unready task at once, and nobody waits.
 """
 
 from cluster.api.deployments import SAFE
 from cluster.extensions.autoscaling import MAX, replicas
+from cluster.extensions.readiness import has_standbys
 from cluster.objects import Service, Task
 from cluster.states import TaskReason, TaskState
 from cluster.values.stack_label import DEFAULTS
+from manager.profile import profile
 from manager.store import View
 
 CRASH_LOOP = 3
@@ -21,6 +26,17 @@ def holds_clients(view: View, service: Service) -> bool:
         return False
     tasks = view.tasks_of_service(service.id)
     return any(map(_is_expected, tasks)) and any(task.running_at or task.ran_on for task in tasks)
+
+
+def awaits_its_group(view: View, service: Service) -> bool:
+    """Return whether the service is a member of a group and has no ready task.
+
+    A primary's name never leads to an unready task, so its clients lose nothing by waiting.
+    """
+    # This is asked at every change of a task, so the costly question comes last.
+    if any(task.running and task.status.fit for task in view.tasks_of_service(service.id)):
+        return False
+    return not has_standbys(service.spec.labels) and bool(profile(view, service).group)
 
 
 def is_single(service: Service) -> bool:

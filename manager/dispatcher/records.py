@@ -35,7 +35,7 @@ from cluster.values.quantities import whole
 from cluster.volumes.host_names import has_data
 from manager.allocator.shared_ports import as_routed
 from manager.allocator.stand_ins import former_certificates
-from manager.dispatcher.gaps import holds_clients, is_single
+from manager.dispatcher.gaps import awaits_its_group, holds_clients, is_single
 from manager.dispatcher.versions import (
     asks_for,
     held_targets,
@@ -244,6 +244,7 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
     settings = scaling(service.spec)
     awaited = settings is not None and not settings.least
     holds, single = holds_clients(view, service), is_single(service)
+    holds_inside = holds and not awaits_its_group(view, service)
     routed = as_routed(view, service)
     by_id = {}
     for network_id in {**vips, **aliases}:
@@ -256,7 +257,7 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
             vip=vips.get(network_id, ""),
             ports=ports if ingress else (),
             awaited=awaited,
-            holds=holds,
+            holds=holds if ingress else holds_inside,
             single=single,
             http=main_route(routed) if ingress else None,
             routes=split_routes(routed) if ingress else (),

@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import SAFE
 from cluster.extensions.http import HttpRoute
-from cluster.objects import RestartHistory, Task, TaskStatus
+from cluster.extensions.role import ROLE
+from cluster.objects import RestartHistory, Service, Task, TaskStatus
 from cluster.protocol.dataplane import GAP_HELD_FOR
 from cluster.states import TaskReason, TaskState
 from cluster.values.stack_label import DEFAULTS
@@ -79,6 +80,20 @@ def test_the_wait_is_bounded() -> None:
         assert table.vips["net"][f"10.0.0.{VIP}"] == by_name
         assert [port.awaited for port in table.ports.values()] == [port_waits]
     assert records.gaps.next_change() is None
+
+
+def test_a_member_is_reached_while_it_is_unready_but_its_published_port_waits() -> None:
+    before, after = safe_stack(READY), safe_stack(STARTING)
+    for stack in (before, after):
+        service = stack.view.get(Service, "db")
+        labels = {**service.spec.labels, ROLE.label: "member"}
+        stack.put(replace(service, spec=replace(service.spec, labels=labels)))
+    assert after.backends() == [1]
+    assert [port.awaited for port in after.records()[1].ports.values()] == [True]
+    index = DataplaneIndex(before.view)
+    for old, new in ((before, after), (after, before)):
+        index.apply(new.view, [Event(old.view.get(Task, "t1"), new.view.get(Task, "t1"))])
+        assert index.networks == DataplaneIndex(new.view).networks
 
 
 @pytest.mark.parametrize("single", [True, False])
