@@ -17,6 +17,8 @@ STOP_GRACE_PERIOD = 10 * SECOND
 RESTART_CONDITION = "any"
 RESTART_DELAY = 5 * SECOND
 UPDATE_PARALLELISM = 1
+SAFE_START_FIRST_PARALLELISM = 3
+"""In a safe stack, so many new tasks start beside the old ones."""
 UPDATE_MONITOR = 5 * SECOND
 UPDATE_FAILURE_ACTION = "pause"
 UPDATE_ORDER = "stop-first"

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterable
 from msgspec.structs import replace
 
 from cluster.api.deployments import SAFE
+from cluster.defaults import SAFE_START_FIRST_PARALLELISM
 from cluster.extensions import discovery
 from cluster.extensions.cron import LABEL as SCHEDULE
 from cluster.extensions.readiness import OBSERVES_PORTS, PORTS, published_targets, ready_ports, routed_ports
@@ -27,8 +28,6 @@ from manager.stacks.defaults import has_defaults
 from manager.store import View
 from manager.task_versions import same_version
 
-_AT_ONCE = 3
-"""So many new tasks start beside the old ones."""
 _OF_TASKS = (PORTS, HEALTH_ACTION)
 """A change of these labels replaces tasks."""
 _JOB_LABELS = {DEFAULTS: SAFE, discovery.LABEL: "true", GUARD.label: "true"}
@@ -160,7 +159,7 @@ def _listening(view: View, service: Service) -> set[int]:
 def _with_updates(spec: ServiceSpec, *, has_clients: bool) -> ServiceSpec:
     first = has_clients and _can_run_twice(spec)
     resources = spec.task_template.resources
-    at_once = _AT_ONCE if first and not (resources and resources.reservations) else 1
+    at_once = SAFE_START_FIRST_PARALLELISM if first and not (resources and resources.reservations) else 1
     update = spec.update_config or UpdateConfig(parallelism=at_once)
     order = update.order or ("start-first" if first else "stop-first")
     back = spec.rollback_config or UpdateConfig(parallelism=update.parallelism)

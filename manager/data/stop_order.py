@@ -15,6 +15,7 @@ from cluster.seams import SECOND
 from cluster.spec.effective import stop_grace_period
 from cluster.states import Availability, TaskState
 from cluster.values.stack_label import DEFAULTS
+from manager.data.members import wait_of_move
 from manager.data.upgrades import awaited_upgrade
 from manager.profile import Role, profile
 from manager.store import View
@@ -71,10 +72,15 @@ def still_needed(view: View, leaving: Iterable[Task]) -> set[str]:
 
 
 def awaited(view: View, move: DataMove) -> str:
-    """Return which task a move waits for, and why; "" if none. An upgrade already holds up the copying."""
+    """Return which task a move waits for, and why; "" if none.
+
+    An upgrade, or another member of a group, holds the move in its phase COPYING, in which its tasks run on.
+    """
     turns = _turns(view, move) if move.phase in (MovePhase.COPYING, MovePhase.STOPPING) else {}
     if _Turn.UPGRADE in turns:
         return awaited_upgrade(view, turns[_Turn.UPGRADE][0])
+    if move.phase is MovePhase.COPYING and (wait := wait_of_move(view, move)):
+        return str(wait)
     if not turns or move.phase is MovePhase.COPYING:
         return ""
     present = min(turns)

@@ -87,6 +87,7 @@ class DataMover(Controller):
             self._tell(node_id, VolumesChanged())
         if moves:
             self._involved[subject] = involved
+        if moves or plan.steps:  # a new move is not written if another node's takes the turn first
             plan.wake(self.now(subject) + INTERVAL, INTERVAL)
         return plan
 

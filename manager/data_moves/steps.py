@@ -11,6 +11,7 @@ from cluster.seams import SECOND
 from cluster.states import Availability, NodeState
 from manager.controller.plan import Change, Plan
 from manager.data.bundles import Bundle, bundles, cause, move_id, wanted_tasks
+from manager.data.members import with_group
 from manager.data.newest import doubt
 from manager.data.writers import stack_in
 from manager.data_moves import pulls
@@ -143,15 +144,17 @@ def _begun(view: View, targets: Targets, node: Node, bundle: Bundle, move: DataM
     )
     if _ahead(view, begun):
         return replace(
-            move, phase=MovePhase.WAITING, obstacle="another task of the same service must move first"
+            move,
+            phase=MovePhase.WAITING,
+            obstacle="another task of the same service or group must move first",
         )
     return begun
 
 
 def _ahead(view: View, move: DataMove) -> bool:
-    """Return whether a move must wait for another: a service's tasks leave one bundle at a time, and two
-    volumes of one name don't go to one node."""
-    services = {name for name, _ in move.slots}
+    """Return whether a move must wait for another: the tasks of a service, or of a group's services,
+    leave one bundle at a time, and two volumes of one name don't go to one node."""
+    services = with_group(view, {name for name, _ in move.slots})
     for other in (each for each in view.all(DataMove) if each.id != move.id):
         if (
             other.phase.under_way

@@ -15,6 +15,7 @@ from cluster.volumes.task_data import data_of
 from manager.constraint.enforcer import available, unfit
 from manager.data.bundles import Bundle, bundles, immovable, unable, wanted_tasks
 from manager.data.location import holds, is_bound
+from manager.data.members import with_group
 from manager.data.writers import writes
 from manager.scheduler import filters
 from manager.scheduler.filters import Requirements
@@ -53,7 +54,10 @@ class Targets:
         self._chosen: dict[str, list[Task]] = {}
 
     def choose(self, source: Node, bundle: Bundle, failed_on: Sequence[str] = ()) -> tuple[Node | None, str]:
-        """Return the best target for a bundle, or why there is none. Nodes that have failed come last."""
+        """Return the best target for a bundle, or why there is none.
+
+        That is the node with the fewest tasks of the same services or groups. Failed targets come last.
+        """
         if why := obstacle(self._view, source, bundle):
             return None, why
         tasks = self._successors(bundle)
@@ -71,7 +75,9 @@ class Targets:
                 None,
                 f"no other node is suitable: {'; '.join(reasons)}" if refusals else "there is no other node",
             )
-        failures, services = {id: at for at, id in enumerate(failed_on)}, {task.service_id for task in tasks}
+        failures = {id: at for at, id in enumerate(failed_on)}
+        names = with_group(self._view, {task.service_name for task in tasks})
+        services = [service.id for name in names if (service := self._view.by_name(Service, name))]
 
         def rank(info: NodeInfo) -> tuple[int, int, bool, int, str]:
             replicas = sum(info.active_by_service[id] for id in services)

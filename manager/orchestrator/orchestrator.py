@@ -22,11 +22,14 @@ from manager.orchestrator.jobs.job import never_ran
 from manager.orchestrator.plan import Create, SetRollout
 from manager.orchestrator.rollout import recorded
 from manager.orchestrator.snapshot import ServiceSnapshot, TaskFactory, misplaced_on
+from manager.orchestrator.updates.member_turns import takes_turns
+from manager.orchestrator.updates.rolling_update import config_of
 from manager.store import Event, Store, View
 from manager.store.service_keys import GLOBAL
 
 _RECHECK = 2 * SECOND
-"""A stop that is put off is decided again so often: no event marks a job's timeout or each upgrade's end."""
+"""A stop that is put off is decided again so often: no event marks a job's timeout or each upgrade's end,
+and those of a group's other services do not concern this one."""
 
 
 class Orchestrator(Controller):
@@ -132,7 +135,9 @@ class Orchestrator(Controller):
 
 
 def _puts_off_a_stop(snapshot: ServiceSnapshot) -> bool:
-    """Return whether a task that must leave its node waits for its turn, or for its upgrade's end."""
+    """Return whether a task that must stop may be waiting for its turn, or for its upgrade's end."""
+    if snapshot.service.updating and takes_turns(snapshot, config_of(snapshot)):
+        return True
     if snapshot.tasks and any(along.stops_later for along in snapshot.carried.values()):
         return True
     return DEFAULTS in (snapshot.service.spec.labels or ()) and any(

@@ -1,6 +1,7 @@
 """Placement is a pure function of the node table and a group of identical tasks."""
 
 import heapq
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
@@ -11,12 +12,14 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.affinity import affinity
-from cluster.objects import Task, VolumeAttachment
+from cluster.objects import Service, Task, VolumeAttachment
 from cluster.spec import DiscreteResource, GenericResource, NamedResource
 from cluster.states import NodeState
+from cluster.values.stack_label import DEFAULTS
 from manager.constraint import expression
 from manager.constraint.enforcer import available
 from manager.data.location import is_bound
+from manager.data.members import group_services
 from manager.data.placement import DataRule, data_rule
 from manager.scheduler import filters
 from manager.scheduler.affinity import group_home, where
@@ -65,9 +68,9 @@ class Decision:
 
 def decide(table: NodeTable, group: Sequence[Task], now: int) -> Decision:
     """Place tasks of one service and spec version: among the suitable nodes, first as the spread preferences
-    say, then where fewest of this service run (a node where it keeps failing comes last), then where fewest
-    tasks run at all. A node with a task's data comes before all that. `now` is monotonic ns, for how recent
-    failures are. The table is left as it is.
+    say, then where fewest of this service or its group run (a node where it keeps failing comes last), then
+    where fewest tasks run at all. A node with a task's data comes before all that. `now` is monotonic ns, for
+    how recent failures are. The table is left as it is.
     """
     if not group:
         return Decision(())
@@ -161,7 +164,8 @@ def _spread(table: NodeTable, group: Sequence[Task], needs: Requirements, now: i
     refusals = fits.refusals
     failing = index.levels(table.faulty(first, now))
     near = sorted(index.levels(nearness(table, first)))
-    choice = _Choice(index, needs, running, failing, near)
+    in_group = _group_levels(table, first)
+    choice = _Choice(index, needs, in_group or running, failing, near)
     lacking = {id: 1 for task in group for id in task.restarts.lacking if table.get(id) is not None}
     untried = fits.nodes & index.levels(lacking)[0][1]  # for a bound path, and before any preference
     tree = _Branch(choice, preferences, index.everywhere, untried or fits.nodes)
@@ -181,9 +185,22 @@ def _spread(table: NodeTable, group: Sequence[Task], needs: Requirements, now: i
             unplaced = tuple(group[len(placements) :])
             explanation = filters.explain(refusals, fits.errors, _volume_errors(needs, table))
             return Decision(tuple(placements), unplaced, explanation, refusals)
-        reason = _LAST_RESORT if candidate is full else f"{fitted}; {_why_there(candidate, preferences)}"
+        reason = (
+            _LAST_RESORT
+            if candidate is full
+            else f"{fitted}; {_why_there(candidate, preferences, bool(in_group))}"
+        )
         placements.append(candidate.placement(task, reason))
     return Decision(tuple(placements))
+
+
+def _group_levels(table: NodeTable, task: Task) -> Levels:
+    """Return the nodes by how many tasks of the task's group they have; none unless it has other services."""
+    service = table.view.get(Service, task.service_id) if DEFAULTS in task.service_labels else None
+    services = group_services(table.view, service) if service is not None and task.one_off is None else []
+    if len(services) < 2:
+        return []
+    return table.index.levels(sum((Counter(table.running(each.id)) for each in services), Counter[str]()))
 
 
 def _at_home(task: Task, home: Home, needs: Requirements, reason: str) -> Decision:
@@ -201,10 +218,10 @@ def _volume_errors(needs: Requirements, nodes: Iterable[NodeInfo]) -> set[str]:
     return errors - {""}
 
 
-def _why_there(candidate: "_Candidate", preferences: Sequence[str]) -> str:
-    """By what the node was chosen among those that fitted, in words."""
+def _why_there(candidate: "_Candidate", preferences: Sequence[str], in_group: bool) -> str:
+    """Say why the node was chosen among those that fitted."""
     info, others = candidate.info, candidate.service_tasks - 1
-    order = "the node with the fewest tasks of the service is preferred"
+    order = f"the node with the fewest tasks of the {'group' if in_group else 'service'} is preferred"
     if preferences:
         values = (f"{key}={expression.attribute(info.node, key) or '(not set)'}" for key in preferences)
         order = f"spread over {', '.join(preferences)}, then {order}; this node has {', '.join(values)}"
@@ -249,20 +266,23 @@ _Rank = tuple[int, int, int, int, str]
 class _Candidate:
     """A suitable node, with what this decision has put on it so far."""
 
-    __slots__ = ("_failures", "_names", "_near", "_needs", "info", "placed")
+    __slots__ = ("_failures", "_names", "_near", "_needs", "_running", "info", "placed")
 
-    def __init__(self, info: NodeInfo, needs: Requirements, failures: int, near: int = 0) -> None:
+    def __init__(
+        self, info: NodeInfo, needs: Requirements, failures: int, near: int = 0, running: int = 0
+    ) -> None:
         self.info = info
         self.placed = 0
         self._needs = needs
         self._failures = failures
         self._near = near
+        self._running = running
         self._names: dict[str, list[str]] = {}
 
     @property
     def service_tasks(self) -> int:
-        """Tasks of the service on the node."""
-        return self.info.active_by_service.get(self._needs.service_id, 0) + self.placed
+        """Return how many tasks of the service, or of its group, the node has."""
+        return self._running + self.placed
 
     @property
     def rank(self) -> _Rank:
@@ -306,8 +326,9 @@ class _Candidate:
 
 
 class _Choice(NamedTuple):
-    """What a decision chooses by. `running`: the nodes by how many tasks of the service they have; `failing`:
-    by how many failed there lately, if they are many; `near`: by what they have of its volumes."""
+    """What a decision chooses by. `running`: the nodes by how many tasks of the service (or of its
+    group) they have; `failing`: by how many failed there lately, if they are many; `near`: by what
+    they have of its volumes."""
 
     nodes: NodeIndex
     needs: Requirements
@@ -323,9 +344,9 @@ class _Choice(NamedTuple):
         """These nodes by rank, the best first."""
         for failures, failing in self.failing:
             for near, having in self.near:
-                for _, running in self.running:
+                for tasks, running in self.running:
                     for at in self.nodes.active.ascending(among & failing & having & running):
-                        yield _Candidate(self.nodes.at(at), self.needs, failures, near)
+                        yield _Candidate(self.nodes.at(at), self.needs, failures, near, tasks)
 
 
 class _Branch:

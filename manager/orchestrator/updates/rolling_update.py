@@ -68,7 +68,7 @@ def progress(
 
     choice = choose_slots(plan, split, slots, outdated, busy, config)
     for slot, version in choice.replaced:
-        _replace(plan, version, slot, choice.config)
+        _replace(plan, version, slot, choice.config, choice.conditions.get(slot.name))
 
     if split.good is not None:
         await_promotion(plan, split, slots)
@@ -93,7 +93,9 @@ def _begin(plan: Plan, snapshot: ServiceSnapshot, outdated: int, slots: int) -> 
     plan.notes["update"] = f"update of {outdated} of {slots} slots begins"
 
 
-def _replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, config: UpdateConfig) -> None:
+def _replace(
+    plan: Plan, snapshot: ServiceSnapshot, slot: Slot, config: UpdateConfig, condition: Change | None
+) -> None:
     """Create a task of the snapshot's version in the slot, and stop the old tasks that may stop now."""
     start_first = config.order == "start-first" and not any(map(snapshot.waiting.awaited, slot.tasks))
     runnable = slot.runnable
@@ -121,7 +123,7 @@ def _replace(plan: Plan, snapshot: ServiceSnapshot, slot: Slot, config: UpdateCo
         relieves=running[0].id if prepares_first else "",
         image_node=image_node(snapshot, slot),
     )
-    plan.do(*stops, Create(snapshot.data.directed(new)))
+    plan.do(*filter(None, [condition]), *stops, Create(snapshot.data.directed(new)))
     order = "starts before the old one stops" if kept else "starts when the old one has stopped"
     plan.notes[slot.name] = f"updated: task {new.id} {order}"
 

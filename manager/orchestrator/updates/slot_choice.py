@@ -2,9 +2,10 @@
 
 Three limits apply: the update's parallelism, the service's disruption budget, and the holds of single slots.
 Of a primary and its standbys, a healthy task stops only while all others are healthy, and the primary last.
+The members of a group take turns instead (`member_turns`).
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -13,13 +14,15 @@ from cluster.extensions.min_running import min_running
 from cluster.extensions.readiness import has_standbys
 from cluster.spec import UpdateConfig
 from cluster.states import TaskState
-from manager.controller.plan import Plan
+from manager.controller.plan import Change, Plan
+from manager.data.members import BRIEF_WAIT, is_ready, member_name, wait_before_stop
 from manager.data.writers import stops_first
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot
 from manager.orchestrator.updates.attempts import is_outdated, under_way_until
 from manager.orchestrator.updates.canary import Split
 from manager.orchestrator.updates.disruption_budget import out_of_service, spare
 from manager.orchestrator.updates.holds import awaited_data, awaited_image, awaited_set_up, awaited_space
+from manager.orchestrator.updates.member_turns import TakeTurn, takes_turns
 
 
 @dataclass
@@ -34,6 +37,8 @@ class Choice:
     """Why slots that are due have to wait, by slot name."""
     replaced: list[tuple[Slot, ServiceSnapshot]] = field(default_factory=list)
     """The chosen slots, each with the snapshot of the version that it gets."""
+    conditions: dict[str, Change] = field(default_factory=dict)
+    """What must still hold when a slot's replacement is written, by slot name."""
 
 
 def choose_slots(
@@ -56,11 +61,16 @@ def choose_slots(
     # task takes no more room, but to stop the running one does.
     double = {slot.name for slot in slots if len(slot.runnable) > 1}
     choice = Choice(config, under_way=begun | double)
+    if outdated and takes_turns(snapshot, config):
+        pausing = {slot.name for slot in slots if slot.name in begun and slot.running}.union(busy)
+        candidates = (slot for slot in outdated if slot.name not in busy)
+        _choose_members(plan, choice, split, _due(split, candidates, config), pausing, can_stop)
+        return choice
     parallelism = config.parallelism or len(slots)
     room = parallelism - len(choice.under_way)
 
     candidates = (slot for slot in outdated if slot.name not in busy and (room > 0 or slot.name in double))
-    due = [slot for slot in candidates if not _has_new_task(_coming(split, slot), slot, config)]
+    due = _due(split, candidates, config)
     choice.held = _holds(plan, split, due, config)
     if has_standbys(snapshot.service.spec.labels) and not snapshot.service.updates_at_once:
         can_stop = min(can_stop, 1)
@@ -84,6 +94,41 @@ def choose_slots(
             room, can_stop = room - 1, can_stop - slot.running
             choice.replaced.append((slot, version))
     return choice
+
+
+def _choose_members(
+    plan: Plan, choice: Choice, split: Split, due: Sequence[Slot], pausing: set[str], can_stop: int
+) -> None:
+    """Choose all due members that are not ready; if there is none, one ready member whose turn it is.
+
+    `pausing` names the slots that the update's own delay, or the restart supervisor, still occupies.
+    """
+    snapshot = split.trial
+    view = snapshot.factory.view
+    assert view is not None
+    choice.held = _holds(plan, split, due, choice.config)
+    due = [slot for slot in due if slot.name not in choice.held]
+    ready = [slot for slot in due if any(is_ready(view, task) for task in slot.runnable)]
+    for slot in due:
+        if slot not in ready and (version := _take_version(split, slot)) is not None:
+            choice.replaced.append((slot, version))
+    if choice.replaced or can_stop <= 0:
+        return
+    for slot in sorted(ready, key=lambda slot: not split.is_untried(slot)):
+        member = member_name(slot.newest)
+        if (wait := wait_before_stop(view, snapshot.service, {member}, snapshot.now)) is not None:
+            choice.held[slot.name] = f"it waits for {wait}"
+            if wait.until:
+                plan.wake(wait.until, BRIEF_WAIT)
+        elif pausing <= {slot.name} and (version := _take_version(split, slot)) is not None:
+            choice.replaced.append((slot, version))
+            choice.conditions[slot.name] = TakeTurn(snapshot.service, member, snapshot.now)
+            return
+
+
+def _due(split: Split, outdated: Iterable[Slot], config: UpdateConfig) -> list[Slot]:
+    """Return those outdated slots that have no task yet of the version that they should get next."""
+    return [slot for slot in outdated if not _has_new_task(_coming(split, slot), slot, config)]
 
 
 def _within_budget(

@@ -3,6 +3,8 @@
 from msgspec.structs import replace
 
 from cluster.api.backup import RunResult
+from cluster.api.deployments import SAFE
+from cluster.extensions.role import ROLE
 from cluster.objects import (
     ClusterImage,
     DataMove,
@@ -23,6 +25,7 @@ from cluster.objects.task import ContainerStatus
 from cluster.seams import SECOND
 from cluster.spec import DriverConfig, Mount, ReplicatedMode, ServiceMode, VolumeOptions
 from cluster.states import TaskReason, TaskState
+from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.replicated import DRIVER
 from manager.backup.schedule import after_restore, ended
 from manager.replicated_volumes.checker import acknowledge_illegal_change, record_illegal_change
@@ -266,6 +269,20 @@ async def _(scene):
     await scene.api.put(move(scene.now, error="no room", failed_on=("n2", "n2")))
     yield
     await scene.change(DataMove, "m", phase=MovePhase.DONE, error="", failed_on=())
+
+
+@case("majority-on-one-node", "no longer waiting to be spread")
+async def _(scene):
+    for id in ("n1", "n2", "n3"):
+        engine = replace(scene.get(Node, id).description.engine, plugins=(("Volume", DRIVER),))
+        await scene.describe(id, engine=replace(engine, knows=(*engine.knows, DataMove.kind)))
+    await scene.respecify({DEFAULTS: SAFE, ROLE.label: "member"})
+    for name in ("web2", "web3"):
+        await scene.add_service(replace(scene.get(Service, "web").spec, name=name), name)
+    yield
+    for name in ("web2", "web3"):
+        await scene.remove(Task, name)
+        await scene.remove(Service, name)
 
 
 async def run(scene, kind=BACKUP, **result):
