@@ -68,7 +68,10 @@ def _by_argument(group: Sequence[Finding]) -> dict[str, list[Finding]]:
 def verdict_of(
     findings: Sequence[Finding], kept_objects: Iterable[str], unmatched: Iterable[str]
 ) -> InputVerdict:
-    """Return the findings with which a deployment goes on. `unmatched` arguments name no input."""
+    """Return the notes and warnings of a deployment that no missing input stops.
+
+    `unmatched` are the arguments of `--drop-input` that name no input.
+    """
     noted = _by_input(findings, Outcome.KEPT, Outcome.DEFAULTED, Outcome.UNDONE, Outcome.WITHHELD)
     ignored = [
         f"{DROP_INPUT}={each} has no effect: no service uses a file, folder or variable of that name"

@@ -56,7 +56,7 @@ def _pairs(pairs: Iterable[tuple[object, object]]) -> str:
 
 
 def opened(gaps: Iterable[Gap], old: str, new: str) -> list[Gap]:
-    """Return the gaps that a change of a text opens. If there is one, the variable's value is lost."""
+    """Return the gaps that occur more often in the new text than in the old: their variables are unset."""
     return [gap for gap in gaps if new.count(gap.text) > old.count(gap.text)]
 
 

@@ -1,4 +1,4 @@
-"""A safe stack marks the services whose new tasks need not wait for the old ones' last jobs. Pure."""
+"""Decides whether a worker's new task may start while the old task finishes its last job. Pure."""
 
 from collections.abc import Iterable, Iterator
 
@@ -18,7 +18,7 @@ from manager.task_versions import same_version
 
 
 def may_overlap(written: ServiceSpec, *, has_clients: bool) -> bool:
-    """Return whether a service, as its file has it, may run a new task beside one that is finishing."""
+    """Return whether the spec from a service's file allows a new task beside one that is finishing."""
     template, mode = written.task_template, written.mode
     if not has_long_grace(template) or mode.replicated_job is not None or mode.global_job is not None:
         return False
@@ -56,7 +56,7 @@ def _shares_all_mounts(spec: ServiceSpec, has_clients: bool) -> bool:
 
 
 def with_overlap(view: View, spec: ServiceSpec, stored: ServiceSpec, old: Service | None) -> ServiceSpec:
-    """Return the spec of a service that `may_overlap` with its label, unless its tasks are known to own data.
+    """Add the label that allows an overlap to a spec, unless the running tasks have data of their own.
 
     `stored` is the spec's stored form. The label changes only with the tasks, so it never causes a release.
     """

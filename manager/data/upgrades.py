@@ -1,4 +1,8 @@
-"""A new version may rewrite a service's data. This says which services have data, and when they may. Pure."""
+"""Tells which steps of a deployment touch data, and which tasks may be upgrading their data now. Pure.
+
+A new version of a program may convert its files when it starts. Stopping it half-way can corrupt them, and
+the old version may be unable to read them afterwards.
+"""
 
 from collections.abc import Sequence
 
@@ -26,13 +30,13 @@ def is_back(service: Service) -> bool:
 
 
 def data_of_step(view: View, step: DeploymentStep, *, with_shared: bool = False) -> set[str]:
-    """Return the `written_data` of the service that a step writes or removes."""
+    """Return the volumes and folders written by the service that a step changes or removes."""
     spec = step.service or (step.before.spec if step.before else None)
     return written_data(view, step.object_id, spec, with_shared=with_shared) if spec else set()
 
 
 def has_data(view: View, step: DeploymentStep) -> bool:
-    """Return whether a step's service exists, and has `written_data`."""
+    """Return whether a step's service exists, and writes a volume or folder that is not shared."""
     exists = step.service is not None and view.get(Service, step.object_id) is not None
     return exists and bool(data_of_step(view, step))
 
@@ -71,7 +75,7 @@ def has_new_image(step: DeploymentStep) -> bool:
 
 
 def replaced_volumes(view: View, step: DeploymentStep) -> list[str]:
-    """Return the volumes that a step has put in the place of guarded data, and on which a task has run."""
+    """Return the volumes that a step has mounted in place of others, if a task has already run on them."""
     if step.before is None or step.service is None or not step.since or not is_guarded(step.service.labels):
         return []
     earlier = data_of_spec(step.object_id, step.before.spec)
@@ -110,7 +114,7 @@ def upgrading_task(view: View, step: DeploymentStep) -> Task | None:
 
 
 def steps_setting_up(view: View, release: Deployment) -> list[DeploymentStep]:
-    """Return the steps for whose data a safe stack's first deployment must not be superseded yet."""
+    """Return the steps of a stack's first deployment whose tasks may still be setting up their data."""
     if not (release.policy.protects_setup and release.status.active):
         return []
     return [step for step in view.steps_of(release.id) if _is_working_on_data(view, step)]
@@ -209,7 +213,11 @@ def _is_starting(task: Task) -> bool:
 
 
 def _may_be_upgrading(task: Task, *, while_listening: bool) -> bool:
-    """Most programs upgrade their data before they listen. One that answers an HTTP check is past that."""
+    """Return whether a task is starting, and has not yet shown that an upgrade is over.
+
+    Most programs upgrade their data before they listen. With `while_listening`, an open port is not enough,
+    and the task must also answer an HTTP check.
+    """
     if not _is_starting(task):
         return False
     if task.status.confined:  # a database's entrypoint runs a temporary server on loopback
@@ -226,7 +234,10 @@ def _may_be_upgrading(task: Task, *, while_listening: bool) -> bool:
 
 
 def may_upgrade_while_listening(view: View, step: DeploymentStep) -> bool:
-    """Some servers listen at once, and are unhealthy or answer 503 until their data is upgraded. That is
-    expected of a newly pulled image, and of a database server, which projects often rebuild to add an
-    extension. Of the project's own program, it is far more likely a bad release."""
+    """Return whether a step's task may be upgrading its data although its port is open.
+
+    Some servers listen at once, and are unhealthy or answer 503 until their data is upgraded. That is
+    plausible for a newly pulled image, and for a database server, which projects often rebuild to add an
+    extension. If the project's own program behaves so, a bad release is far more likely.
+    """
     return has_new_image(step) and (not is_built(step) or is_database(view, step))

@@ -1,4 +1,4 @@
-"""The wanted services are put in order, and each learns what the others mean for it. Pure."""
+"""Sorts a deployment's services into start order, and finds each one's dependencies and dependents. Pure."""
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
@@ -14,7 +14,10 @@ from cluster.spec import ServiceSpec
 
 @dataclass(frozen=True)
 class Member:
-    """A member is a wanted service. `dependents` are the others' dependencies on it."""
+    """One service of a deployment. `dependents` are the entries of other services' `depends_on` that name it.
+
+    This is unrelated to the role of a member of a group.
+    """
 
     wanted: WantedService
     dependencies: Sequence[Dependency]
@@ -40,7 +43,7 @@ class Member:
 
     @property
     def optional(self) -> bool:
-        """Return whether all that wait for its completion can do without."""
+        """Return whether every service that waits for its completion has `required: false`."""
         return bool(self._awaiting) and not any(each.required for each in self._awaiting)
 
     @property
@@ -110,7 +113,7 @@ def first_members(ordered: Sequence[Member], new: Collection[str]) -> set[str]:
 
 
 def needed_by(first: Iterable[Member], others: Sequence[Member]) -> list[Member]:
-    """Return the long-running `others`, which are in start order, for which the `first` members wait."""
+    """Return the long-running services among `others` that the `first` ones depend on, directly or not."""
     needed = {name for each in first for name in _names(each.waits)}
     for each in reversed(others):
         if each.name in needed:

@@ -1,4 +1,4 @@
-"""A wanted service is compared with the stored one, which gives its step. Nothing is written here."""
+"""Compares a wanted service with the stored one, and returns the step between them. Nothing is written."""
 
 from collections.abc import Collection
 from functools import partial
@@ -41,7 +41,7 @@ from manager.store import Transaction, View
 def draft(
     tx: Transaction, context: Context, member: Member, old: Service | None, answered: Collection[str] = ()
 ) -> DeploymentStep:
-    """Return the step that makes a wanted service of `old`. Raises ShoalError."""
+    """Return the step that turns `old` into the wanted service. Raises ShoalError."""
     wanted, deployment, policy = member.wanted, context.deployment, context.deployment.policy
     spec = with_volume_marks(tx, _form(tx, member, old), old)
     if gets_guard(spec.labels, safe=deployment.safe) and policy.from_files:
@@ -100,7 +100,7 @@ def _completed(
     old: Service | None,
     answered: Collection[str],
 ) -> ServiceSpec:
-    """Return the spec with its stack's defaults, and with the restarts that it has had and is to have."""
+    """Add the stack's defaults to a spec, and raise its `force_update` if its tasks must be restarted."""
     spec = restarts.continued(spec, old.spec if old else None)
     overlaps = False
     if context.deployment.safe:
@@ -196,8 +196,10 @@ def _is_same(one: ServiceSpec, other: ServiceSpec) -> bool:
 
 
 def keeps_form(tx: Transaction, member: Member, old: Service) -> bool:
-    """Return whether a migration is stored as its file has it, and not as a job: any other spec would run it
-    again. An earlier release or docker has deployed it so."""
+    """Return whether an unchanged migration keeps the mode that docker or an older Shoal gave it.
+
+    Converting the service into a job would run the migration again.
+    """
     written = member.wanted.written
     if written is None or written == member.wanted.spec or mode_word(written) != mode_word(old.spec):
         return False
@@ -241,7 +243,7 @@ def _restarted(
 
 
 def _needs_write(context: Context, step: DeploymentStep, old: Service) -> bool:
-    """Return whether a service that keeps its spec gets a login or a permission, or loses an update's end."""
+    """Return whether an unchanged service must be written for a login, a consent, or its update status."""
     deployment, status = context.deployment, old.update_status
     if deployment.policy.is_restore:  # its login is older than the stored one
         return False

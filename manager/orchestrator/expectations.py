@@ -73,7 +73,7 @@ def _for_first_task(view: View, service: Service, known: Profile) -> Expectation
 
 
 def _last_claim(view: View, name: str, data: set[str], unshared: set[str]) -> DataClaim | None:
-    """Return the claim of a service's predecessor: one of its name, or a removed one whose data it takes."""
+    """Return the newest claim on the data, by a service of this name or by a renamed, removed one."""
     claims = [claim for source in sorted(data) for claim in view.claims_on(source) if claim.used]
     own = [claim for claim in claims if claim.service_name == name]
     taken = [claim for claim in claims if claim.source in unshared]
@@ -82,7 +82,7 @@ def _last_claim(view: View, name: str, data: set[str], unshared: set[str]) -> Da
 
 
 def _is_of_removed_server(view: View, claim: DataClaim) -> bool:
-    """Only declared ports count, as a different program on the same data drops those by itself."""
+    """Return whether a claim's service is gone, and had listened on a port that its file or image named."""
     has_declared_ports = claim.served is not None and set(claim.served.ports) & set(claim.served.declared)
     return bool(has_declared_ports) and view.by_name(Service, claim.service_name) is None
 

@@ -19,7 +19,7 @@ from manager.store import View
 def password_warnings(
     before: View, after: View, release: Deployment, steps: Sequence[DeploymentStep]
 ) -> list[str]:
-    """Return a plan's warnings. `after` is the state after its steps."""
+    """Warn of each database whose password variable a plan changes. `after` has the plan's writes."""
     return [
         f"{change}, so clients may be locked out. Unless the database already has the new password, {how}"
         for change, how in _changes(before, after, release, steps)
@@ -27,7 +27,7 @@ def password_warnings(
 
 
 def password_causes(view: View, release: Deployment) -> list[str]:
-    """Return the same for a release that has gone wrong, if it got as far as changing a service."""
+    """Name each changed database password as a possible cause, if the failed release wrote a service."""
     steps = view.steps_of(release.id)
     if not any(step.service and step.changed and step.since for step in steps):
         return []

@@ -1,7 +1,9 @@
-"""An automatic rollback puts no old image on data that a new one runs well with. Pure.
+"""Decides which services an automatic rollback leaves on their new version. Pure.
 
-Nor does it take a working service back to the volume that it had before a rename.
-Services that got the same new image otherwise share one fate, as they are one version of one program.
+1. A service keeps a new image that runs well on its data, since the old image may be unable to read that.
+2. A working service keeps a new volume, since the old volume lacks the latest writes.
+3. A new service stays while it may be a running job, or may be setting up its data.
+4. Otherwise, services that got the same new image are kept or rolled back together.
 """
 
 from collections.abc import Sequence
@@ -35,11 +37,11 @@ from manager.task_versions import image_id
 
 
 class Keeping(NamedTuple):
-    """A rollback leaves the steps with the ids `kept` alone."""
+    """What a rollback leaves alone. `kept` has the ids of the steps that are not undone."""
 
     kept: set[str]
     upgrading: dict[str, Task]
-    """Whether these go back is decided once their task is ready, or has failed."""
+    """By step id, the tasks that may be upgrading data. The decision waits until each is ready or fails."""
     amended: list[DeploymentStep]
     """These removals have got a `successor`, and must be stored before anything is undone."""
 
@@ -157,7 +159,7 @@ def _with_container(removal: DeploymentStep, successor: Service) -> Service:
 
 
 def _has_gone_back(view: View, step: DeploymentStep) -> bool:
-    """An aborted canary has, and so has an update that its own failure action has rolled back."""
+    """Return whether a service has left the step's image, by an aborted canary or its own rollback."""
     service = view.get(Service, step.object_id)
     return service is None or image_id(service.spec.task_template.image) != new_image(step)
 
