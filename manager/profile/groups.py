@@ -100,14 +100,13 @@ def _with_own_data(specs: Sequence[ServiceSpec]) -> list[ServiceSpec]:
     return [spec for spec in specs if any(writers[source] == 1 for source in data[spec.name])]
 
 
-def _data(spec: ServiceSpec, slot: int = 1) -> set[str]:
-    """Return what a slot writes. An anonymous volume, which may be a cache, counts only for a database."""
+def _data(spec: ServiceSpec, slot: int = 1, *, anonymous: bool = True) -> set[str]:
+    """Return the volumes and folders that a slot writes, with or without the `anonymous` volumes."""
     if spec.mode.replicated_job is not None or spec.mode.global_job is not None:
         return set()
     written = [e for e in data_of_spec("", spec, slot) if e.written and not is_declared(spec.labels, e)]
     named = [e for e in written if e.mount and e.mount.source != anonymous_name(spec.name, e.mount.target)]
-    counts_all = len(named) < len(written) and engine_of(spec.task_template, spec.labels) is not None
-    return {each.source for each in (written if counts_all else named)}
+    return {each.source for each in (written if anonymous else named)}
 
 
 def _naming_each_other(specs: Sequence[ServiceSpec]) -> Iterator[list[ServiceSpec]]:
@@ -143,8 +142,11 @@ def _words(spec: ServiceSpec) -> set[str]:
 
 def _has_data_per_replica(spec: ServiceSpec) -> bool:
     """Return whether a mount has the slot in its name, or each replica is alone on a node with its data."""
-    placement, data = spec.task_template.placement, _data(spec)
-    return data != _data(spec, 2) or (bool(data) and placement is not None and placement.max_replicas == 1)
+    # Every replica has its own anonymous volumes, which a web server often uses only as caches.
+    is_database = engine_of(spec.task_template, spec.labels) is not None
+    first, second = (_data(spec, slot, anonymous=is_database) for slot in (1, 2))
+    placement = spec.task_template.placement
+    return first != second or (bool(first) and placement is not None and placement.max_replicas == 1)
 
 
 def _container(spec: ServiceSpec) -> ContainerSpec:

@@ -7,6 +7,7 @@ from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
 from cluster.states import UpdateState
 from manager.data.upgrades import has_data, has_new_image, is_back, new_image
 from manager.deployments.judging.changed_passwords import password_causes
+from manager.deployments.one_off_jobs import is_never_undone
 from manager.deployments.releases import history, last_good
 from manager.deployments.restore_points.reporting import restore_advice
 from manager.planning.comparison import listed
@@ -82,12 +83,14 @@ def _repairs(view: View, release: Deployment, releases: Sequence[Deployment]) ->
 def rollback_risk(view: View, good: Deployment) -> str:
     """Return the clause that names the data on which a rollback to `good` puts an old image; or ""."""
     later = [each for each in view.deployments_of(good.stack) if each.number > good.number]
-    names = {name for each in later for name in each.kept if view.by_name(Service, name)}
+    names = {name for each in later for name in each.kept}
     for step in (step for each in later for step in view.steps_of(each.id)):
         service = view.get(Service, step.object_id)
         is_in_force = service is not None and image_id(service.spec.task_template.image) == new_image(step)
         if is_in_force and has_new_image(step) and has_data(view, step):
             names.add(step.name)
+    services = filter(None, (view.by_name(Service, name) for name in names))
+    names = {each.spec.name for each in services if not is_never_undone(view, each)}
     return (
         (
             f", but runs the old version of {listed(sorted(names))} on data that the new version may have "

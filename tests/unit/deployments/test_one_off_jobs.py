@@ -98,6 +98,23 @@ async def test_a_rollback_leaves_the_job_alone(live, stopped):
     assert live.service("job").spec.task_template.image == "takes2"
 
 
+async def test_advice_does_not_say_that_a_rollback_runs_a_job(live):
+    def stack(seconds: int, image: str) -> list[Json]:
+        logs, data = (
+            {"Mounts": [{"Type": "volume", "Source": name, "Target": "/d"}]} for name in ("aa", "bb")
+        )
+        return [
+            job(f"takes{seconds}", Container=logs),
+            service("db", f"db{seconds}", Container=data),
+            web(image),
+        ]
+
+    await live.deploy(*stack(1, "v1"))
+    advice = " ".join((await live.deploy(*stack(2, "deaf")))["WayOut"])
+    assert "shop_db" in advice
+    assert "shop_job" not in advice
+
+
 async def test_a_long_job_delays_only_one_release(live, stopped):
     await live.deploy(job("takes1"), web("v1"))
     assert (await live.deploy(job("takes700"), web("v2")))["Status"] == "deployed"

@@ -47,6 +47,10 @@ CASES = {
         {f"m{n}": own(name, "mongo:8") for n, name in enumerate("abc")},
         {"m0": "member", "m1": "member", "m2": "member"},
     ),
+    "numbered, on their image's volumes": (
+        {f"z{n}": {**APP, "volumes": ["/data"]} for n in range(3)},
+        {"z0": "member", "z1": "member", "z2": "member"},
+    ),
     "independent databases": (
         {"db1": own("a", "postgres:17"), "db2": own("b", "postgres:17"), "auth": own("c", "postgres:17")},
         {"db1": "server", "db2": "server", "auth": "server"},
