@@ -95,7 +95,7 @@ WORDPRESS = StandIn(
 
 MARIADB = StandIn(
     "mariadb:11.4",
-    _debian("mariadb", "mariadb-server-core", "mariadb-client-core", "mariadb-server"),
+    _debian("mariadb", "mariadb-server-core", "mariadb-client-core", "mariadb-server", "mariadb-client"),
     ImageConfig(
         entrypoint=_ENTRYPOINT, cmd=("mariadbd",), exposed_ports=("3306/tcp",), volumes=("/var/lib/mysql",)
     ),

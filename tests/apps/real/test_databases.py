@@ -16,7 +16,7 @@ from tests.support.cluster import playground
 
 pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(900)]
 
-PASSWORD, SECRET = "hush $1", "/run/secrets/password"
+PASSWORD, SECRET = "hush hush $1", "/run/secrets/password"
 
 
 @pytest.fixture(scope="module")
@@ -30,6 +30,13 @@ def project() -> Iterator[Project]:
         (folder / "password").write_text(PASSWORD)
         project.run(f"shoal backup setup {folder}/repository --passphrase-file password")
         yield project
+
+
+@pytest.fixture(autouse=True)
+def remove_stack(project: Project) -> Iterator[None]:
+    """A stack whose dump fails would fail the backups of the next tests too."""
+    yield
+    project.attempt(f"shoal stack rm {json.loads((project.folder / 'compose.yml').read_text())['name']}")
 
 
 def deploy(project: Project, stack: str, service: Json) -> None:
@@ -49,9 +56,12 @@ def test_a_database_with_its_own_user_is_restored_from_its_dump(project: Project
     database, stack = DATABASES[tools.kind], tools.kind
     service = {
         "image": database.image.reference,
-        "environment": database.names | {f"{name}_FILE": SECRET for name in database.passwords},
+        "environment": database.names,
         "volumes": [f"data:{database.folder}"],
-        "x-shoal": {"backup": {"exclude": [database.folder], "dump": tools.dump, "load": tools.load}},
+        "x-shoal": {
+            "secret-env": [f"{name}=password" for name in database.passwords],
+            "backup": {"exclude": [database.folder], "dump": tools.dump, "load": tools.load},
+        },
     }
     deploy(project, stack, service)
     assert tools.kind in run_in(project, stack, tools.version).lower()
@@ -70,5 +80,10 @@ def test_a_redis_with_a_secret_is_flushed_and_awaited_on_another_port(project: P
     run_in(project, "redis", f"seq -f 'set key%g {'x' * 15}' 3000 | {client} >/dev/null")
     project.run("shoal backup now")
     assert "dump.rdb" in run_in(project, "redis", "ls /data")
-    deploy(project, "redis", service | {"environment": {"RELEASE": "2"}})
-    assert run_in(project, "redis", f"{client} dbsize").strip() == "3000"
+    from_variable = {
+        "command": ["sh", "-c", script.replace(f"$(cat {SECRET})", "$PASS")],
+        "x-shoal": {"secret-env": ["PASS=password"]},
+    }
+    for change in ({"environment": {"RELEASE": "2"}}, from_variable):
+        deploy(project, "redis", service | change)
+        assert run_in(project, "redis", f"{client} dbsize").strip() == "3000"
