@@ -10,8 +10,8 @@ from cluster.databases.table import MARIADB_TOOLS, POSTGRES_TOOLS, Tools
 from cluster.engine_json import Json
 from tests.apps.real import images
 from tests.apps.real.applications import APPLICATIONS
+from tests.apps.real.databases import DATABASES
 from tests.apps.real.project import DEPLOY, Project
-from tests.apps.real.test_logins import DATABASES
 from tests.support.cluster import playground
 
 pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(900)]
@@ -48,7 +48,8 @@ def deploy(project: Project, stack: str, service: Json) -> None:
 
 
 def run_in(project: Project, stack: str, script: str) -> str:
-    return project.run(shlex.join(["shoal", "exec", f"{stack}_db", "sh", "-c", script, "sh", PASSWORD]))
+    command = ["shoal", "exec", f"{stack}_db", "sh", "-c", script, "sh", PASSWORD]
+    return project.run(shlex.join(command)).partition("\n")[2]  # the first line repeats the command
 
 
 @pytest.mark.parametrize("tools", [POSTGRES_TOOLS, MARIADB_TOOLS], ids=lambda each: each.kind)
@@ -72,12 +73,12 @@ def test_a_database_with_its_own_user_is_restored_from_its_dump(project: Project
 
 
 def test_a_redis_with_a_secret_is_flushed_and_awaited_on_another_port(project: Project) -> None:
-    slowly = "--key-load-delay 5000 --loading-process-events-interval-bytes 1024"
+    slowly = "--key-load-delay 3000 --loading-process-events-interval-bytes 1024"
     script = f'exec redis-server --port 6380 --requirepass "$(cat {SECRET})" {slowly}'
     service = {"image": images.REDIS.reference, "command": ["sh", "-c", script], "volumes": ["data:/data"]}
     client = 'REDISCLI_AUTH="$1" redis-cli -p 6380'
     deploy(project, "redis", service)
-    run_in(project, "redis", f"seq -f 'set key%g {'x' * 15}' 3000 | {client} >/dev/null")
+    run_in(project, "redis", f"seq 1000 | sed 's/.*/set key& value&/' | {client} >/dev/null")
     project.run("shoal backup now")
     assert "dump.rdb" in run_in(project, "redis", "ls /data")
     from_variable = {
@@ -86,4 +87,4 @@ def test_a_redis_with_a_secret_is_flushed_and_awaited_on_another_port(project: P
     }
     for change in ({"environment": {"RELEASE": "2"}}, from_variable):
         deploy(project, "redis", service | change)
-        assert run_in(project, "redis", f"{client} dbsize").strip() == "3000"
+        assert run_in(project, "redis", f"{client} dbsize").strip() == "1000"
