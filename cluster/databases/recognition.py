@@ -36,7 +36,7 @@ def engine_of(spec: TaskSpec, labels: Labels, reported: Iterable[str] = ()) -> R
     if kind := KIND.get(labels):
         return Recognised(_BY_KIND[kind], f"its label {KIND.label} says so") if kind in _BY_KIND else None
     container = spec.container_spec or ContainerSpec()
-    image, programs = image_name(container.image), _programs_in(_command_of(container))
+    image, programs = image_name(container.image), _programs_in(command_of(container))
     engine = _BY_IMAGE.get(image)
     if engine and (_keeps_default_program(container) or set(programs) & set(engine.programs)):
         return Recognised(engine, f"its image is {image}")
@@ -123,7 +123,7 @@ def image_name(reference: str) -> str:
     return reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
-def _command_of(container: ContainerSpec) -> Sequence[str]:
+def command_of(container: ContainerSpec) -> Sequence[str]:
     return [*(container.command or ()), *(container.args or ())]
 
 

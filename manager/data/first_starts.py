@@ -7,12 +7,15 @@ A node waits only a limited time for a first port, and then reports the task as 
 then, but that is no evidence that the set-up is over.
 """
 
+from collections.abc import Sequence
 from enum import Enum, auto
 
+from cluster.databases.recognition import command_of
 from cluster.extensions.readiness import PORTS, SETUP_TIMEOUT, outer_ports, readiness
 from cluster.extensions.role import ROLE
 from cluster.objects import Service, Task
 from cluster.seams import SECOND
+from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskReason, TaskState
 from cluster.values.stack_label import STACK
 from cluster.volumes.finishing import has_listened
@@ -45,16 +48,17 @@ def first_start(view: View, task: Task) -> FirstStart:
     is_stated = PORTS in (service.spec.labels or ()) or known.stated_role is Role.WORKER
     if has_check or is_stated or not known.written or known.is_job:
         return FirstStart.OVER
-    if served.awaited_in_vain:
-        return FirstStart.UNFINISHED
-    return FirstStart.OVER if known.borrows_image else FirstStart.UNKNOWN
+    if known.borrows_image and not known.must_listen:
+        return FirstStart.OVER
+    return FirstStart.UNFINISHED if served.awaited_in_vain else FirstStart.UNKNOWN
 
 
 def first_set_up(view: View, task: Task, now: int) -> str:
     """Return why an update does not replace a task yet, and how to end that wait; or "".
 
     A recognised database is awaited until it listens. Any other program may be hanging on the very mistake
-    that the update corrects, so it is awaited for a limited time, and not after a cancelled deployment.
+    that the update corrects, so it is awaited for a limited time, and neither with another command
+    nor after a cancelled deployment.
     """
     service = view.get(Service, task.service_id)
     if service is None or task.expectation is None or not task.expectation.sets_up_data:
@@ -74,7 +78,12 @@ def first_set_up(view: View, task: Task, now: int) -> str:
         return ""
     limit = ""
     if not is_database:
-        if abs(now - (task.running_at or task.updated_at)) >= SETUP_TIMEOUT or _was_cancelled(view, task):
+        is_overdue = abs(now - (task.running_at or task.updated_at)) >= SETUP_TIMEOUT
+        if (
+            is_overdue
+            or _command(task.spec) != _command(service.spec.task_template)
+            or _was_cancelled(view, task)
+        ):
             return ""
         limit = f" for up to {SETUP_TIMEOUT // SECOND} s"
     return (
@@ -92,6 +101,10 @@ def _is_overruled(service: Service, task: Task) -> bool:
         or task.service_labels.get(PORTS) != (spec.labels or {}).get(PORTS)
         or not outer_ports(task.service_labels, endpoint) <= outer_ports(spec.labels, spec.endpoint_spec)
     )
+
+
+def _command(spec: TaskSpec) -> Sequence[str]:
+    return command_of(spec.container_spec or ContainerSpec())
 
 
 def _was_cancelled(view: View, task: Task) -> bool:

@@ -138,7 +138,7 @@ def _interruption(view: View, after: View, step: DeploymentStep, now: int) -> st
             f"service {step.name} may still be setting up its data, so its task is replaced only once it "
             f"listens. Check its progress with {logs}"
         )
-    if step.migration and any(task.running and task.job_iteration is None for task in tasks):
+    if step.one_way and any(task.running and task.job_iteration is None for task in tasks):
         return f"job {step.name} is still running, and this deployment interrupts it. See {logs}"
     if not _is_working_on_data(view, step):
         return ""

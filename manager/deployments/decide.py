@@ -136,7 +136,7 @@ class _Decision:
         if survey.upgrading and not self._deadlines.awaits_upgrades(survey):
             return endings.during_upgrade(survey, survey.upgrading)
 
-        verdict = self._routes.verdict(survey)
+        verdict = self._judge_routes(survey)
         if upgrading := [failure.step for failure in verdict.failures if failure.upgrading]:
             return endings.during_upgrade(survey, upgrading)
         self._blame(survey, verdict.failures)
@@ -174,6 +174,15 @@ class _Decision:
         return endings.after_rollback(
             self._view, self._deployment, survey, verdict.failures, self._context.now
         )
+
+    def _judge_routes(self, survey: Survey) -> Verdict:
+        """Routes that work need not wait for a running job. Those that fail are judged after it."""
+        until = self._deadlines.excused_until
+        verdict = self._routes.verdict(survey, until if until <= self._context.now else 0)
+        if verdict.failures and self._deadlines.awaits_jobs():
+            doubted = {failure.step.object_id: RouteDoubt.ERRORS for failure in verdict.failures}
+            return Verdict(pending=True, doubted=verdict.doubted | doubted)
+        return verdict
 
     def _watches_unproven(self, survey: Survey) -> bool:
         states = (state for _, state in endings.unproven(self._view, survey, self._context.now))

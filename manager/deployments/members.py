@@ -23,13 +23,6 @@ class Member:
     dependencies: Sequence[Dependency]
     dependents: Sequence[Dependency]
     waits: tuple[Wait, ...]
-    is_one_off: bool = False
-    """Its profile makes it a one-off job, although its mode is not a job's."""
-
-    @property
-    def runs_first(self) -> bool:
-        """Return whether the deployment waits for its completion before it updates other services."""
-        return self.migration or self.is_one_off
 
     @property
     def name(self) -> str:
@@ -97,7 +90,7 @@ def first_members(ordered: Sequence[Member], new: Collection[str]) -> set[str]:
     These are the migrations with what they need, and the `new` services that wait for none: a migration may
     need one without saying so.
     """
-    needed = {each.name for each in ordered if each.runs_first}
+    needed = {each.name for each in ordered if each.migration}
     if not needed:
         return set()
     free: set[str] = set()

@@ -1,28 +1,26 @@
 """How a deployment treats a service that ends by itself, although its mode is not a job's. Pure.
 
-Such a job runs in the migrations' stage and is never taken back. No file says that other services need its
-work, so the deployment goes on without it once it has run for long, as Compose would from the start.
+Such a job starts in the order of `depends_on`, like any service, and is never taken back. The deployment does
+not wait for it, but excuses other services while it runs (manager.orchestrator.jobs.excuses).
 """
 
 from msgspec.structs import replace
 
-from cluster.api.deployments import Progress
+from cluster.databases.recognition import command_of
 from cluster.extensions.cron import LABEL as SCHEDULE
 from cluster.extensions.depends_on import COMPLETED
 from cluster.extensions.readiness import exposed_ports
-from cluster.objects import Deployment, DeploymentStep, Service
-from cluster.seams import SECOND
-from cluster.spec import ServiceSpec
+from cluster.extensions.role import may_end
+from cluster.objects import DeploymentStep, Service
+from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
 from cluster.states import TaskState
 from cluster.values.stack_label import DEFAULTS
-from manager.deployments.context import Standing
-from manager.deployments.restarts import continued
 from manager.orchestrator.jobs.job import is_job
-from manager.orchestrator.readiness import READY
+from manager.orchestrator.readiness import readiness
 from manager.profile import profile
-from manager.profile.history import LONG_RUN, last_job_step, run_time
+from manager.profile.history import LONG_RUN, last_job_step, replica_tasks, run_time
 from manager.store import View
-from manager.task_versions import same_version, task_spec
+from manager.task_versions import dirty, image_id
 
 
 def is_one_off(view: View, old: Service | None, spec: ServiceSpec) -> bool:
@@ -37,40 +35,46 @@ def is_never_undone(view: View, service: Service) -> bool:
     return is_inferred_here and is_one_off(view, service, service.spec)
 
 
-def only_repeats(view: View, spec: ServiceSpec, old: Service | None) -> bool:
-    """Return whether a job runs again with a spec that has succeeded. Many fail if their work is done."""
-    if old is None or not same_version(continued(spec, old.spec), old.spec):
+def has_succeeded(view: View, spec: ServiceSpec, old: Service | None) -> bool:
+    """Return whether a job's image and command have succeeded before. Many fail once their work is done."""
+    if old is None:
         return False
-    if (step := last_job_step(view, old)) and step.optional and step.service:
-        return same_version(continued(step.service, old.spec), old.spec)
-    done = profile(view, old).last_completion
-    forced = task_spec(old).force_update
-    return done is not None and replace(done.spec, force_update=forced) == task_spec(old)
+    step, done = last_job_step(view, old), profile(view, old).last_completion
+    proven = [done.spec] if done else []
+    proven += [step.service.task_template] if step and step.service and step.optional else []
+    return _program(spec.task_template) in map(_program, proven)
 
 
-def awaited_condition(view: View, step: DeploymentStep, service: Service) -> str:
-    """Return the condition that ends a step. A supposed job that begins to listen is a server after all."""
-    return COMPLETED if step.migration and (is_job(service) or profile(view, service).may_end) else READY
+def _program(spec: TaskSpec) -> tuple[str, ...]:
+    return (image_id(spec.image), *command_of(spec.container_spec or ContainerSpec()))
 
 
-def with_limited_wait(
-    view: View, step: DeploymentStep, service: Service, standing: Standing, now: int
-) -> Standing:
-    """Return the standing of a step that waits for a running job, which is done when the wait is over."""
-    task, known = standing.task, profile(view, service)
-    if is_job(service) or task is None or task.status.state < TaskState.STARTING or standing.crashes:
-        return standing
-    deployment = view.get(Deployment, step.deployment_id)
-    if deployment is not None and deployment.timeout:
-        return standing
-    last = None if known.stated_role else known.last_completion
-    until = (step.since or task.created_at) + LONG_RUN
-    if now >= until or (last is not None and run_time(last) > LONG_RUN):
-        return Standing(Progress.DONE)
-    text = f"{standing.text}; the other services wait for this job for up to {LONG_RUN // SECOND} s"
-    if known.stated_role is None:
-        text += ". If it is meant to keep running, set `x-shoal: {role: worker}`"
-    return standing._replace(text=text, until=until)
+def has_quit(view: View, service: Service) -> bool:
+    """Return whether a service has exited with 0 for good, but is likely meant to keep running."""
+    if (
+        is_job(service)
+        or not may_end(service.spec.task_template)
+        or not readiness(view, service, COMPLETED).met
+    ):
+        return False
+    known = profile(view, service)
+    if not known.may_end:
+        return True
+    return (
+        known.stated_role is None
+        and (last := known.last_completion) is not None
+        and run_time(last) > LONG_RUN
+    )
+
+
+def kept_running(view: View, step: DeploymentStep) -> bool:
+    """Return whether the version of a step has had to be stopped, and has never ended by itself."""
+    service = view.by_name(Service, step.name)
+    if service is None or step.service is None or step.one_way:
+        return False
+    version = replace(service, spec=step.service, spec_version=0)
+    states = {task.status.state for task in replica_tasks(view, service) if not dirty(version, task, None)}
+    return TaskState.SHUTDOWN in states and TaskState.COMPLETE not in states
 
 
 def unexpected_end(view: View, step: DeploymentStep) -> str:

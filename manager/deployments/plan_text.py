@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 
 from cluster.api.deployments import SAFE
 from cluster.networks.drivers import HOST
-from cluster.objects import DeploymentStep
+from cluster.objects import DeploymentStep, Service
 from cluster.objects.deployment import FieldChange, StepAction, StepKind
 from cluster.protocol.dataplane import GAP_HELD_FOR
 from cluster.seams import SECOND
@@ -16,11 +16,14 @@ from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
 from cluster.values.stack_label import DEFAULTS, OVERLAPS
 from cluster.volumes.finishing import has_long_grace
+from manager.data.members import group_services
 from manager.deployments.members import runs_once
 from manager.deployments.restarts import CRON_RETRIES, retries_for_ever
 from manager.planning.comparison import listed, printable
 from manager.planning.file_keys import DEFAULTS_KEY, RESTARTS
+from manager.profile import profile
 from manager.profile.service import takes_traffic
+from manager.store import View
 from manager.task_versions import same_version
 
 MAX_STEPS = 40
@@ -29,10 +32,10 @@ _SIGNS = {StepAction.CREATE: "+", StepAction.REMOVE: "-", StepAction.REPLACE: "!
 _HOWS = ("emptied", "removed", "changed", "added")
 
 
-def plan_lines(steps: Sequence[DeploymentStep]) -> list[str]:
+def plan_lines(steps: Sequence[DeploymentStep], after: View | None = None) -> list[str]:
     """Return the lines of the steps that change something, in their order. There are none without a change.
 
-    Of too many steps, those are shown that take something away.
+    Of too many steps, those are shown that take something away. `after` has the plan's writes.
     """
     changing = [step for step in steps if step.changed and step.object_kind is not StepKind.IMAGE]
     remade = {step.object_id for step in changing if step.action is StepAction.REPLACE}
@@ -41,7 +44,7 @@ def plan_lines(steps: Sequence[DeploymentStep]) -> list[str]:
     lines = list(_defaults(changing))
     for step in changing:
         if step.id in shown:
-            lines += [_heading(step, remade), *(f"    {each}" for each in change_lines(step.changes))]
+            lines += [_heading(step, remade, after), *(f"    {each}" for each in change_lines(step.changes))]
     if rest := Counter((step.object_kind, step.action) for step in ranked[MAX_STEPS:]):
         counts = (f"{_counted(count, kind)} to {action}" for (kind, action), count in rest.items())
         lines.append(f"… and {', '.join(counts)}")
@@ -123,14 +126,13 @@ def _defaults(steps: Iterable[DeploymentStep]) -> Iterable[str]:
         yield f"The stack {'stops' if 'removed' in hows else 'starts'} using the safe defaults."
 
 
-def _heading(step: DeploymentStep, remade: set[str]) -> str:
-    is_migration = step.migration and step.service is not None and runs_once(step.service)
-    kind = "migration" if is_migration else step.object_kind
-    way = "; ".join(filter(None, (_way(step, remade), _handover(step))))
+def _heading(step: DeploymentStep, remade: set[str], after: View | None) -> str:
+    kind = "migration" if step.migration else step.object_kind
+    way = "; ".join(filter(None, (_way(step, remade, after), _handover(step))))
     return f"{_SIGNS.get(step.action, '~')} {kind} {step.name}{f' ({way})' if way else ''}"
 
 
-def _way(step: DeploymentStep, remade: set[str]) -> str:
+def _way(step: DeploymentStep, remade: set[str], after: View | None) -> str:
     """Describe how a step applies its change. `remade` has the ids of the networks that are recreated."""
     if step.action is StepAction.REMOVE:
         return "is removed"
@@ -147,7 +149,7 @@ def _way(step: DeploymentStep, remade: set[str]) -> str:
         return "unavailable while its network is recreated"
     if before is not None and same_version(before.spec, spec):
         return "no restart" if step.changes else "only Shoal's own labels change; no restart"
-    if step.migration and not (step.had_ended and step.optional and not runs_once(spec)):
+    if step.migration:
         return "runs before the services are updated"
     if before is None:
         return ""
@@ -158,6 +160,12 @@ def _way(step: DeploymentStep, remade: set[str]) -> str:
         return "has ended, and runs again" if step.had_ended else "runs again"
     first = update_config(spec.update_config).order == "start-first"
     restarted = "is restarted; " if any(each.field == RESTARTS for each in step.changes) else ""
+    service = after.get(Service, step.object_id) if after else None
+    if after and service and not first and len(group_services(after, service)) > 1:
+        in_turns = update_config(spec.update_config).parallelism == 1 and profile(after, service).written
+        return (
+            f"{restarted}the old task stops first{', one member of its group at a time' if in_turns else ''}"
+        )
     return restarted + ("starts the new task first" if first else _stopping(step))
 
 

@@ -1,6 +1,5 @@
 """The planner turns a wanted stack into steps, and tries each on a copy of the state as the caller."""
 
-import dataclasses
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -26,8 +25,8 @@ from manager.deployments import service_drafts
 from manager.deployments.changes import service_changes
 from manager.deployments.context import Context
 from manager.deployments.kinds import networks, payloads, pulls, volumes
-from manager.deployments.members import Member, first_members, members, needed_by, runs_once
-from manager.deployments.one_off_jobs import is_never_undone, is_one_off
+from manager.deployments.members import Member, first_members, members, needed_by
+from manager.deployments.one_off_jobs import is_never_undone
 from manager.deployments.plan_text import by_hand_warning, cron_warning, restart_warning
 from manager.deployments.releases import released_steps, services_of
 from manager.deployments.steps import kind_of
@@ -77,7 +76,7 @@ class Planner:
             own = with_shares(own, spared, safe=context.deployment.safe)
         others = self._present.keys() - {each.spec.name for each in own} if wanted.partial else set()
         every = members([*own, *(WantedService(spec=self._present[name].spec) for name in sorted(others))])
-        self._members = [self._with_role(each) for each in every if each.name not in others]
+        self._members = [each for each in every if each.name not in others]
         self._recorded = [each for each in every if each.name in others]
         self._written = {} if earlier else {each.spec.name: each.spec for each in wanted.services}
         self._was_ready: dict[str, bool] = {}
@@ -144,13 +143,6 @@ class Planner:
         self.warnings += networks.move_warnings(self.view, self.steps)
         if images := pulls.drafts(self._before, context, self.steps):
             self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
-
-    def _with_role(self, member: Member) -> Member:
-        """Return a member of a safe stack that knows whether it is a one-off job in a server's mode."""
-        spec, deployment = member.wanted.spec, self._context.deployment
-        if not (deployment.safe and self._policy.from_files) or member.migration or runs_once(spec):
-            return member
-        return dataclasses.replace(member, is_one_off=is_one_off(self.view, self._stored(member.name), spec))
 
     def _networks(self) -> Iterator[None]:
         """Plan the networks. The later steps set out from the services as these leave them."""

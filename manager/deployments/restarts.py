@@ -21,6 +21,7 @@ from manager.orchestrator.readiness import readiness
 from manager.orchestrator.replicated import is_replicated, replicas
 from manager.orchestrator.snapshot import update_paused
 from manager.orchestrator.start_order import standing
+from manager.profile import Role, profile
 from manager.store import View
 
 CRON_RETRIES = 3
@@ -43,7 +44,7 @@ def continued(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:
 
 def is_only_restarted(step: DeploymentStep) -> bool:
     """Return whether a step changes a service in nothing but its count of restarts."""
-    if step.service is None or step.before is None or (step.migration and is_job(step.before)):
+    if step.service is None or step.before is None or step.migration:
         return False
     return with_defaults(continued(step.service, step.before.spec)) == with_defaults(step.before.spec)
 
@@ -103,7 +104,9 @@ def has_ended(view: View, service: Service) -> bool:
 def has_finished(view: View, service: Service) -> bool:
     """Return whether a service has done its work, or a job has failed to, and no schedule runs it again."""
     met, failed = standing(view, replace(service, stopped=False), COMPLETED)
-    return SCHEDULE not in (service.spec.labels or ()) and (met or (is_job(service) and bool(failed)))
+    may_finish = profile(view, service).stated_role in (None, Role.JOB)
+    is_done = (met or bool(failed)) if is_job(service) else met and may_finish
+    return SCHEDULE not in (service.spec.labels or ()) and is_done
 
 
 def lacks_tasks(view: View, service: Service, now: int) -> bool:

@@ -18,7 +18,7 @@ from manager.deployments import expiry
 from manager.deployments.changes import undone_between_releases
 from manager.deployments.kinds.networks import is_remade
 from manager.deployments.kinds.services import way_back
-from manager.deployments.one_off_jobs import is_never_undone
+from manager.deployments.one_off_jobs import is_never_undone, kept_running
 from manager.deployments.releases import history, last_good, services_of
 from manager.deployments.restored.rollbacks import undone_job_warnings
 from manager.planning.comparison import listed, printable
@@ -51,6 +51,7 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
     ]
     # A service's first run shows that it is a one-off job, so its first release did not know that.
     jobs = {each.spec.name for each in services_of(view, stack) if is_never_undone(view, each)}
+    jobs -= {step.name for step in steps if step.name in jobs and kept_running(view, step)}
     added = {step.name for _, step in later if _is_own(step) and step.action is StepAction.CREATE} - jobs
     steps = [*steps, *_left_alone(steps, [step for _, step in later])]
     services = [step for step in steps if _is_own(step) and step.name not in jobs]

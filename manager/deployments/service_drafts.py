@@ -27,7 +27,7 @@ from manager.deployments import restarts
 from manager.deployments.context import Context
 from manager.deployments.local_volumes import with_volume_marks
 from manager.deployments.members import Member, runs_once
-from manager.deployments.one_off_jobs import is_never_undone, only_repeats
+from manager.deployments.one_off_jobs import has_quit, has_succeeded, is_never_undone, is_one_off
 from manager.deployments.releases import needs_of
 from manager.orchestrator.jobs.job import is_job, is_undone
 from manager.orchestrator.jobs.job_outcome import silent_hosts
@@ -71,13 +71,15 @@ def draft(
     ):
         wanted = replace(wanted, registry_auth="")  # so a login that is renewed meanwhile stays
     targets = (each.target for each in spec.task_template.networks or ())
+    infers_jobs = deployment.safe and policy.from_files and not runs_once(spec)
+    ends_by_itself = infers_jobs and is_one_off(tx, old, spec)
     step = replace(
         _step(tx, context, spec, old),
         waits=member.waits,
-        gate=member.runs_first,
-        migration=member.runs_first,
-        optional=member.optional if member.migration else member.is_one_off and only_repeats(tx, spec, old),
-        one_way=member.runs_first or runs_once(spec),
+        gate=member.migration,
+        migration=member.migration,
+        optional=member.optional if member.migration else ends_by_itself and has_succeeded(tx, spec, old),
+        one_way=member.migration or runs_once(spec) or ends_by_itself,
         network_names={id: each.spec.name for id in targets if (each := unscoped(tx).get(Network, id))},
         sent_objects=sent_objects(wanted.spec.task_template),
         registry_auth=wanted.registry_auth,
@@ -230,7 +232,10 @@ def _restarted(
             is_job(old) and bool(state.failed) and (state.task is None or state.task.status.state.terminal)
         )
     else:
-        again = member.wanted.starts_again and restarts.has_ended(view, old)
+        starts_again = member.wanted.starts_again or (
+            context.deployment.safe and context.deployment.policy.revives_services and has_quit(view, old)
+        )
+        again = starts_again and restarts.has_ended(view, old)
         again |= context.deployment.policy.revives_services and restarts.lacks_tasks(view, old, context.now)
     again = (
         again
@@ -250,7 +255,9 @@ def _needs_write(context: Context, step: DeploymentStep, old: Service) -> bool:
     if with_credential(old, old, step.registry_auth).registry_auth != old.registry_auth:
         return True  # a paused update may have lacked just that
     if update_paused(old):
-        return deployment.policy.kind is Kind.STACK_DEPLOY and not step.migration
+        # A paused rollback has the good spec already. Its tasks may work again, and are judged anew.
+        is_back = status is not None and status.state is UpdateState.ROLLBACK_PAUSED and deployment.safe
+        return (deployment.policy.kind is Kind.STACK_DEPLOY or is_back) and not step.migration
     returned = status is not None and status.state not in (UpdateState.UPDATING, UpdateState.COMPLETED)
     return returned or deployment.allow_empty_volumes > old.allows_empty_volumes
 

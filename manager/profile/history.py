@@ -1,10 +1,9 @@
 """Reads from a service's tasks where its program has listened, and whether it ends by itself. Pure."""
 
-from itertools import pairwise
-
 from msgspec.structs import replace
 
 from cluster.objects import DeploymentStep, Service, Task
+from cluster.objects.deployment import StepAction
 from cluster.objects.service import Served
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, TaskSpec
@@ -13,7 +12,7 @@ from manager.store import View
 from manager.task_versions import dirty
 
 LONG_RUN = 600 * SECOND
-"""A task that runs for longer than this is not waited for as a one-off job's."""
+"""A task that runs for longer than this may be a worker's. A release waits no longer for a job."""
 
 
 def replica_tasks(view: View, service: Service) -> list[Task]:
@@ -58,22 +57,14 @@ def _served_by(service: Service, task: Task) -> Served | None:
 def last_completion(view: View, service: Service) -> Task | None:
     """Return the newest task whose exit with 0 shows that the service's program ends by itself.
 
-    An exit proves nothing in three cases:
-
-    - A later task had to be stopped after a long run, as a worker's is.
-    - It was the only one, and replaced a task that was still running. A broken worker looks like that.
-    - The task ran the image's default command, such as a shell, and the service has since got a command.
+    An exit proves nothing if a later task had to be stopped after a long run, as a worker's is. Nor does the
+    exit of an image's default command, such as a shell, once the service has a command of its own.
     """
-    completed: list[Task] = []
-    started = [task for task in replica_tasks(view, service) if task.running_at or _has_completed(task)]
-    for task, earlier in pairwise([*started, None]):
-        assert task is not None
+    for task in replica_tasks(view, service):
         if _was_long_running(task):
             break
-        if _has_completed(task) and _is_same_kind(task.spec, service):
-            completed.append(task)
-            if len(completed) > 1 or earlier is None or not _was_interrupted_by(earlier, task):
-                return completed[0]
+        if task.status.state is TaskState.COMPLETE and _is_same_kind(task.spec, service):
+            return task
     return None
 
 
@@ -82,10 +73,9 @@ def last_job_step(view: View, service: Service) -> DeploymentStep | None:
 
     This outlasts the tasks: failed runs push the one that completed out of the history.
     """
-    steps = (step for step in view.steps_about(service.spec.name) if step.object_id == service.id)
-    own = (step for step in steps if not (step.recorded or step.follows))
+    own = (step for step in view.steps_about(service.spec.name) if step.object_id == service.id)
     step = max(own, key=lambda each: each.created_version, default=None)
-    if step is None or step.service is None or not step.migration:
+    if step is None or step.service is None or not step.one_way or step.action is StepAction.CREATE:
         return None
     is_refuted = any(map(_was_long_running, replica_tasks(view, service)))
     return step if _is_same_kind(step.service.task_template, service) and not is_refuted else None
@@ -108,11 +98,3 @@ def _is_same_kind(earlier: TaskSpec, service: Service) -> bool:
 
 def _was_long_running(task: Task) -> bool:
     return task.status.state is TaskState.SHUTDOWN and run_time(task) > LONG_RUN
-
-
-def _has_completed(task: Task) -> bool:
-    return task.status.state is TaskState.COMPLETE
-
-
-def _was_interrupted_by(earlier: Task, task: Task) -> bool:
-    return earlier.status.state in (TaskState.RUNNING, TaskState.SHUTDOWN) and earlier.spec != task.spec

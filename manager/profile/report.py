@@ -40,12 +40,11 @@ def _data(known: Profile) -> str:
 
 
 def _doubt(known: Profile) -> str:
-    """Say what Shoal has not checked about a service that nothing but a lack of evidence makes a worker."""
-    if known.role is not Role.WORKER or known.stated_role is not None:
-        return ""
-    if known.may_end:
+    """Say what only a run can show, and what Shoal does not check until then."""
+    if known.may_end and not known.is_job:
         return "; if it exits with 0, it is a one-off job"
-    return "; no port is awaited" if known.served is None else ""
+    is_unseen = known.role is Role.WORKER and known.stated_role is None and known.served is None
+    return "; no port is awaited" if is_unseen else ""
 
 
 def _listed(names: list[str]) -> str:

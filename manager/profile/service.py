@@ -20,7 +20,7 @@ from manager.profile.neighbours import callers, stack_specs
 from manager.store import View
 from manager.task_versions import image_id
 
-_STATED = f"its label {ROLE.label} says so"
+_STATED = "its `role` is set"
 
 
 class DataKind(StrEnum):
@@ -82,8 +82,10 @@ class Profile:
         return Role.WORKER, "it has no route, port or dependent"
 
     def _why_server(self) -> str:
-        if reason := self._why_clients:
-            return reason
+        # Files also list workers under `depends_on`, which shows once the service has run.
+        is_silent = self.served is not None and not (self.has_listened or self.served.awaited_in_vain)
+        if self._why_clients and (takes_traffic(self._spec) or not is_silent):
+            return self._why_clients
         if self.engine is not None:
             return "it runs a database server"
         if exposed_ports(self._spec.labels) or ready_ports(self._spec.labels):
@@ -203,11 +205,15 @@ class Profile:
         """Return whether another service of the stack may be the one that the image was made for."""
         template = self._spec.task_template
         return any(
-            has_command(template) or not has_command(other.task_template)
+            has_command(template) or not has_command(other.task_template) or self._listens(other.name)
             for other in stack_specs(self._view, self._service)
             if other.name != self._spec.name
             and image_id(other.task_template.image) == image_id(template.image)
         )
+
+    def _listens(self, name: str) -> bool:
+        other = self._view.by_name(Service, name)
+        return other is not None and profile(self._view, other).has_listened
 
     # Members of a group
 

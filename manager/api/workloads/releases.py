@@ -148,7 +148,7 @@ def _unchanged(planned: submission.Planned, now: int) -> Release | None:
 async def _preview(request: web.Request, planned: submission.Planned, irreversible: list[str]) -> Preview:
     deployment = planned.deployment
     simulates = strict_flag(request, "simulate") and not planned.refusals
-    lines = await computed(request, planned.after, partial(plan_lines, planned.steps))
+    lines = await computed(request, planned.after, partial(plan_lines, planned.steps, planned.after))
     running = running_commit(planned.before, deployment.stack)
     if deployment.policy.is_rollback and running and deployment.commit not in ("", running.name):
         lines = [printable(f"Commit: {running.name} → {deployment.commit}"), *lines]

@@ -15,6 +15,7 @@ from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey
 from manager.deployments.writes import Fail
 from manager.failover.awaited import on_down_node
+from manager.orchestrator.jobs.excuses import excused_until
 from manager.orchestrator.readiness import MAX_PROBATION, held_by_restore
 from manager.profile.history import LONG_RUN
 from manager.store import View
@@ -47,6 +48,14 @@ class Deadlines:
     def __init__(self, plan: Plan, view: View, context: Context, stopwatch: Stopwatch) -> None:
         self._plan, self._view, self._stopwatch = plan, view, stopwatch
         self._deployment, self._now = context.deployment, context.now
+        self.excused_until = excused_until(view, context.deployment)
+        """A one-off job may be the cause of other services' failures up to this time."""
+
+    def awaits_jobs(self) -> bool:
+        """Return whether a one-off job is at work, so that other services are not judged yet."""
+        return not self._deployment.timeout and self._wake_after(
+            min(self.excused_until - self._now, LONG_RUN)
+        )
 
     def has_time(self, wait: str, limit: int) -> bool:
         """Return whether a wait, which begins with the first call, is within its limit."""
@@ -68,9 +77,9 @@ class Deadlines:
 
     def enforce(self, survey: Survey, waiting: Sequence[DeploymentStep]) -> None:
         """Fail those of the waiting steps that keep crashing, or take too long."""
-        # Any other service may only be waiting for the one whose data is restored or upgraded.
+        # Any other service may only be waiting for the one whose data is restored or upgraded, or for a job.
         restoring = not held_by_restore(self._view).isdisjoint(step.name for step in waiting)
-        upgrading = bool(survey.upgrading) and not self._deployment.timeout
+        upgrading = (bool(survey.upgrading) and not self._deployment.timeout) or self.awaits_jobs()
         if not survey.upgrading:
             self._stopwatch.stop("upgrades")
         if restoring or not waiting:
@@ -83,7 +92,8 @@ class Deadlines:
         others_start = any(_is_starting(survey.standings[step.id]) for step in waiting)
         for step in waiting:
             standing = survey.standings[step.id]
-            failure = "" if others_start or standing.upgrading else self._crash_loop(standing)
+            is_excused = others_start or standing.upgrading or self._has_crashed_for_job(step)
+            failure = "" if is_excused else self._crash_loop(standing)
             if not upgrading:
                 failure = failure or self._missed_deadline(step, standing, stalled_for)
             elif standing.task is not None:
@@ -91,12 +101,20 @@ class Deadlines:
             if failure:
                 self._plan.do(Fail(step, standing._replace(text=f"{step.object_kind} {step.name} {failure}")))
             elif standing.until:
-                self._plan.wake(standing.until, LONG_RUN if step.migration else MAX_PROBATION)
+                self._plan.wake(standing.until, MAX_PROBATION)
 
     def _time_without_progress(self, survey: Survey) -> int:
         last_write = max(self._deployment.version, *(step.since_version for step in survey.steps))
         ready = 0 if self._deployment.timeout else sum(each.ready for each in survey.standings.values())
         return self._stopwatch.elapsed("steps", (last_write, ready))
+
+    def _has_crashed_for_job(self, step: DeploymentStep) -> bool:
+        """Return whether a service has not crashed since the release's one-off jobs have ended."""
+        if not self.excused_until or step.one_way:
+            return False
+        ended = (each for each in self._view.tasks_of_service(step.object_id) if each.status.state.terminal)
+        last = max(ended, key=lambda task: task.created_version, default=None)
+        return last is None or last.updated_at <= self.excused_until
 
     def _crash_loop(self, standing: Standing) -> str:
         if standing.crashes < MAX_CRASHES or not self._deployment.policy.stops_at_crash_loop:
@@ -118,7 +136,7 @@ class Deadlines:
         return f"is not ready after {limit / SECOND:.0f} s ({origin}): {standing.text}"
 
     def _has_start_timeout(self, step: DeploymentStep, task: Task) -> bool:
-        if self._deployment.timeout or step.migration:  # a job may have a server's image and health check
+        if self._deployment.timeout or step.one_way:  # a job may have a server's image and health check
             return False
         replaces_working_task = self._deployment.policy.rolls_back and step.was_ready and step.changed
         return task.status.confined or (replaces_working_task and task.status.awaits_readiness)

@@ -155,7 +155,8 @@ def with_running_migrations(view: View, deployment: Deployment, ending: Ending) 
     running = [
         step.name
         for step in (view.steps_of(deployment.id) if ending.status in _ENDED else ())
-        if step.migration and not all(map(_is_over, view.tasks_of_service(step.object_id)))
+        if step.migration or (step.one_way and step.service and step.action is not StepAction.CREATE)
+        if not all(map(_is_over, view.tasks_of_service(step.object_id)))
     ]
     note = (
         f"\nStill running when the deployment ended: {_listed(running, ', ')}. Migrations and jobs are "

@@ -142,8 +142,8 @@ class RouteWatch:
         was_probed = last.routes.get(step.object_id, RouteState.UNPROBED) is not RouteState.UNPROBED
         return RouteState.WORKING if was_probed else RouteState.UNPROBED
 
-    def verdict(self, survey: Survey) -> Verdict:
-        """Judge the routes by their answers since all tasks are ready."""
+    def verdict(self, survey: Survey, job_ended_at: int = 0) -> Verdict:
+        """Judge the routes by their answers since all tasks are ready, and since the last job has ended."""
         deployment = self._deployment
         if not deployment.routes:
             return Verdict()
@@ -151,7 +151,7 @@ class RouteWatch:
         if not all(_has_settled(self._view, survey, step) for step in survey.steps):
             self._stopwatch.stop(watch)
             return Verdict()
-        watched_for = self._stopwatch.elapsed(watch)
+        watched_for = self._stopwatch.elapsed(watch, (job_ended_at,))
         self._traffic.next_look = 500 * MILLISECOND
         verdicts = [
             self._judge(step, watched_for)

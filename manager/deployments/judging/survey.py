@@ -9,12 +9,14 @@ from cluster.api.deployments import Progress
 from cluster.extensions.depends_on import HEALTHY, STARTED
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import Stage, StepAction, StepKind, StepState, Wait
+from cluster.states import TaskState
 from cluster.values.stack_label import DEFAULTS
 from manager.data.upgrades import upgrading_task
 from manager.deployments.context import DONE, Standing
 from manager.deployments.judging.keeping import keeping
 from manager.deployments.releases import history, inherited
 from manager.deployments.steps import kind_of
+from manager.failover.awaited import on_down_node
 from manager.orchestrator.readiness import readiness
 from manager.profile.service import takes_traffic
 from manager.store import View
@@ -120,7 +122,24 @@ def _awaited(
         return "waits for its old tasks to stop", progress in _HALTED or removal.id in survey.blocked
     waits = (_in_effect(view, step, wait) for wait in step.waits)
     unmet = [each for wait in waits if (each := _unmet(view, survey, wait, latest.get(wait.name)))]
+    if not unmet and step.one_way and step.changed:
+        unmet = [(f"waits for the old tasks of {name} to stop", False) for name in _still_old(view, step)]
     return max(unmet, key=lambda each: each[1], default=("", False))
+
+
+def _still_old(view: View, job: DeploymentStep) -> list[str]:
+    """Return the dependencies whose old version could still answer a job. The job gets no second try."""
+    services = filter(None, (view.by_name(Service, wait.name) for wait in job.waits))
+    return [
+        service.spec.name
+        for service in services
+        if service.updating and DEFAULTS in (service.spec.labels or ())
+        if any(
+            task.status.state is TaskState.RUNNING and not task.status.finishing and task.one_off is None
+            for task in view.tasks_of_service(service.id)
+            if dirty(service, task, None) and not on_down_node(view, task)
+        )
+    ]
 
 
 def _in_effect(view: View, step: DeploymentStep, wait: Wait) -> Wait:

@@ -24,7 +24,6 @@ from manager.allocator.shared_ports import handover_warnings
 from manager.data.databases import second_server
 from manager.data.first_starts import first_set_up
 from manager.data.upgrades import is_back
-from manager.deployments import one_off_jobs
 from manager.deployments.context import DONE, Context, Standing
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.readiness import READY, Readiness, failure_text, held_by_restore, readiness
@@ -174,12 +173,13 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
     if step.action is StepAction.UPDATE and status is not None and is_back(service):
         text = f"the update of service {step.name} was aborted: {status.cause or status.message}"
         return Standing(Progress.FAILED, text, _last_failure(view, step))
-    condition = one_off_jobs.awaited_condition(view, step, service)
-    state = readiness(view, service, condition, now)
+    state = readiness(view, service, COMPLETED if step.migration else READY, now)
     if state.failed:
         task = (None if update_paused(service) else state.task) or _last_failure(view, step)
         progress = Progress.SKIPPED if step.optional else Progress.FAILED
         return Standing(progress, f"service {step.name}: {_failure(view, step, service, state)}", task)
+    if step.optional and not step.migration and state.crashes:  # its retries may never end
+        return Standing(Progress.SKIPPED, f"service {step.name}: {state.text}")
     is_held = state.task is not None and state.task.is_second_server
     if is_held and (refusal := second_server(view, service.id, service.spec)):
         return Standing(Progress.FAILED, refusal)
@@ -192,11 +192,7 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
     progress = Progress.DONE if state.met else Progress.CANARY if state.canary else Progress.RUNNING
     crashes = state.crashes - step.crashes
     found = Standing(progress, state.text, state.task, state.until, crashes, state.reached, state.works)
-    if progress is not Progress.RUNNING:
-        return found
-    if condition == COMPLETED:
-        return one_off_jobs.with_limited_wait(view, step, service, found, now)
-    return _with_awaited_set_up(view, service, found, now)
+    return _with_awaited_set_up(view, service, found, now) if progress is Progress.RUNNING else found
 
 
 def _with_awaited_set_up(view: View, service: Service, found: Standing, now: int) -> Standing:
@@ -209,7 +205,9 @@ def _with_awaited_set_up(view: View, service: Service, found: Standing, now: int
 
 def _failure(view: View, step: DeploymentStep, service: Service, state: Readiness) -> str:
     if not update_paused(service):
-        return failure_text(view, service, state)
+        is_one_off = step.one_way and not (step.optional or is_job(service))
+        advice = ". If this failure is harmless, make the job's command exit with 0" if is_one_off else ""
+        return failure_text(view, service, state) + advice
     if step.since:
         return state.failed
     return (

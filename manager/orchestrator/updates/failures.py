@@ -11,6 +11,7 @@ from cluster.spec.effective import update_monitor
 from cluster.states import TaskState, UpdateState
 from manager.controller.plan import Plan
 from manager.data.shared_upgrades import release_decides_rollback
+from manager.orchestrator.jobs.excuses import is_excused
 from manager.orchestrator.missing_paths import error_of
 from manager.orchestrator.plan import SetUpdateStatus
 from manager.orchestrator.restart import ENDED_BY_ITSELF
@@ -85,9 +86,15 @@ def _failure(snapshot: ServiceSnapshot, slot: Slot, since: int, config: UpdateCo
     for task in attempts_in(snapshot, slot, since):
         ended = task.status.state in ENDED_BY_ITSELF and not _meant_to_end(snapshot, slot, task)
         unhealthy = task.running and not task.status.healthy and STAYS_UNREADY.get(task.service_labels)
-        if (ended or unhealthy) and (not task.running_at or task.updated_at - task.running_at <= monitor):
+        is_early = not task.running_at or task.updated_at - task.running_at <= monitor
+        if (ended or unhealthy) and is_early and not _is_excused(snapshot, task):
             return task
     return None
+
+
+def _is_excused(snapshot: ServiceSnapshot, task: Task) -> bool:
+    view = snapshot.factory.view
+    return view is not None and is_excused(view, snapshot.service, task.updated_at)
 
 
 def _meant_to_end(snapshot: ServiceSnapshot, slot: Slot, task: Task) -> bool:

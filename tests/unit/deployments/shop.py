@@ -22,6 +22,11 @@ def shop(web: str = "v1", worker: str = "", migrate: str = "") -> list[Json]:
     ]
 
 
+def db(image: str, *env: str, volume: str = "shop_data", path: str = "/data", **more: object) -> Json:
+    mounts = [{"Type": "volume", "Source": volume, "Target": path}] if volume else []
+    return service("db", image, Container={"Env": env, "Mounts": mounts, **more})
+
+
 def secret(content: str) -> Json:
     return {"Secrets": [{"Name": "shop_key", "Data": base64.b64encode(content.encode()).decode()}]}
 

@@ -7,15 +7,10 @@ import pytest
 from cluster.objects import TaskStatus
 from cluster.states import TaskState
 from tests.unit.deployments.live import Json, Live, remove, service
-from tests.unit.deployments.shop import preview
+from tests.unit.deployments.shop import db, preview
 
 KEEPS = "the password stored in its data does not"
 OLD, NEW = "POSTGRES_PASSWORD=sesame1", "POSTGRES_PASSWORD=sesame2"
-
-
-def db(image: str, *env: str, volume: str = "shop_data", path: str = "/data", **more: object) -> Json:
-    mounts = [{"Type": "volume", "Source": volume, "Target": path}] if volume else []
-    return service("db", image, Container={"Env": env, "Mounts": mounts, **more})
 
 
 @pytest.mark.parametrize(

@@ -64,6 +64,13 @@ async def test_the_user_can_end_the_wait(live, how):
     assert (await live.ended(await live.post(db("postgres", 2, **how)), 30))["Status"] == "deployed"
 
 
+async def test_a_corrected_command_replaces_a_program_that_is_no_database(live):
+    await begin(live, "unknown")
+    corrected = db("unknown", 2)
+    corrected["Spec"]["TaskTemplate"]["ContainerSpec"]["Args"] = ["serve"]
+    assert (await live.ended(await live.post(corrected), 30))["Status"] == "deployed"
+
+
 async def test_the_advised_command_ends_the_wait(live, monkeypatch, capsys):
     first = await begin(live, "postgres")
     release = await live.post(db("postgres", 2))

@@ -5,8 +5,7 @@ import pytest
 from cluster.databases.table import POSTGRES_TOOLS
 from manager.deployments.judging.major_versions import GUIDE
 from tests.unit.deployments.live import Live, remove
-from tests.unit.deployments.shop import preview
-from tests.unit.deployments.test_changed_passwords import db
+from tests.unit.deployments.shop import db, preview
 
 
 @pytest.mark.parametrize(

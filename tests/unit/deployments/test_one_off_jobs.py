@@ -6,11 +6,12 @@ from msgspec.structs import replace
 from cluster.objects import ContainerStatus, Task, TaskStatus
 from cluster.objects.service import Served
 from cluster.seams import SECOND
-from cluster.states import TaskState
+from cluster.states import TaskReason, TaskState
 from tests.unit.deployments.live import Json, Live, service
 from tests.unit.deployments.shop import ONCE, preview
 
 RETRIED = {"RestartPolicy": {"Condition": "on-failure"}}
+DATA = {"Mounts": [{"Type": "volume", "Source": "shop_data", "Target": "/data"}]}
 STATED = {"Labels": {"shoal.role": "job"}}
 
 
@@ -48,15 +49,82 @@ async def role(live: Live) -> str:
     return (await live.api.ok("GET", "/shoal/services/shop_job/explain"))["Profile"]["Role"]
 
 
-async def test_the_services_are_updated_after_the_job(live, stopped):
+def needs_the_job(live: Live, meanwhile: TaskStatus) -> None:
+    """Give the web server's image `needs` this status until the job's newest task has completed."""
+    amend = live.amend
+
+    def waiting(task: Task, status: TaskStatus) -> TaskStatus:
+        runs = live.view.tasks_of_service(live.service("job").id)
+        is_done = max(runs, key=lambda run: run.created_version).status.state is TaskState.COMPLETE
+        waits = task.spec.image == "needs" and status.container and not is_done
+        return replace(meanwhile, container=status.container) if waits else amend(task, status)
+
+    live.amend = waiting
+
+
+@pytest.mark.parametrize(
+    "meanwhile",
+    [
+        TaskStatus(state=TaskState.STARTING, error="nothing listens", reason=TaskReason.NOT_LISTENING),
+        TaskStatus(state=TaskState.FAILED, error="no such table"),
+    ],
+)
+async def test_a_server_may_wait_or_crash_until_the_job_has_ended(live, stopped, meanwhile):
     await live.deploy(job("takes1"), web("v1"))
     assert await role(live) == "job"
-    release = await live.post(job("takes90"), web("v2"))
-    await live.run(85)
-    assert live.images() == {"job": {"takes90"}, "web": {"v1"}}
-    assert (await live.ended(release))["Status"] == "deployed"
-    assert live.images() == {"web": {"v2"}}
+    needs_the_job(live, meanwhile)
+    assert (await live.deploy(job("takes300"), web("needs")))["Status"] == "deployed"
+    assert live.images() == {"web": {"needs"}}
     assert not stopped
+
+
+@pytest.mark.parametrize("broken", ["deaf", "crash"])
+async def test_a_broken_server_is_rolled_back_after_the_job(live, stopped, broken):
+    await live.deploy(job("takes1"), web("v1"))
+    assert (await live.ended(await live.post(job("takes90"), web(broken)), 240))["Status"] == "rolled-back"
+    assert live.images() == {"web": {"v1"}}
+    assert not stopped
+
+
+@pytest.mark.parametrize("condition", ["service_started", "service_healthy"])
+async def test_a_job_meets_only_the_new_version_of_its_dependency(live, condition):
+    await live.deploy(job("takes1", DependsOn=f"web:{condition}"), web("v1"))
+    met = set()
+    live.each_tick = lambda: met.update(live.images()["web"] if "job" in live.images() else ())
+    await live.deploy(job("takes2", DependsOn=f"web:{condition}"), web("slow"))
+    assert met == {"slow"}
+
+
+async def test_the_last_good_file_can_be_deployed_after_a_failed_rollback(live):
+    """The release's job has damaged what the old server needs, and the job's good version repairs that."""
+    await live.deploy(job("takes1"), service("web", "needs", Container=DATA))
+    amend = live.amend
+    failed = TaskStatus(state=TaskState.FAILED, error="permission denied")
+    live.amend = lambda task, status: (
+        failed if task.service_name == "shop_web" and status.container else amend(task, status)
+    )
+    assert (await live.deploy(job("takes2"), service("web", "v2", Container=DATA)))["Status"] == "failed"
+    live.amend = amend
+    assert (await live.deploy(job("takes1"), service("web", "needs", Container=DATA)))["Status"] == "deployed"
+    assert live.images() == {"web": {"needs"}}
+
+
+async def test_a_first_run_that_hung_does_not_hide_the_job(live):
+    await live.deploy(job("endless"), web("v1"))
+    await live.deploy(job("takes1"), web("v1"))
+    await live.deploy(job("takes2"), web("crash"))
+    assert live.starts["job", "takes1"] == 1
+
+
+@pytest.mark.parametrize(
+    ("image", "more", "runs"),
+    [("takes8", {}, 1), ("takes601", {}, 2), ("takes8", {"Spec": {"Labels": {"shoal.role": "worker"}}}, 2)],
+)
+async def test_a_deployment_starts_a_worker_that_has_quit(live, image, more, runs):
+    await live.deploy(job(image, **more))
+    await live.run(int(image.removeprefix("takes")))
+    await live.deploy(job(image, **more))
+    assert live.starts["job", image] == runs
 
 
 async def test_a_failed_release_runs_no_earlier_version(live):
@@ -70,21 +138,22 @@ async def test_a_failed_release_runs_no_earlier_version(live):
 @pytest.mark.parametrize("policy", [ONCE, RETRIED])
 async def test_a_failed_job_stops_the_release_and_is_tried_again(live, policy):
     await live.deploy(job("takes1", policy), web("v1"))
-    for _ in range(2):
-        assert (await live.deploy(job("crash", policy), web("v2")))["Status"] == "failed"
-        assert live.images() == {"web": {"v1"}}
+    assert (await live.deploy(job("crash", policy), web("v2")))["Status"] == "rolled-back"
+    assert live.images() == {"web": {"v1"}}
+    assert (await live.deploy(job("crash", policy), web("v2")))["Status"] != "deployed"
     assert (await live.deploy(job("takes2", policy), web("v2")))["Status"] == "deployed"
     assert live.starts["job", "takes1"] == 1
 
 
-async def test_an_unchanged_job_may_fail_on_work_that_is_done(live):
-    seed = job("takes1", ONCE, StartsAgain=True)
-    await live.deploy(seed, web("v1"))
+@pytest.mark.parametrize("policy", [ONCE, RETRIED])
+async def test_a_job_that_has_succeeded_may_fail_on_work_that_is_done(live, policy):
+    await live.deploy(job("takes1", policy), web("v1"))
     failed = TaskStatus(state=TaskState.FAILED, error="exists already")
     live.amend = lambda task, status: (
         failed if task.service_name == "shop_job" and status.container else status
     )
     for image in "abcdefg":  # more than the history holds
+        seed = job("takes1", policy, Container={"Env": [f"SETTING={image}"]})
         assert (await live.deploy(seed, web(image)))["Status"] == "deployed"
         assert live.images() == {"web": {image}}
 
@@ -115,14 +184,13 @@ async def test_advice_does_not_say_that_a_rollback_runs_a_job(live):
     assert "shop_job" not in advice
 
 
-async def test_a_long_job_delays_only_one_release(live, stopped):
+async def test_a_long_job_delays_no_good_release_and_outlives_a_bad_one(live, stopped):
     await live.deploy(job("takes1"), web("v1"))
-    assert (await live.deploy(job("takes700"), web("v2")))["Status"] == "deployed"
-    assert live.images() == {"job": {"takes700"}, "web": {"v2"}}
-    await live.run(110)
-    release = await live.ended(await live.post(job("takes700-again"), web("crash")), 60)
-    assert release["Status"] == "rolled-back"
-    assert live.images() == {"job": {"takes700-again"}, "web": {"v2"}}
+    release = await live.ended(await live.post(job("takes9000"), web("v2")), 20)
+    assert release["Status"] == "deployed"
+    assert "shop_job" in release["Message"]
+    assert (await live.deploy(job("takes9000"), web("deaf")))["Status"] == "rolled-back"
+    assert live.images() == {"job": {"takes9000"}, "web": {"v2"}}
     assert not stopped
 
 
@@ -139,12 +207,9 @@ async def test_a_command_corrects_an_image_that_only_opened_a_shell(live):
     assert await role(live) == "worker"
 
 
-async def test_a_stated_job_is_awaited_from_its_first_run(live):
-    await live.deploy(web("v1"))
-    release = await live.post(job("takes90", Spec=STATED), web("v2"))
-    await live.run(85)
-    assert live.images()["web"] == {"v1"}
-    assert (await live.ended(release))["Status"] == "deployed"
+async def test_a_stated_job_is_known_from_its_first_run(live):
+    await live.deploy(job("takes90", Spec=STATED))
+    assert await role(live) == "job"
 
 
 async def test_a_job_that_cannot_end_is_refused(live):

@@ -90,6 +90,15 @@ async def test_roles(deploy, case):
         assert role in note.partition("(")[0], note
 
 
+async def test_a_plan_does_not_promise_that_a_members_clients_wait(live, deploy):
+    services = CASES["numbered"][0]
+    await deploy(services)
+    await live.run(30)
+    plan = (await deploy({name: each | {"image": "mongo:8.1"} for name, each in services.items()}))["Plan"]
+    assert sum("one member" in line for line in plan) == 3
+    assert not any("connections wait" in line for line in plan)
+
+
 async def test_kinds_of_data(live, deploy):
     await deploy(
         {
