@@ -7,6 +7,7 @@ from cluster.objects import ContainerStatus, Task, TaskStatus
 from cluster.objects.service import Served
 from cluster.seams import SECOND
 from cluster.states import TaskReason, TaskState
+from tests.unit.deployments.ingress import ROUTE, Ingress
 from tests.unit.deployments.live import Json, Live, service
 from tests.unit.deployments.shop import ONCE, preview
 
@@ -75,6 +76,21 @@ async def test_a_server_may_wait_or_crash_until_the_job_has_ended(live, stopped,
     needs_the_job(live, meanwhile)
     assert (await live.deploy(job("takes300"), web("needs")))["Status"] == "deployed"
     assert live.images() == {"web": {"needs"}}
+    assert not stopped
+
+
+@pytest.mark.parametrize(("recovers", "status"), [(True, "deployed"), (False, "rolled-back")])
+async def test_a_route_is_judged_after_the_job(live, stopped, recovers, status):
+    proxy = service("proxy", Spec=ROUTE, DependsOn="web")
+    ingress = await Ingress(live, visits=5).open(job("takes1"), web("v1"), proxy)
+
+    def answer() -> int:
+        images = live.images()
+        return 500 if images.get("web") == {"v2"} and ("job" in images or not recovers) else 200
+
+    ingress.status = answer
+    assert (await live.deploy(job("takes100"), web("v2"), proxy))["Status"] == status
+    assert live.images()["web"] == {"v2" if recovers else "v1"}
     assert not stopped
 
 
