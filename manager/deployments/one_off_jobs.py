@@ -1,7 +1,7 @@
 """How a deployment treats a service that ends by itself, although its mode is not a job's. Pure.
 
 Such a job starts in the order of `depends_on`, like any service, and is never taken back. The deployment does
-not wait for it, but excuses other services while it runs (manager.orchestrator.jobs.excuses).
+not wait for it, but excuses other services while it runs (manager.orchestrator.updates.excuses).
 """
 
 from msgspec.structs import replace

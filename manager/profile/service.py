@@ -101,7 +101,7 @@ class Profile:
 
     @cached_property
     def _why_job(self) -> str:
-        if self._has_job_mode:
+        if self.has_job_mode:
             return "it has a schedule" if SCHEDULE in (self._spec.labels or ()) else "it runs to completion"
         if not self.may_end:
             return ""
@@ -131,7 +131,7 @@ class Profile:
     @property
     def completed_slots(self) -> set[tuple[int, str]]:
         """Return the keys of the slots whose newest task has completed. A job's mode counts otherwise."""
-        if not self.may_end or self._has_job_mode:
+        if not self.may_end or self.has_job_mode:
             return set()
         newest = {task.slot_key: task for task in reversed(replica_tasks(self._view, self._service))}
         return {
@@ -141,7 +141,8 @@ class Profile:
         }
 
     @property
-    def _has_job_mode(self) -> bool:
+    def has_job_mode(self) -> bool:
+        """Return whether the service is a job by its mode, so that nothing had to be inferred."""
         return self._spec.mode.replicated_job is not None or self._spec.mode.global_job is not None
 
     # Servers

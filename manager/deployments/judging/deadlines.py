@@ -15,8 +15,8 @@ from manager.deployments.judging.stopwatch import Stopwatch
 from manager.deployments.judging.survey import Survey
 from manager.deployments.writes import Fail
 from manager.failover.awaited import on_down_node
-from manager.orchestrator.jobs.excuses import excused_until
 from manager.orchestrator.readiness import MAX_PROBATION, held_by_restore
+from manager.orchestrator.updates.excuses import excused_until
 from manager.profile.history import LONG_RUN
 from manager.store import View
 

@@ -11,13 +11,13 @@ from cluster.spec.effective import update_monitor
 from cluster.states import TaskState, UpdateState
 from manager.controller.plan import Plan
 from manager.data.shared_upgrades import release_decides_rollback
-from manager.orchestrator.jobs.excuses import is_excused
 from manager.orchestrator.missing_paths import error_of
 from manager.orchestrator.plan import SetUpdateStatus
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot
 from manager.orchestrator.updates.attempts import attempts_in, is_outdated
 from manager.orchestrator.updates.canary import overdue
+from manager.orchestrator.updates.excuses import is_excused
 
 _ROUNDING = 1e-6  # 29 of 100 are no more than 0.29
 

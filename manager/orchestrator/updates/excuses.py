@@ -7,7 +7,6 @@ and Compose starts them all together. So does Shoal, but it judges the services 
 from cluster.objects import Deployment, Service
 from cluster.objects.deployment import DeploymentStatus
 from cluster.states import TaskState
-from manager.orchestrator.jobs.job import is_job
 from manager.profile import profile
 from manager.profile.history import LONG_RUN
 from manager.store import View
@@ -19,7 +18,7 @@ def excused_until(view: View, release: Deployment) -> int:
     ends = [0]
     for step in view.steps_of(release.id) if release.status is DeploymentStatus.RUNNING else ():
         service = view.get(Service, step.object_id) if step.one_way and not step.migration else None
-        if service is None or is_job(service) or not profile(view, service).is_job:
+        if service is None or (known := profile(view, service)).has_job_mode or not known.is_job:
             continue
         for task in view.tasks_of_service(service.id):
             limit = (step.since or task.created_at) + LONG_RUN
