@@ -31,7 +31,9 @@ def check_plan(engine: Engine, plan: PlanJson, external: Mapping[str, Node], *, 
         if reason := _stopped(service):
             removal = shoal_line("service", "rm", service["Name"])
             advice = (
-                f"Free up resources or change the placement, or first remove the service with `{removal}`"
+                "Nothing was changed. If a node is down, deploy again when it is back. Otherwise free up "
+                "resources or change the placement. As a last resort, stop all the service's tasks by "
+                f"removing it with `{removal}`; a failed deployment would not bring it back"
             )
             obstacles.add(Conflict(f"{reason}. {advice}"))
     obstacles.check()
