@@ -7,8 +7,10 @@ import socket
 import subprocess
 import tempfile
 from collections.abc import Iterator
+from itertools import repeat
 from types import SimpleNamespace
 from typing import cast
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
@@ -25,7 +27,8 @@ from netplane.kernel.netlink.tcp_diag import Connection, connections
 from netplane.model import Sandbox
 from netplane.plane import NetPlane
 from tests.fakes.clock import ManualClock
-from worker.agent.execution.port_rules import PortRules, Sockets
+from worker.agent.execution.greetings import Answer
+from worker.agent.execution.port_rules import LONG_TIMEOUT, PortRules, Sockets
 from worker.agent.execution.ports import WATCHED_FOR, Program, TaskPorts, accepts, why_closed
 from worker.agent.execution.servers import listens_below
 from worker.agent.executor import Listening
@@ -116,6 +119,19 @@ async def test_a_routed_port_is_ready_once_its_program_accepts(host: HostTask, m
     await host.ports.ready(Program(PortRules(task)), blocked)
     assert ["accepts no connection yet" in str(each) for each in obstacles] == [True, True, True, False]
     assert received == [b""]
+
+
+@pytest.mark.parametrize("outcome", [Answer.SILENT, OSError("too many open files")])
+async def test_a_greeting_without_an_answer_is_repeated_up_to_a_limit(
+    host: HostTask, monkeypatch, outcome: Answer | OSError
+) -> None:
+    route = {"shoal.http.host": "shop", "shoal.http.port": str(host.port)}
+    task = replace(host.task, service_labels=host.task.service_labels | route)
+    monkeypatch.setattr(host.ports, "_entrances", lambda _: ["127.0.0.1"])
+    monkeypatch.setattr("worker.agent.execution.ports.greet", Mock(side_effect=repeat(outcome)))
+    host.socket.listen()
+    await host.ports.ready(Program(PortRules(task)), lambda _: None)
+    assert LONG_TIMEOUT <= host.clock.monotonic() < 2 * LONG_TIMEOUT
 
 
 async def test_a_port_that_never_listens_is_given_up(host: HostTask) -> None:

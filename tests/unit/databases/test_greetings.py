@@ -14,7 +14,7 @@ from cluster.databases.redis_access import login_command
 from cluster.databases.table import MYSQL, POSTGRES, REDIS, Engine
 from cluster.objects import Task
 from worker.agent.execution import greetings
-from worker.agent.execution.greetings import Container, database_ports, turns_clients_away
+from worker.agent.execution.greetings import Answer, Container, database_ports, greet
 
 PING, NOAUTH, LOADING = b"PING\r\n", b"-NOAUTH Authentication required.\r\n", b"-LOADING Redis is loading\r\n"
 
@@ -60,20 +60,34 @@ def container(kind: str = "", *args: str) -> Container:
 )
 def test_the_answer_tells(kind: str, answer: bytes, is_starting: bool) -> None:
     with server(answer) as (address, inodes, _):
-        assert turns_clients_away(container(kind), address, inodes) is is_starting
+        assert greet(container(kind), address, inodes) is (Answer.STARTING if is_starting else Answer.READY)
 
 
 def test_a_redis_with_a_password_is_asked_again_after_a_login(tmp_path: Path) -> None:
     (tmp_path / "pw").write_text("sesame\n")
     redis = container("redis", "--requirepass", "stale", "sh", "-c", f"P=$(cat {tmp_path}/pw) start")
     with server(NOAUTH, b"-WRONGPASS\r\n", b"+OK\r\n", LOADING) as (address, inodes, received):
-        assert turns_clients_away(redis, address, inodes)
+        assert greet(redis, address, inodes) is Answer.STARTING
     assert received == [PING, login_command("", "stale"), b"*2\r\n$4\r\nAUTH\r\n$6\r\nsesame\r\n", PING]
+
+
+@pytest.mark.parametrize("answers", [(b"",), (NOAUTH, b""), (NOAUTH, b"+OK\r\n", b"")])
+def test_silence_is_not_readiness(monkeypatch: pytest.MonkeyPatch, answers: tuple[bytes, ...]) -> None:
+    monkeypatch.setattr(greetings, "_ANSWER_SECONDS", 0.05)
+    with server(*answers) as (address, inodes, _):
+        assert greet(container("redis", "--requirepass", "sesame"), address, inodes) is Answer.SILENT
+
+
+def test_a_silent_program_at_the_usual_port_is_not_awaited(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(greetings, "_GUESS_SECONDS", 0.05)
+    monkeypatch.setattr(greetings, "engine_at_port", lambda *_: POSTGRES)
+    with server(b"") as (address, inodes, _):
+        assert greet(container(), address, inodes) is Answer.READY
 
 
 def test_another_programs_listener_gets_no_password() -> None:
     with server(NOAUTH) as (address, _, received):
-        assert not turns_clients_away(container("redis", "--requirepass", "sesame"), address, [1])
+        assert greet(container("redis", "--requirepass", "sesame"), address, [1]) is Answer.READY
     assert received == [PING]
 
 
@@ -84,7 +98,7 @@ def test_the_listening_process_decides(
     monkeypatch.setattr(greetings, "engine_of_process", {os.getpid(): process}.get)
     with server(LOADING) as (address, inodes, received):
         assert database_ports(container(), {inodes[0]: 6380}) == ({6380} if sent else set())
-        assert turns_clients_away(container(), address, inodes) is bool(sent)
+        assert greet(container(), address, inodes) is (Answer.STARTING if sent else Answer.READY)
     assert received == sent
 
 

@@ -20,7 +20,7 @@ from cluster.states import TaskReason
 from netplane.kernel import netns
 from netplane.kernel.listening import Bound, tcp_listeners
 from netplane.plane import NetPlane
-from worker.agent.execution.greetings import Container, database_ports, turns_clients_away
+from worker.agent.execution.greetings import Answer, Container, database_ports, greet
 from worker.agent.execution.port_rules import (
     LONG_TIMEOUT,
     PORT_TIMEOUT,
@@ -170,12 +170,12 @@ class TaskPorts:
                 blocked(_obstacle(program.rules, missing, look, quiet))
             elif untried := await self._to_try(program, look) - tried:
                 port = min(untried)
-                if not await self._turns_clients_away(program, port, look) or quiet >= LONG_TIMEOUT:
+                answer = await self._greet(program, port, look)
+                if answer is Answer.READY or quiet >= LONG_TIMEOUT:
                     tried.add(port)
                     continue
-                blocked(
-                    Obstacle(TaskReason.WARMING_UP, f"the server at port {port} says that it is starting up")
-                )
+                why = "says that it is starting up" if answer is Answer.STARTING else "does not answer yet"
+                blocked(Obstacle(TaskReason.WARMING_UP, f"the server at port {port} {why}"))
                 pause = max(4 * pause, quiet // 16)  # the server logs each refusal
             elif obstacle := _not_accepting(program.rules, look, tried, quiet):
                 blocked(obstacle)
@@ -195,11 +195,11 @@ class TaskPorts:
             or set()
         )
 
-    async def _turns_clients_away(self, program: Program, port: int, look: _Look) -> bool:
+    async def _greet(self, program: Program, port: int, look: _Look) -> Answer:
         address = min(look.listeners[port])
         inodes = [each.inode for each in look.bound if (each.address, each.port) == (address, port)]
-        connect = partial(turns_clients_away, program.container, (_LOCAL.get(address, address), port), inodes)
-        return bool(await self._inside(program.rules.task, connect))
+        connect = partial(greet, program.container, (_LOCAL.get(address, address), port), inodes)
+        return await self._inside(program.rules.task, connect) or Answer.SILENT
 
     async def listening(self, program: Program) -> Listening:
         """Return the ports that accept connections now, or did by the task's status."""
