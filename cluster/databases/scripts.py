@@ -106,16 +106,26 @@ FLUSH_REDIS = r"""
 end() { echo "$1"; exit 0; }
 cli=$(command -v redis-cli || command -v valkey-cli) || end no-client
 read -r port
-user=
+# However a server was configured, its process title names its port: `redis-server *:26379 [sentinel]`.
+user= modes=
+for process in /proc/[0-9]*; do
+    case $(cat "$process/comm") in redis-server | valkey-server) ;; *) continue ;; esac
+    [ "$(cat "$process/cgroup")" = "$(cat /proc/self/cgroup)" ] || continue  # another container's
+    title=$(tr '\0' '\n' <"$process/cmdline" | head -n 1)
+    case $title in *"[sentinel]"*) modes=${modes:-sentinel}; continue ;; esac
+    modes=server port=${port:-$(echo "$title" | sed -n 's/^[^ ]* [^ ]*:\([0-9][0-9]*\).*/\1/p')}
+done 2>/dev/null
+[ "$modes" = sentinel ] && end saved  # a Sentinel has no data
+variable() { eval "printf %s \"\${$1}\""; }  # not every image has printenv
 ask() { "$cli" -p "${port:-6379}" ${user:+--user "$user"} "$@" 2>/dev/null </dev/null; }
 answers() { wanted=$1; shift; case $(ask "$@") in *"$wanted"*) return 0;; esac; return 1; }
 await_save() { while answers rdb_bgsave_in_progress:1 info persistence; do sleep 1; done; }
 password() {
     case $1 in
     text) printf %s "$2" ;;
-    variable) printenv "$2" ;;
+    variable) variable "$2" ;;
     file) cat "$2" ;;
-    file-variable) cat "$(printenv "$2")" ;;
+    file-variable) cat "$(variable "$2")" ;;
     config) sed -n "s/^ *requirepass  *[\"']\{0,1\}\(.*[^\"' ]\).*/\1/p" "$2" | tail -n 1 ;;
     esac 2>/dev/null </dev/null
 }
