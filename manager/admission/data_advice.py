@@ -1,26 +1,13 @@
 """These sentences tell a user how a service keeps its data when a volume or the service is renamed. Pure."""
 
-import json
-
 from cluster.extensions.autoscaling import replicas
 from cluster.objects import Service
 from cluster.spec import Mount, ServiceSpec
 from cluster.volumes.task_data import mount_key
+from manager.data.naming_advice import owner_of
 from manager.data.writers import stack_in
 from manager.orchestrator.jobs.job import is_job
 from manager.store import View
-
-
-def how_to_name(spec: ServiceSpec, mount: Mount, name: str) -> str:
-    """Say what gives a mount's volume this name in a Compose file. Only the file has the volume's key."""
-    stack = _owner(mount)
-    is_generated = "." in mount.source.removeprefix(f"{stack}_")  # anonymous, or of a project's folder
-    if not stack or is_generated:
-        return ""
-    place = (
-        f"the top-level volume that `services.{spec.name.removeprefix(f'{stack}_')}` mounts at {mount.target}"
-    )
-    return f" (write `name: {json.dumps(name)}` under {place})"
 
 
 def copy_command(source: str, target: str, mount: Mount, hostname: str, *, is_replicated: bool) -> str:
@@ -30,7 +17,7 @@ def copy_command(source: str, target: str, mount: Mount, hostname: str, *, is_re
     """
     node = f" --node {hostname}"
     export = f"shoal volume export {source}{'' if is_replicated else node}"
-    stack = f" --stack {_owner(mount)}" if _owner(mount) else ""
+    stack = f" --stack {owner_of(mount)}" if owner_of(mount) else ""
     return f"`{export} | shoal volume import {target}{node}{stack}`"
 
 
@@ -59,10 +46,6 @@ def how_to_keep_name(view: View, stack: str, former: str) -> str:
         f"Service {former} has been removed, but its data still exists. To use the data, name the service "
         f"`{former.removeprefix(f'{stack}_')}` again and deploy, or mount the volume by its name"
     )
-
-
-def _owner(mount: Mount) -> str:
-    return stack_in(mount.volume_options.labels) if mount.volume_options else ""
 
 
 def _writes(service: Service, volume: Mount) -> bool:

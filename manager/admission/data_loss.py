@@ -24,12 +24,13 @@ from cluster.volumes import replicated
 from cluster.volumes.empty_volumes import FLAG
 from cluster.volumes.image_volumes import anonymous_name, slot_volume
 from cluster.volumes.task_data import data_of
-from manager.admission.data_advice import copy_command, how_to_keep_name, how_to_name, while_stopped
+from manager.admission.data_advice import copy_command, how_to_keep_name, while_stopped
 from manager.admission.data_nodes import MAX_TOLD, DataNodes, how_to_convert, is_local
 from manager.admission.predecessors import is_copy, predecessor
 from manager.data.last_writes import is_older
 from manager.data.later_mounts import later_mounts_of
 from manager.data.location import holds
+from manager.data.naming_advice import how_to_name
 from manager.data.upgrades import is_back
 from manager.data.writers import stack_in
 from manager.stacks.records import is_safe

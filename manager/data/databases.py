@@ -12,6 +12,7 @@ from cluster.volumes.databases import database_in, protected_data, undeclared_da
 from cluster.volumes.sharing import how_to_share, named, shared_label
 from cluster.volumes.task_data import Data, DataKind
 from manager.constraint.enforcer import available, unfit
+from manager.data.naming_advice import how_to_name
 from manager.store import View
 
 
@@ -43,7 +44,8 @@ def second_server(view: View, service_id: str, spec: ServiceSpec) -> str:
     return (
         f"service {spec.name} can't have {replicas(spec)} replicas: a second server would corrupt "
         f"{database}. Keep one replica: set `deploy.replicas: 1` in the Compose file, or run "
-        f"{one_replica_advice(spec)}. If the replicas do not run a database server on that data, "
+        f"{one_replica_advice(spec)}. If the replicas are members of one cluster, "
+        f"{own_data_advice(spec, database.data)}. If the replicas do not run a database server on that data, "
         f"{sharing_advice(spec, database.data)}"
     )
 
@@ -65,6 +67,16 @@ def sharing_advice(spec: ServiceSpec, *data: Data) -> str:
     """Say how a service that runs lists mounts as shared, along with those that are listed already."""
     command = f"run `shoal service update --label-add {shared_label(spec, data)} {spec.name}`"
     return f"{command}, or {how_to_share(spec, data)}" if STACK in (spec.labels or ()) else command
+
+
+def own_data_advice(spec: ServiceSpec, data: Data) -> str:
+    """Say how each replica gets data of its own in place of this common data."""
+    source = data.source + "-{{.Task.Slot}}"
+    how = how_to_name(spec, data.mount, source) if data.mount else ""
+    return (
+        f"give each its own {data.kind}, {source}{how}, and apply that with --allow-empty-volumes: the "
+        f"replicas start empty, and {data} is kept"
+    )
 
 
 def one_replica_advice(spec: ServiceSpec) -> str:

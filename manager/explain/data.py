@@ -14,7 +14,7 @@ from cluster.volumes.databases import database_in, undeclared_data
 from cluster.volumes.marks import Verdict
 from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, mount_key
 from manager.constraint.enforcer import available, unfit
-from manager.data.databases import one_replica_advice, sharing_advice
+from manager.data.databases import one_replica_advice, own_data_advice, sharing_advice
 from manager.data.gathering import gathering_moves
 from manager.data.later_images import later_images
 from manager.data.later_mounts import later_mounts
@@ -268,6 +268,7 @@ def second_server_advice(view: View, task: Task) -> str:
     if database := database_in(undeclared_data(service.id, service.spec), statuses):
         sharing = sharing_advice(service.spec, database.data)
         advice += f" If the replicas are not database servers, {sharing}."
+        advice += f" If they are members of one cluster, {own_data_advice(service.spec, database.data)}."
     return advice
 
 

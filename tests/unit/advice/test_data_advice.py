@@ -1,13 +1,16 @@
 """What the data guard holds back goes on once its advice is followed literally."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
 from cluster.errors import Conflict
-from cluster.objects import ContainerStatus, TaskStatus
+from cluster.objects import ContainerStatus, Task, TaskStatus
 from cluster.states import NodeState, TaskState
 from cluster.volumes.catalog import LocalChange
 from cluster.volumes.marks import Verdict
+from cluster.volumes.task_data import data_of
 from manager.local_volumes.by_hand import permit
 from manager.problems.monitor import MAX_ADVICE, whole_sentences
 from shoal.commands.services.explain import _with_problems
@@ -62,6 +65,19 @@ async def test_a_second_server(shoal: Shell) -> None:
     await shoal.follow(await refused(shoal, line), "--label-add")
     assert (await shoal(line)).code == 0
     assert await running(shoal) == RUNS
+
+
+async def test_members_get_a_volume_each(shoal: Shell) -> None:
+    shoal.live.amend = lambda _, status: replace(status, databases={"shop_data": "etcd"})
+    await deployed(shoal, DB)
+    refusal = await refused(shoal, "service scale -d shop_db=3")
+    write(DB.replace("}", ", deploy: {replicas: 3}}"))
+    write_advised_yaml(refusal.err, FILE, "Task.Slot")
+    (flag,) = re.findall(r"--allow[\w-]+", refusal.err)
+    await refused(shoal, f"{DEPLOY} {flag}", 0)
+    await running(shoal)
+    tasks = (task for task in shoal.live.view.all(Task) if task.running)
+    assert {data.source for task in tasks for data in data_of(task)} == {f"shop_data-{n}" for n in (1, 2, 3)}
 
 
 async def test_another_stack_s_folder(shoal: Shell) -> None:

@@ -72,7 +72,9 @@ async def test_a_new_database_with_two_replicas_fails_its_deployment_with_the_re
     node["held"] = (2,)
     await recognise(world, node)
     assert await world.deploy("shop", {"db": DB | {"deploy": {"replicas": 2}}}, DATA) != "deployed"
-    assert "can't have 2 replicas" in str(await world.api.ok("GET", "/shoal/stacks/shop/deployments/1"))
+    assert (
+        "can't have 2 replicas" in (await world.api.ok("GET", "/shoal/stacks/shop/deployments/1"))["Message"]
+    )
 
 
 @pytest.mark.parametrize("held", [1, 2])
