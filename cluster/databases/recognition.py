@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from cluster.databases.table import ENGINES, Engine, Tools
+from cluster.databases.table import BITNAMI, CLIENT_OWNERS, ENGINES, Engine, Tools
 from cluster.extensions.database import KIND
 from cluster.extensions.options import Labels
 from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
@@ -15,9 +15,9 @@ _BY_PROGRAM = {program: engine for engine in ENGINES for program in engine.progr
 _BY_PORT = {engine.greeting.default_port: engine for engine in ENGINES if engine.greeting}
 _COMMAND = re.compile(
     r"(?:^|[;&\n]|\bexec |sh -\w*c |entrypoint(?:\.sh)? | -- ) ?(?:/[\w./-]*/)?"
-    rf"({'|'.join(_BY_PROGRAM)})(?!\S)"
+    rf"({'|'.join(_BY_PROGRAM)})(?!\S)(?= *(\S*))"
 )
-"""This matches a program where a command begins, so not in `pg_dump -h postgres`."""
+"""This matches a program and its first argument where a command begins, so not in `pg_dump -h postgres`."""
 
 
 class Recognised(NamedTuple):
@@ -37,7 +37,7 @@ def engine_of(spec: TaskSpec, labels: Labels, reported: Iterable[str] = ()) -> R
         return Recognised(_BY_KIND[kind], f"its label {KIND.label} says so") if kind in _BY_KIND else None
     container = spec.container_spec or ContainerSpec()
     image, programs = image_name(container.image), _programs_in(command_of(container))
-    engine = _BY_IMAGE.get(image)
+    engine = None if _owner(container.image) in CLIENT_OWNERS else _BY_IMAGE.get(image)
     if engine and (_keeps_default_program(container) or set(programs) & set(engine.programs)):
         return Recognised(engine, f"its image is {image}")
     if programs:
@@ -50,8 +50,11 @@ def engine_of(spec: TaskSpec, labels: Labels, reported: Iterable[str] = ()) -> R
 def engine_of_data(spec: TaskSpec, labels: Labels, path: str) -> Engine | None:
     """Return the engine of a service that writes data at `path`, which is spelt as `var.lib.mysql`.
 
-    The path is the weakest evidence. It tells of an image that was built on an official one.
+    The path is the weakest evidence. It tells of an image that was built on an official one. Bitnami's images
+    give None, because callers go on to treat the data as an official image's.
     """
+    if _owner(spec.image).startswith(BITNAMI) or path.partition(".")[0] == BITNAMI:
+        return None
     if (recognised := engine_of(spec, labels)) or KIND.get(labels):
         return recognised.engine if recognised else None
     folders = ((each, each.logins.folder.strip("/").replace("/", ".")) for each in ENGINES if each.logins)
@@ -115,7 +118,12 @@ def server_options(engine: Engine, command: Sequence[str]) -> Sequence[str]:
 
 
 def _programs_in(command: Sequence[str]) -> list[str]:
-    return _COMMAND.findall(" ".join(command))
+    started = _COMMAND.findall(" ".join(command))
+    return [program for program, mode in started if mode not in _BY_PROGRAM[program].other_modes]
+
+
+def _owner(reference: str) -> str:
+    return reference.rpartition("/")[0].rpartition("/")[2]
 
 
 def image_name(reference: str) -> str:

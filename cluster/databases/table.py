@@ -62,6 +62,8 @@ class Engine:
     lone_files: tuple[LoneFile, ...] = ()
     programs: tuple[str, ...] = ()
     """The names of the server's executable."""
+    other_modes: tuple[str, ...] = ()
+    """With one of these as its first argument, a program runs no server."""
     folder: str = ""
     """The programs keep their data here, unless the environment has `folder_variable`."""
     folder_variable: str = ""
@@ -86,7 +88,7 @@ POSTGRES_TOOLS = Tools(
 POSTGRES = Engine(
     "PostgreSQL",
     tools=(POSTGRES_TOOLS,),
-    images=("postgres", "postgis", "pgvector", "timescaledb"),
+    images=("postgres", "postgresql", "postgis", "pgvector", "timescaledb", "timescaledb-ha"),
     files=("PG_VERSION global/", "PG_VERSION postmaster.pid"),
     programs=("postgres", "postmaster"),
     folder="/var/lib/postgresql/data",
@@ -101,7 +103,7 @@ POSTGRES = Engine(
         ("POSTGRES_PASSWORD",),
         scripts.SET_POSTGRES_LOGIN,
     ),
-    major_in_tag=r"(?:^(?:postgres|postgis):|[:-]pg)(9\.\d|[1-9]\d)(?![0-9a-f]{4}|\d)",
+    major_in_tag=r"(?:^(?:postgres|postgresql|postgis):|[:-]pg)(9\.\d|[1-9]\d)(?![0-9a-f]{4}|\d)",
 )
 
 # The dumps of MySQL, MariaDB and MongoDB leave the accounts out. The image creates those from the service's
@@ -129,7 +131,7 @@ MARIADB_TOOLS = Tools(
 MYSQL = Engine(
     "MySQL or MariaDB",
     tools=(MYSQL_TOOLS, MARIADB_TOOLS),
-    images=("mysql", "mariadb"),
+    images=("mysql", "mysql-server", "mariadb"),
     files=("ibdata1 mysql/", "ibdata1 ib_logfile0", "ibdata1 mysql.ibd", "aria_log_control mysql/"),
     programs=("mysqld", "mariadbd"),
     folder="/var/lib/mysql",
@@ -160,7 +162,7 @@ MONGODB = Engine(
             f"{_MONGODB_OPTIONS}'",
         ),
     ),
-    images=("mongo",),
+    images=("mongo", "mongodb"),
     files=("WiredTiger WiredTiger.wt", "WiredTiger mongod.lock"),
     programs=("mongod",),
     folder="/data/db",
@@ -173,7 +175,7 @@ REDIS = Engine(
         Tools("redis", version="redis-server --version"),
         Tools("valkey", version="valkey-server --version"),
     ),
-    images=("redis", "valkey"),
+    images=("redis", "redis-stack", "redis-stack-server", "valkey"),
     files=("appendonlydir/appendonly.aof.manifest",),
     lone_files=(
         LoneFile("dump.rdb", (b"REDIS", b"VALKEY"), _BESIDE_REDIS),
@@ -201,7 +203,12 @@ RABBITMQ = Engine(
     ),
 )
 ETCD = Engine(
-    "etcd", tools=(Tools("etcd"),), images=("etcd",), files=("member/wal/ member/snap/",), programs=("etcd",)
+    "etcd",
+    tools=(Tools("etcd"),),
+    images=("etcd",),
+    files=("member/wal/ member/snap/",),
+    programs=("etcd",),
+    other_modes=("grpc-proxy", "gateway"),
 )
 ELASTICSEARCH = Engine(
     "Elasticsearch or OpenSearch",
@@ -217,3 +224,9 @@ PROMETHEUS = Engine(
     programs=("prometheus",),
 )
 ENGINES = (POSTGRES, MYSQL, MONGODB, REDIS, RABBITMQ, ETCD, ELASTICSEARCH, PROMETHEUS)
+
+CLIENT_OWNERS = ("mcp",)
+"""These owners name a client's image after the server that it talks to."""
+BITNAMI = "bitnami"
+"""Bitnami's owner names and data folders begin so. Its images have other paths and socket logins than the
+official ones, so no script of `Logins` suits them, even where the variables are the same."""

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from cluster.databases.recognition import engine_of, engine_of_data, major_version
-from cluster.databases.table import ENGINES, MONGODB, MYSQL, POSTGRES, REDIS, Engine
+from cluster.databases.table import ENGINES, ETCD, MONGODB, MYSQL, POSTGRES, REDIS, Engine
 from cluster.extensions.backup import DUMP, LOAD
 from cluster.extensions.database import KIND, KINDS
 from cluster.spec import ContainerSpec, TaskSpec
@@ -39,6 +39,16 @@ def engine(task: TaskSpec, kind: str = "", *reported: str) -> Engine | None:
         (spec("redis", "sh", "-c", "while redis-cli -h redis save; do sleep 60; done"), None),
         (spec("prodrigestivill/postgres-backup-local"), None),
         (spec("postgres/exporter"), None),
+        (spec("bitnami/postgresql:16"), POSTGRES),
+        (spec("timescale/timescaledb-ha:pg16"), POSTGRES),
+        (spec("bitnami/mongodb"), MONGODB),
+        (spec("mysql/mysql-server"), MYSQL),
+        (spec("redis/redis-stack-server"), REDIS),
+        (spec("mcp/postgres"), None),
+        (spec("host:5000/mcp/redis:1@sha256:0"), None),
+        (spec("etcd:3", "etcd", "--name", "gateway"), ETCD),
+        (spec("etcd:3", "etcd", "grpc-proxy", "start"), None),
+        (spec("etcd:3", "gateway", "start", entrypoint="/usr/local/bin/etcd"), None),
     ],
 )
 def test_a_server_is_told_from_its_clients(task: TaskSpec, expected: Engine | None) -> None:
@@ -61,6 +71,19 @@ def test_the_path_of_the_data_tells_of_an_image_built_on_an_official_one() -> No
 
 
 @pytest.mark.parametrize(
+    ("image", "path"),
+    [
+        ("bitnami/postgresql", "bitnami.postgresql"),
+        ("bitnamilegacy/mariadb", "data"),
+        ("mirror/mysql", "bitnami.mysql.data"),
+    ],
+)
+def test_bitnamis_data_is_not_taken_for_an_official_images(image: str, path: str) -> None:
+    assert engine(spec(image)) is not None
+    assert engine_of_data(spec(image), {}, path) is None
+
+
+@pytest.mark.parametrize(
     ("image", "major"),
     [
         ("postgres:17", "17"),
@@ -68,6 +91,7 @@ def test_the_path_of_the_data_tells_of_an_image_built_on_an_official_one() -> No
         ("postgres:9.6.24", "9.6"),
         ("postgres:18beta1", "18"),
         ("postgis/postgis:16-3.4", "16"),
+        ("bitnami/postgresql:16.4.0-debian-12-r2", "16"),
         ("pgvector/pgvector:pg16", "16"),
         ("timescale/timescaledb:2.17.2-pg15", "15"),
         ("postgres:alpine3.22", ""),
