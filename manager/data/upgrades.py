@@ -7,6 +7,7 @@ the old version may be unable to read them afterwards.
 from collections.abc import Sequence
 
 from cluster.extensions.readiness import readiness, ready_ports
+from cluster.extensions.role import ROLE, Role
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import RouteDoubt, StepAction, StepKind, StepState
@@ -161,20 +162,30 @@ def awaited_upgrade(view: View, task: Task) -> str:
 
 
 def _running_migration(view: View, task: Task) -> str:
-    """Describe the wait for a migration that this task runs, or that depends on the task's service."""
+    """Describe the wait for a migration or one-off job that this task runs, or that depends on it."""
     releases = view.deployments_of(task.service_labels.get(STACK, ""))
     if not releases or task.status.state is not TaskState.RUNNING:
         return ""
     newest = max(releases, key=lambda each: each.number)
     for step in view.steps_of(newest.id):
-        if not step.migration or task.service_name not in (step.name, *(wait.name for wait in step.waits)):
+        if task.service_name not in (step.name, *(wait.name for wait in step.waits)):
+            continue
+        service = view.get(Service, step.object_id)
+        known = profile(view, service) if service and not step.migration else None
+        is_inferred = known is not None and known.is_job and not known.has_job_mode
+        if not (step.migration or is_inferred):
             continue
         runs = (run for run in view.tasks_of_service(step.object_id) if run.status.state is TaskState.RUNNING)
-        if any(not run.desired_state.stops and not on_down_node(view, run) for run in runs):
+        if not any(not run.desired_state.stops and not on_down_node(view, run) for run in runs):
+            continue
+        if is_inferred:
             return (
-                f"migration {step.name} to finish. To interrupt the migration, run `shoal service rm "
-                f"{step.name}`"
+                f"job {step.name} to finish. To stop waiting, run `shoal service update --detach "
+                f"--label-add {ROLE.label}={Role.WORKER} {step.name}`"
             )
+        return (
+            f"migration {step.name} to finish. To interrupt the migration, run `shoal service rm {step.name}`"
+        )
     return ""
 
 

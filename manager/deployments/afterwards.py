@@ -84,7 +84,7 @@ def _crash(view: View, release: Deployment, step: DeploymentStep) -> Iterator[st
         failed = [task for task in failed if _is_of_release(view, step, service, task)]
         if (len(failed) > 1 or (failed and slot.newest.has_no_successor)) and not interference(view, step):
             how = "keeps crashing" if len(failed) > 1 else "has crashed, and is not restarted"
-            advice = f". {RESTART_ADVICE}" if is_never_restarted(service) else ""
+            advice = f". {RESTART_ADVICE}" if is_never_restarted(service) and not step.one_way else ""
             yield f"service {step.name} {how}: {failed[-1].status.error}{advice}"
 
 

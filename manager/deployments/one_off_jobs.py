@@ -12,21 +12,21 @@ from cluster.extensions.depends_on import COMPLETED
 from cluster.extensions.readiness import exposed_ports
 from cluster.extensions.role import may_end
 from cluster.objects import DeploymentStep, Service
+from cluster.objects.deployment import DeploymentStatus
 from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
 from cluster.states import TaskState
-from cluster.values.stack_label import DEFAULTS
+from cluster.values.stack_label import DEFAULTS, STACK
 from manager.orchestrator.jobs.job import is_job
-from manager.orchestrator.readiness import readiness
+from manager.orchestrator.readiness import PROBATION, readiness
 from manager.profile import profile
-from manager.profile.history import LONG_RUN, last_job_step, replica_tasks, run_time
+from manager.profile.history import LONG_RUN, replica_tasks, run_time
 from manager.store import View
 from manager.task_versions import dirty, image_id
 
 
 def is_one_off(view: View, old: Service | None, spec: ServiceSpec) -> bool:
     """Return whether a service does its work once whenever it is written with this spec."""
-    service = replace(old, spec=spec, spec_version=0) if old else Service(id="", spec=spec)
-    return SCHEDULE not in (spec.labels or ()) and profile(view, service).is_job
+    return SCHEDULE not in (spec.labels or ()) and profile(view, _with_spec(old, spec)).is_job
 
 
 def is_never_undone(view: View, service: Service) -> bool:
@@ -35,14 +35,50 @@ def is_never_undone(view: View, service: Service) -> bool:
     return is_inferred_here and is_one_off(view, service, service.spec)
 
 
-def has_succeeded(view: View, spec: ServiceSpec, old: Service | None) -> bool:
-    """Return whether a job's image and command have succeeded before. Many fail once their work is done."""
-    if old is None:
+def is_one_way(view: View, old: Service | None, spec: ServiceSpec) -> bool:
+    """Return whether a rollback must leave a service as a deployment writes it.
+
+    Besides a job, that is a service whose first run was not over when its only releases failed. It may be a
+    job, and it has no good version to go back to.
+    """
+    if is_one_off(view, old, spec):
+        return True
+    may_be_job = old is not None and may_end(spec.task_template) and is_at_first_run(view, old)
+    return may_be_job and not _deployed_steps(view, spec) and bool(view.steps_about(spec.name))
+
+
+def may_fail(view: View, old: Service | None, spec: ServiceSpec) -> bool:
+    """Return whether a deployment goes on if a service fails.
+
+    That holds for a job whose image and command have succeeded before, since many jobs fail once their work
+    is done. A service that was recreated on its data may have done nothing but fail, and is treated alike.
+    """
+    known = profile(view, _with_spec(old, spec))
+    if not known.may_end or not (known.is_job or (old is not None and _has_only_failed(view, old))):
         return False
-    step, done = last_job_step(view, old), profile(view, old).last_completion
-    proven = [done.spec] if done else []
-    proven += [step.service.task_template] if step and step.service and step.optional else []
+    proven = [step.service.task_template for step in _deployed_steps(view, spec) if step.service]
+    proven += [known.last_completion.spec] if known.last_completion else []
     return _program(spec.task_template) in map(_program, proven)
+
+
+def _deployed_steps(view: View, spec: ServiceSpec) -> list[DeploymentStep]:
+    """Return the steps about a service in the releases that succeeded, at least at first."""
+    releases = view.deployments_of((spec.labels or {}).get(STACK, ""))
+    good = {
+        each.id for each in releases if each.status in (DeploymentStatus.DEPLOYED, DeploymentStatus.CRASHING)
+    }
+    return [step for step in view.steps_about(spec.name) if step.deployment_id in good]
+
+
+def _has_only_failed(view: View, service: Service) -> bool:
+    """Return whether each of a service's tasks that has started has failed at once."""
+    started = [task for task in replica_tasks(view, service) if task.status.state >= TaskState.STARTING]
+    quick = (each.status.state is TaskState.FAILED and run_time(each) <= PROBATION for each in started)
+    return bool(started) and all(quick)
+
+
+def _with_spec(old: Service | None, spec: ServiceSpec) -> Service:
+    return replace(old, spec=spec, spec_version=0) if old else Service(id="", spec=spec)
 
 
 def _program(spec: TaskSpec) -> tuple[str, ...]:
@@ -70,7 +106,7 @@ def has_quit(view: View, service: Service) -> bool:
 def kept_running(view: View, step: DeploymentStep) -> bool:
     """Return whether the version of a step has had to be stopped, and has never ended by itself."""
     service = view.by_name(Service, step.name)
-    if service is None or step.service is None or step.one_way:
+    if service is None or step.service is None:
         return False
     version = replace(service, spec=step.service, spec_version=0)
     states = {task.status.state for task in replica_tasks(view, service) if not dirty(version, task, None)}

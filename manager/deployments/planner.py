@@ -25,8 +25,8 @@ from manager.deployments import service_drafts
 from manager.deployments.changes import service_changes
 from manager.deployments.context import Context
 from manager.deployments.kinds import networks, payloads, pulls, volumes
-from manager.deployments.members import Member, first_members, members, needed_by
-from manager.deployments.one_off_jobs import is_never_undone
+from manager.deployments.members import Member, first_members, members, needed_by, runs_once
+from manager.deployments.one_off_jobs import is_never_undone, is_one_off
 from manager.deployments.plan_text import by_hand_warning, cron_warning, restart_warning
 from manager.deployments.releases import released_steps, services_of
 from manager.deployments.steps import kind_of
@@ -104,7 +104,7 @@ class Planner:
         """Plan the steps, and yield before each. Raises InvalidArgument."""
         wanted, context = self._wanted, self._context
         new = {each.name for each in self._members} - self._present.keys() - self._taking
-        names = first_members(self._members, new)
+        names = first_members(self._members, new | self._one_off_jobs())
         first = [each for each in self._members if each.name in names]
         rest = [each for each in self._members if each.name not in names]
         yield from self._networks()
@@ -143,6 +143,13 @@ class Planner:
         self.warnings += networks.move_warnings(self.view, self.steps)
         if images := pulls.drafts(self._before, context, self.steps):
             self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
+
+    def _one_off_jobs(self) -> set[str]:
+        """Return the jobs that nothing awaits. A service that a migration depends on may need their work."""
+        if not (self._context.deployment.safe and any(each.migration for each in self._members)):
+            return set()
+        others = (each for each in self._members if not runs_once(each.wanted.spec))
+        return {e.name for e in others if is_one_off(self.view, self._present.get(e.name), e.wanted.spec)}
 
     def _networks(self) -> Iterator[None]:
         """Plan the networks. The later steps set out from the services as these leave them."""

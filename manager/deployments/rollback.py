@@ -18,9 +18,11 @@ from manager.deployments import expiry
 from manager.deployments.changes import undone_between_releases
 from manager.deployments.kinds.networks import is_remade
 from manager.deployments.kinds.services import way_back
+from manager.deployments.members import runs_once
 from manager.deployments.one_off_jobs import is_never_undone, kept_running
 from manager.deployments.releases import history, last_good, services_of
 from manager.deployments.restored.rollbacks import undone_job_warnings
+from manager.orchestrator.jobs.job import is_job
 from manager.planning.comparison import listed, printable
 from manager.store import View
 
@@ -52,6 +54,12 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
     # A service's first run shows that it is a one-off job, so its first release did not know that.
     jobs = {each.spec.name for each in services_of(view, stack) if is_never_undone(view, each)}
     jobs -= {step.name for step in steps if step.name in jobs and kept_running(view, step)}
+    # Conversely, a release may have taken a server or a worker for a job.
+    lasting = {each.spec.name for each in services_of(view, stack) if not is_job(each)} - jobs
+    steps = [
+        replace(step, one_way=False) if step.name in lasting and _has_lasting_mode(step) else step
+        for step in steps
+    ]
     added = {step.name for _, step in later if _is_own(step) and step.action is StepAction.CREATE} - jobs
     steps = [*steps, *_left_alone(steps, [step for _, step in later])]
     services = [step for step in steps if _is_own(step) and step.name not in jobs]
@@ -72,6 +80,7 @@ def rollback(view: View, stack: str, asked: WantedRelease) -> Rollback:
         step.name: each.number
         for each, step in reversed(later)
         if (step.one_way or step.name in jobs) and step.service and step.since and step.changed
+        if step.name not in lasting or not _has_lasting_mode(step)
     }
     irreversible = [
         f"job {name} ran in release {number}. Its changes to the data remain, and it is not run again"
@@ -164,6 +173,10 @@ def _chosen(releases: Sequence[Deployment], stack: str, number: int) -> Deployme
         f"cannot roll back to release {number}, which was never fully deployed: its status is "
         f"{release.status}. {advice}"
     )
+
+
+def _has_lasting_mode(step: DeploymentStep) -> bool:
+    return step.service is not None and not (step.migration or runs_once(step.service))
 
 
 def _is_own(step: DeploymentStep) -> bool:

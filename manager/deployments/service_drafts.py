@@ -27,7 +27,7 @@ from manager.deployments import restarts
 from manager.deployments.context import Context
 from manager.deployments.local_volumes import with_volume_marks
 from manager.deployments.members import Member, runs_once
-from manager.deployments.one_off_jobs import has_quit, has_succeeded, is_never_undone, is_one_off
+from manager.deployments.one_off_jobs import has_quit, is_never_undone, is_one_way, may_fail
 from manager.deployments.releases import needs_of
 from manager.orchestrator.jobs.job import is_job, is_undone
 from manager.orchestrator.jobs.job_outcome import silent_hosts
@@ -71,14 +71,15 @@ def draft(
     ):
         wanted = replace(wanted, registry_auth="")  # so a login that is renewed meanwhile stays
     targets = (each.target for each in spec.task_template.networks or ())
-    infers_jobs = deployment.safe and policy.from_files and not runs_once(spec)
-    ends_by_itself = infers_jobs and is_one_off(tx, old, spec)
+    infers_jobs = deployment.safe and policy.runs_jobs and not is_job(Service(id="", spec=spec))
+    is_dispensable = infers_jobs and may_fail(tx, old, spec)
+    ends_by_itself = is_dispensable or (infers_jobs and is_one_way(tx, old, spec))
     step = replace(
         _step(tx, context, spec, old),
         waits=member.waits,
         gate=member.migration,
         migration=member.migration,
-        optional=member.optional if member.migration else ends_by_itself and has_succeeded(tx, spec, old),
+        optional=member.optional if member.migration else is_dispensable,
         one_way=member.migration or runs_once(spec) or ends_by_itself,
         network_names={id: each.spec.name for id in targets if (each := unscoped(tx).get(Network, id))},
         sent_objects=sent_objects(wanted.spec.task_template),

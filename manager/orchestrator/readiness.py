@@ -24,6 +24,7 @@ from manager.orchestrator.replicated import replicas
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.snapshot import Slot, group, update_paused
 from manager.orchestrator.stopping import awaits_start
+from manager.profile import profile
 from manager.store import View
 from manager.task_versions import dirty, task_spec
 
@@ -157,6 +158,8 @@ def _is_there(view: View, service: Service, slot: Slot, condition: str, or_busy:
     """Return whether the task of one slot has got to the condition."""
     if is_job(service) and completed(slot):
         return True
+    if condition == STARTED and _has_failed_run(view, service, slot):
+        return True
     task = _speaker(view, service, slot)
     if task is None or (is_job(service) and condition == READY):
         return False
@@ -175,6 +178,13 @@ def _is_there(view: View, service: Service, slot: Slot, condition: str, or_busy:
         return status.healthy or condition == STARTED
     begun = status.state is TaskState.STARTING and status.container is not None and status.container.pid > 0
     return begun and condition == STARTED
+
+
+def _has_failed_run(view: View, service: Service, slot: Slot) -> bool:
+    """Return whether a possible one-off job has started and failed, which Compose counts as started."""
+    failed = (task for task in slot.tasks if task.status.state is TaskState.FAILED)
+    has_failed = any(not dirty(service, task, None) for task in failed)
+    return has_failed and not is_job(service) and profile(view, service).may_end
 
 
 def _speaker(view: View, service: Service, slot: Slot) -> Task | None:

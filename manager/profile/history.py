@@ -1,13 +1,15 @@
 """Reads from a service's tasks where its program has listened, and whether it ends by itself. Pure."""
 
+from collections import Counter
+
 from msgspec.structs import replace
 
-from cluster.objects import DeploymentStep, Service, Task
-from cluster.objects.deployment import StepAction
+from cluster.objects import Service, Task
 from cluster.objects.service import Served
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from manager.store import View
 from manager.task_versions import dirty
 
@@ -55,30 +57,43 @@ def _served_by(service: Service, task: Task) -> Served | None:
 
 
 def last_completion(view: View, service: Service) -> Task | None:
-    """Return the newest task whose exit with 0 shows that the service's program ends by itself.
+    """Return the newest task that has exited with 0.
 
-    An exit proves nothing if a later task had to be stopped after a long run, as a worker's is. Nor does the
-    exit of an image's default command, such as a shell, once the service has a command of its own.
+    The exit of an image's default command, such as a shell, does not count once the service has a command.
     """
-    for task in replica_tasks(view, service):
-        if _was_long_running(task):
-            break
-        if task.status.state is TaskState.COMPLETE and _is_same_kind(task.spec, service):
-            return task
-    return None
+    completed = (task for task in replica_tasks(view, service) if task.status.state is TaskState.COMPLETE)
+    return next((task for task in completed if _is_same_kind(task.spec, service)), None)
 
 
-def last_job_step(view: View, service: Service) -> DeploymentStep | None:
-    """Return the service's step in its newest release, if that release took the service for a job.
+def was_released_as_job(view: View, service: Service) -> bool:
+    """Return whether the newest release of a service of this name took it for a job.
 
-    This outlasts the tasks: failed runs push the one that completed out of the history.
+    This outlasts the tasks, which go with `compose down`, or when failed runs fill the history.
     """
-    own = (step for step in view.steps_about(service.spec.name) if step.object_id == service.id)
-    step = max(own, key=lambda each: each.created_version, default=None)
-    if step is None or step.service is None or not step.one_way or step.action is StepAction.CREATE:
-        return None
-    is_refuted = any(map(_was_long_running, replica_tasks(view, service)))
-    return step if _is_same_kind(step.service.task_template, service) and not is_refuted else None
+    step = max(view.steps_about(service.spec.name), key=lambda each: each.created_version, default=None)
+    if step is None or step.service is None or not step.one_way:
+        return False
+    return _is_same_kind(step.service.task_template, service)
+
+
+def keeps_running(view: View, service: Service) -> bool:
+    """Return whether a service behaves as a worker does, although a task may once have exited with 0.
+
+    That needs a run since the last exit that did not end by itself. One such run is no proof, because users
+    interrupt jobs too. So it must have been long, or have happened before. The run that a deployment is
+    watching does not count yet.
+    """
+    releases = view.deployments_of((service.spec.labels or {}).get(STACK, ""))
+    watched = min((each.created_version for each in releases if each.status.active), default=view.index)
+    tasks = [
+        task for task in replica_tasks(view, service) if task.running_at and task.created_version <= watched
+    ]
+    unfinished = [task for task in tasks if task.status.state in (TaskState.RUNNING, TaskState.SHUTDOWN)]
+    done = last_completion(view, service)
+    later = [task for task in unfinished if done is None or task.created_version > done.created_version]
+    runs = Counter(task.slot_key for task in unfinished)
+    is_repeated = any(runs[task.slot_key] > 1 for task in later)
+    return is_repeated or any(task.status.state.terminal and run_time(task) > LONG_RUN for task in later)
 
 
 def run_time(task: Task) -> int:
@@ -94,7 +109,3 @@ def has_command(spec: TaskSpec) -> bool:
 
 def _is_same_kind(earlier: TaskSpec, service: Service) -> bool:
     return has_command(earlier) or not has_command(service.spec.task_template)
-
-
-def _was_long_running(task: Task) -> bool:
-    return task.status.state is TaskState.SHUTDOWN and run_time(task) > LONG_RUN

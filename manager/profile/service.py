@@ -15,7 +15,14 @@ from cluster.spec import ServiceSpec
 from cluster.states import TaskState
 from manager.profile.data import written_data
 from manager.profile.groups import Group, group_of
-from manager.profile.history import has_command, last_completion, last_job_step, last_served, replica_tasks
+from manager.profile.history import (
+    has_command,
+    keeps_running,
+    last_completion,
+    last_served,
+    replica_tasks,
+    was_released_as_job,
+)
 from manager.profile.neighbours import callers, stack_specs
 from manager.store import View
 from manager.task_versions import image_id
@@ -107,7 +114,8 @@ class Profile:
             return ""
         if self.stated_role is Role.JOB:
             return _STATED
-        has_ended = self.last_completion or last_job_step(self._view, self._service)
+        has_ended = self.last_completion or was_released_as_job(self._view, self._service)
+        has_ended = has_ended and not keeps_running(self._view, self._service)
         return "it has exited with 0, and is not restarted" if has_ended else ""
 
     @cached_property
@@ -121,7 +129,7 @@ class Profile:
 
     @cached_property
     def last_completion(self) -> Task | None:
-        """Return the newest task that shows that the program ends by itself."""
+        """Return the newest task that has exited with 0."""
         return last_completion(self._view, self._service)
 
     def is_completed_by(self, task: Task) -> bool:

@@ -89,9 +89,11 @@ class Deadlines:
             self._stopwatch.stop("steps")
         stalled_for = 0 if upgrading else self._time_without_progress(survey)
         # Likewise, a service may crash only because another one is still starting.
-        others_start = any(_is_starting(survey.standings[step.id]) for step in waiting)
+        starting = {step.name for step in waiting if _is_starting(survey.standings[step.id])}
         for step in waiting:
             standing = survey.standings[step.id]
+            needed = {wait.name for wait in step.waits} if step.one_way and not step.migration else starting
+            others_start = not starting.isdisjoint(needed)  # the others may be waiting for a job in turn
             is_excused = others_start or standing.upgrading or self._has_crashed_for_job(step)
             failure = "" if is_excused else self._crash_loop(standing)
             if not upgrading:

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.api.deployments import Progress
+from cluster.extensions.role import may_end
 from cluster.objects import Deployment, DeploymentStep, Service, Task
 from cluster.objects.deployment import DeploymentStatus, Stage, StepAction, StepKind, StepState
 from cluster.seams import SECOND
@@ -18,7 +19,7 @@ from manager.deployments.judging.ports import lost_ports
 from manager.deployments.judging.routes import RouteFailure, Verdict, has_to_work, serving_task
 from manager.deployments.judging.survey import Survey
 from manager.deployments.kinds.services import interference, keeps_change
-from manager.deployments.one_off_jobs import unexpected_end
+from manager.deployments.one_off_jobs import is_at_first_run, unexpected_end
 from manager.deployments.releases import history, inherited
 from manager.orchestrator.readiness import Readiness, readiness
 from manager.store import View
@@ -85,7 +86,19 @@ def after_last_step(view: View, deployment: Deployment, survey: Survey, verdict:
         return Ending(DeploymentStatus.ROLLING_BACK, reasons)
     returned = failed and all(update_state(view, step) is UpdateState.ROLLBACK_COMPLETED for step in failed)
     status = DeploymentStatus.ROLLED_BACK if returned else DeploymentStatus.FAILED
-    return Ending(status, "\n".join([reasons, *_versions_left(survey)]), failing=failing)
+    lines = [reasons, *_versions_left(survey), *_possible_jobs(view, deployment, survey)]
+    return Ending(status, "\n".join(lines), failing=failing)
+
+
+def _possible_jobs(view: View, deployment: Deployment, survey: Survey) -> Iterator[str]:
+    """Name the new services that are still running, and whose work a failed service may be lacking."""
+    created = (step for step in survey.having(Progress.DONE) if step.action is StepAction.CREATE)
+    services = filter(None, (view.get(Service, step.object_id) for step in created if deployment.safe))
+    if names := [service.spec.name for service in services if is_at_first_run(view, service)]:
+        yield (
+            f"Still on its first run: {_listed(names, ', ')}. If that is a job whose work the failed service "
+            "needs, let it finish and deploy the same files again"
+        )
 
 
 def during_upgrade(survey: Survey, upgrading: Sequence[DeploymentStep]) -> Ending:
@@ -155,7 +168,7 @@ def with_running_migrations(view: View, deployment: Deployment, ending: Ending) 
     running = [
         step.name
         for step in (view.steps_of(deployment.id) if ending.status in _ENDED else ())
-        if step.migration or (step.one_way and step.service and step.action is not StepAction.CREATE)
+        if step.migration or (step.one_way and step.service and may_end(step.service.task_template))
         if not all(map(_is_over, view.tasks_of_service(step.object_id)))
     ]
     note = (

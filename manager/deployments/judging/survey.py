@@ -166,6 +166,8 @@ def _unmet(view: View, survey: Survey, wait: Wait, other: DeploymentStep | None)
         return text, other.id in survey.blocked
     if progress is Progress.CANARY:
         return text, True
+    if progress is Progress.SKIPPED and wait.condition == STARTED and not other.migration:
+        return None
     if progress not in (Progress.FAILED, Progress.SKIPPED) and service is not None:
         state = readiness(view, service, wait.condition)
         if not state.failed:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from cluster.objects import Deployment, Service
-from cluster.objects.deployment import DeploymentStatus, StepKind, StepState
+from cluster.objects.deployment import DeploymentStatus, StepAction, StepKind, StepState
 from cluster.states import UpdateState
 from manager.data.upgrades import has_data, has_new_image, is_back, new_image
 from manager.deployments.judging.changed_passwords import password_causes
@@ -85,6 +85,8 @@ def rollback_risk(view: View, good: Deployment) -> str:
     later = [each for each in view.deployments_of(good.stack) if each.number > good.number]
     names = {name for each in later for name in each.kept}
     for step in (step for each in later for step in view.steps_of(each.id)):
+        if step.action is StepAction.CREATE and not step.earlier_image:
+            names.discard(step.name)  # it has no old version
         service = view.get(Service, step.object_id)
         is_in_force = service is not None and image_id(service.spec.task_template.image) == new_image(step)
         if is_in_force and has_new_image(step) and has_data(view, step):

@@ -30,6 +30,7 @@ from manager.orchestrator.readiness import READY, Readiness, failure_text, held_
 from manager.orchestrator.restart import ENDED_BY_ITSELF
 from manager.orchestrator.rollout import as_good, returned
 from manager.orchestrator.snapshot import update_paused
+from manager.profile import profile
 from manager.rbac.scoped import unscoped
 from manager.store import Transaction, View
 from manager.task_versions import dirty, same_version
@@ -205,8 +206,10 @@ def _with_awaited_set_up(view: View, service: Service, found: Standing, now: int
 
 def _failure(view: View, step: DeploymentStep, service: Service, state: Readiness) -> str:
     if not update_paused(service):
-        is_one_off = step.one_way and not (step.optional or is_job(service))
-        advice = ". If this failure is harmless, make the job's command exit with 0" if is_one_off else ""
+        may_be_job = not (step.optional or is_job(service)) and profile(view, service).may_end
+        advice = (
+            ". If it is a job whose failure is harmless, make its command exit with 0" if may_be_job else ""
+        )
         return failure_text(view, service, state) + advice
     if step.since:
         return state.failed

@@ -175,6 +175,8 @@ def roll_back(
         e.running or not e.wanted for e in deployments.inspect(engine, name, last.number).serving
     ):
         _print_runs_already(listed, number)
+        for each in plan.irreversible:  # a job is the one thing that may differ from that release
+            print_line(f"Not undone: {each}.")
         return 0
     target = next((_row(each) for each in listed.releases if each.number == number), None)
     about = " ".join(filter(None, (str(target[key]) for key in ("Time", "Commit", "Subject") if target)))

@@ -6,10 +6,11 @@ from msgspec.structs import replace
 from cluster.objects import ContainerStatus, Task, TaskStatus
 from cluster.objects.service import Served
 from cluster.seams import SECOND
-from cluster.states import TaskReason, TaskState
+from cluster.spec import NodeSpec
+from cluster.states import Availability, TaskReason, TaskState
 from tests.unit.deployments.ingress import ROUTE, Ingress
-from tests.unit.deployments.live import Json, Live, service
-from tests.unit.deployments.shop import ONCE, preview
+from tests.unit.deployments.live import Json, Live, migration, remove, service
+from tests.unit.deployments.shop import AFTER, ONCE, change_node, preview
 
 RETRIED = {"RestartPolicy": {"Condition": "on-failure"}}
 DATA = {"Mounts": [{"Type": "volume", "Source": "shop_data", "Target": "/data"}]}
@@ -123,6 +124,77 @@ async def test_the_last_good_file_can_be_deployed_after_a_failed_rollback(live):
     live.amend = amend
     assert (await live.deploy(job("takes1"), service("web", "needs", Container=DATA)))["Status"] == "deployed"
     assert live.images() == {"web": {"needs"}}
+
+
+def fail_the_job(live: Live) -> None:
+    failed = TaskStatus(state=TaskState.FAILED, error="exists already")
+    live.amend = lambda task, status: (
+        failed if task.service_name == "shop_job" and status.container else status
+    )
+
+
+@pytest.mark.parametrize("policy", [ONCE, RETRIED])
+@pytest.mark.parametrize("releases", [1, 2])
+async def test_a_job_that_fails_after_down_and_up_holds_nothing_up(live, policy, releases):
+    def stack(image: str) -> list[Json]:
+        after = {"Labels": {"shoal.depends-on": "job"}}
+        return [job("takes1", policy, StartsAgain=True), service("web", image, port=8080, Spec=after)]
+
+    for _ in range(releases):
+        await live.deploy(*stack("v1"))
+    await remove(live)
+    fail_the_job(live)
+    assert (await live.deploy(*stack("v1")))["Status"] == ("deployed" if releases > 1 else "failed")
+    assert (await live.deploy(*stack("v2")))["Status"] == "deployed"
+    assert live.images() == {"web": {"v2"}}
+
+
+async def test_a_worker_that_once_exited_is_protected_again(live):
+    for image in ("endless1", "takes0", "endless2"):
+        await live.deploy(job(image))
+    assert await role(live) == "worker"
+    assert (await live.deploy(job("crash")))["Status"] == "rolled-back"
+    assert live.images() == {"job": {"endless2"}}
+
+
+async def test_a_server_that_was_taken_for_a_job_is_rolled_back(live):
+    for image in ("takes0", "server1", "server2"):
+        await live.deploy(job(image))
+    await live.roll_back()
+    assert live.images() == {"job": {"server1"}}
+
+
+async def test_a_job_does_not_wait_for_a_migration_that_needs_its_work(live):
+    def stack(seconds: int, image: str) -> list[Json]:
+        setup, worker = (
+            migration(f"v{seconds}", DependsOn="web:service_healthy"),
+            service("w", DependsOn=AFTER),
+        )
+        return [job(f"takes{seconds}"), web(image), setup, worker]
+
+    await live.deploy(*stack(1, "v1"))
+    needs_the_job(live, TaskStatus(state=TaskState.STARTING, reason=TaskReason.NOT_LISTENING))
+    assert (await live.deploy(*stack(90, "needs")))["Status"] == "deployed"
+    assert live.images()["web"] == {"needs"}
+
+
+async def test_a_drain_waits_for_the_job(live, stopped):
+    await live.deploy(job("takes90", Spec=STATED))
+    (task,) = live.view.tasks_of_service(live.service("job").id)
+    await change_node(live, task.node_id, spec=NodeSpec(availability=Availability.DRAIN))
+    await live.run(100)
+    assert (live.starts["job", "takes90"], stopped) == (1, [])
+
+
+async def test_a_first_run_from_a_failed_release_is_not_repeated(live):
+    assert "shop_job" in (await live.deploy(job("takes500"), web("crash")))["Message"]
+    await live.deploy(job("takes300"), web("crash2"))
+    assert live.starts["job", "takes500"] == 1
+
+
+async def test_a_server_that_waits_does_not_excuse_a_failing_job(live):
+    await live.deploy(job("takes1"), web("v1"))
+    assert (await live.ended(await live.post(job("crash"), web("deaf")), 200))["Status"] == "rolled-back"
 
 
 async def test_a_first_run_that_hung_does_not_hide_the_job(live):
