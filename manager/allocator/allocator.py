@@ -42,6 +42,7 @@ class Allocator(ControlLoop):
         self._state = Allocations(clock)
         self._todo: dict[Key, None] = {}
         self._blocked: dict[Key, str] = {}
+        self._deferred: set[Key] = set()
         self._logged: dict[Key, str] = {}
         """Why things wait, as the log has it. Many may wait for long, and are tried again and again."""
         self._released = 0
@@ -101,7 +102,8 @@ class Allocator(ControlLoop):
                 self._again(key)
         if self._state.released != self._released:
             self._released = self._state.released
-            self._again(*self._blocked)
+            self._again(*self._blocked, *sorted(self._deferred, key=lambda key: key[1]))
+            self._deferred.clear()
 
     def _note_network(self, network: Network) -> None:
         self._again((Network, network.id), *self._blocked)
@@ -133,6 +135,7 @@ class Allocator(ControlLoop):
         plan = Plan(view, self._state, self._blocked, self.clock.now())
 
         writes = await self.store.turns.compute(partial(self._allocate, plan, todo), len(todo))
+        self._deferred.update(plan.deferred)
         for (cls, id), reason in self._blocked.items():
             if self._logged.get((cls, id)) != reason:
                 log.warning("allocation waits", extra={"kind": cls.kind, "id": id, "reason": reason})

@@ -169,6 +169,16 @@ class Allocations:
                 return address
         return None
 
+    def address_again(self, network_id: str, address: str, service_id: str) -> str | None:
+        """Return an address that a task of the service had; None if it is held, or rests after another."""
+        pool, number = self._pools.get(network_id), address_number(address)
+        if pool is None or number in self._numbers:
+            return None
+        is_remembered = number in self.cooldown.addresses and number not in self.cooldown.of_service(
+            service_id
+        )
+        return None if is_remembered else pool.with_prefix(number)
+
     def wanted_address(self, network_id: str, text: str) -> str:
         """Return the address of the network that somebody wants. One that rests is free, too: who names it
         wants to be taken for its last holder. Raises Conflict when it is taken, InvalidArgument when it is

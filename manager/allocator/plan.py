@@ -34,6 +34,7 @@ from cluster.states import TaskState
 from manager.allocator import networks, ports
 from manager.allocator.claims import Allocations
 from manager.allocator.cooldown import REST
+from manager.allocator.kept_addresses import addresses_to_keep, awaits_addresses
 from manager.store import Transaction, View
 
 T = TypeVar("T", bound=StoreObject)
@@ -60,6 +61,8 @@ class Plan:
     blocked: dict[Key, str]
     now: int
     writes: list[Write] = field(default_factory=list)
+    deferred: list[Key] = field(default_factory=list)
+    """These tasks wait until their predecessors release their addresses. That is no error."""
     _new: dict[Key, StoreObject] = field(default_factory=dict)
     # Networks, with the services for which they have no address, and what is said of it: nothing becomes free
     # while a plan is made.
@@ -141,8 +144,12 @@ class Plan:
             service = self._current(self.view.get(Service, task.service_id)) if task is not None else None
             if task is None or service is None or not to_allocate(task):
                 continue
+            kept = addresses_to_keep(self.view, service, task)
+            if awaits_addresses(self.view, self.state, task, kept):
+                self.deferred.append((Task, id))
+                continue
             try:
-                self._allocate(task, self._allocated_task(task, service), _write_task)
+                self._allocate(task, self._allocated_task(task, service, kept), _write_task)
             except ShoalError as error:
                 self.blocked[(Task, id)] = reason = str(error)
                 if task.status.error != reason:
@@ -168,7 +175,7 @@ class Plan:
         endpoint = Endpoint(spec=spec, ports=numbered, virtual_ips=tuple(virtual_ips))
         return carried(service.endpoint, endpoint) if service.endpoint else endpoint
 
-    def _allocated_task(self, task: Task, service: Service) -> Task:
+    def _allocated_task(self, task: Task, service: Service, kept: dict[str, str]) -> Task:
         reason = self.blocked.get((Service, service.id))
         if reason is not None:
             raise Unavailable(reason)
@@ -186,6 +193,8 @@ class Plan:
         for network, config in self._targets(configs, endpoint.spec, meshed=meshed):
             held = before.get(network.id)
             given = held.addresses[0] if held is not None and held.addresses else None
+            if given is None and network.id in kept:
+                given = self.state.address_again(network.id, kept[network.id], service.id)
             attachments.append(
                 NetworkAttachment(
                     network_id=network.id,

@@ -18,7 +18,7 @@ from cluster.seams import SystemClock
 from cluster.states import NodeState, TaskState
 from manager.controller.board import Board
 from manager.controller.retries import Retries
-from manager.dispatcher.gaps import awaits_its_group, holds_clients
+from manager.dispatcher.gaps import awaits_its_group, holds_clients, loose_group
 from manager.dispatcher.peer_log import PeerLog
 from manager.dispatcher.records import (
     NetworkRecords,
@@ -196,6 +196,9 @@ class DataplaneIndex:
                     for known in [*self.networks.values()]:
                         if known.network is not None and (known.network.encrypted or before != self._teams):
                             self._network(view, known.network.id, delta)
+        for owner in [*owners.values()]:
+            group = self._records(owner, partial(loose_group, view), list[Service]())
+            owners.update((each.id, each) for each in group)
         services.update((id, None) for id, owner in owners.items() if self._holding_changed(view, owner))
         for service_id in services:
             targets = self._targets(service_id)

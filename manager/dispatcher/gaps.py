@@ -4,7 +4,8 @@ The answer is yes already while a task serves. A node withdraws a crashed task b
 and must not refuse clients until they do. Each node limits the wait itself (netplane.networks.gaps).
 
 The members of a group are the exception. They get ready only once they have met, so inside the cluster's
-networks a member's name leads to its unready task at once, and nobody waits.
+networks a member's name leads to its unready task at once, and nobody waits. Servers that only have
+numbered names may be independent, so their clients wait unless the whole group is down.
 """
 
 from cluster.api.deployments import SAFE
@@ -13,6 +14,7 @@ from cluster.extensions.readiness import has_standbys
 from cluster.objects import Service, Task
 from cluster.states import TaskReason, TaskState
 from cluster.values.stack_label import DEFAULTS
+from manager.data.members import group_services, is_ready
 from manager.profile import profile
 from manager.store import View
 
@@ -29,14 +31,26 @@ def holds_clients(view: View, service: Service) -> bool:
 
 
 def awaits_its_group(view: View, service: Service) -> bool:
-    """Return whether the service is a member of a group and has no ready task.
+    """Return whether the service is a member of a group and may need its peers to get a ready task.
 
     A primary's name never leads to an unready task, so its clients lose nothing by waiting.
     """
     # This is asked at every change of a task, so the costly question comes last.
     if any(task.running and task.status.fit for task in view.tasks_of_service(service.id)):
         return False
-    return not has_standbys(service.spec.labels) and bool(profile(view, service).group)
+    if has_standbys(service.spec.labels) or not (known := profile(view, service)).group:
+        return False
+    tasks = (task for each in loose_group(view, service) for task in view.tasks_of_service(each.id))
+    return known.has_peers or not any(is_ready(view, task) for task in tasks)
+
+
+def loose_group(view: View, service: Service) -> list[Service]:
+    """Return the services of a group without evidence of peers. Their gaps depend on each other's tasks."""
+    return (
+        group_services(view, service)
+        if _is_safe_server(service) and not profile(view, service).has_peers
+        else []
+    )
 
 
 def is_single(service: Service) -> bool:

@@ -1,4 +1,4 @@
-"""Reports a group that has a majority of its members on one node, although it could be spread. Pure."""
+"""Reports a group that would lose its majority with one node, although it could be spread. Pure."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -20,8 +20,8 @@ MAJORITY = Kind(
     "group",
     Area.DATA,
     Level.WARNING,
-    meaning="Most members of a group are on one node, so the group would lose its quorum with that node. "
-    "Other nodes could take enough of them.",
+    meaning="At least half of a group's members are on one node, so the group would lose its quorum with "
+    "that node. Other nodes could take enough of them.",
     cure="Move members to other nodes with `shoal task move`. Their volumes move with them.",
     ended="The members of {subject} are no longer waiting to be spread.",
     hold=AFTER_NODE_DOWN,
@@ -49,15 +49,23 @@ def _is_changing(view: View, services: Sequence[Service]) -> bool:
 
 def _problem(view: View, services: Sequence[Service]) -> Problem | None:
     members = members_of(view, services)
+    # Where the nodes don't suffice to leave less than half on each, exactly half is the best spread.
+    limits = dict.fromkeys(((len(members) - 1) // 2, len(members) // 2))
+    return next(filter(None, (_crowding(view, services, members, each) for each in limits)), None)
+
+
+def _crowding(
+    view: View, services: Sequence[Service], members: Sequence[Member], allowed: int
+) -> Problem | None:
+    """Return the problem if a node has more than the `allowed` members, and moves can cure that."""
     counts = Counter(node_id for member in members if (node_id := _task(member).node_id))
-    if not counts:
+    nodes = (view.get(Node, id) for id, count in counts.most_common() if count > max(allowed, 1))
+    crowded = [node for node in nodes if node is not None]
+    if not crowded:
         return None
-    ((node_id, count),) = counts.most_common(1)
-    node, allowed = view.get(Node, node_id), len(members) // 2
-    if node is None or count <= max(allowed, 1):
-        return None
-    moves = _spreading_moves(view, node, members, counts, allowed)
-    if len(moves) < count - allowed:
+    node, count = crowded[0], counts[crowded[0].id]
+    moves = [move for each in crowded for move in _spreading_moves(view, each, members, counts, allowed)]
+    if any(counts[each.id] > allowed for each in crowded):
         return None
     commands = [f"`shoal task move {member.name} {target.display_name}`" for member, target in moves]
     subject = ", ".join(service.spec.name for service in services)
@@ -84,9 +92,9 @@ def _spreading_moves(
 ) -> list[tuple[Member, Node]]:
     """Return moves off the crowded node that would be accepted, until it has only the `allowed` members.
 
-    No other node gets more than that either.
+    No other node gets more than that either. The moves are entered in `counts`.
     """
-    targets, on_node, counts = Targets(view), bundles(view, crowded.id), counts.copy()
+    targets, on_node = Targets(view), bundles(view, crowded.id)
     moves = []
     for member in reversed(members):
         task = _task(member)

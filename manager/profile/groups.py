@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
-from cluster.databases.recognition import engine_of, image_name
+from cluster.databases.recognition import command_of, engine_of, image_name
 from cluster.extensions.autoscaling import replicas
 from cluster.extensions.role import ROLE, Role
 from cluster.objects import Deployment, DeploymentStep, Service
@@ -25,6 +25,7 @@ from manager.store import View
 MIN_NUMBERED = 3
 """So many services whose names differ only in a number are a group, even if none names another."""
 _HOST_NAME = re.compile(r"[\w-]+")
+_REDIS_CLUSTER = re.compile(r"cluster-enabled\W+yes")
 _NUMBER = re.compile(r"\d+")
 
 
@@ -33,6 +34,8 @@ class Group(NamedTuple):
 
     names: tuple[str, ...]
     reason: str
+    has_peers: bool = True
+    """False: only numbered names suggest a group, so the servers may be independent of each other."""
 
 
 def group_of(view: View, service: Service) -> Group | None:
@@ -49,6 +52,11 @@ def group_of(view: View, service: Service) -> Group | None:
     if stated is Role.MEMBER or (replicas(spec) > 1 and _has_data_per_replica(spec)):
         return Group((spec.name,), "each replica has its own data")
     return None
+
+
+def has_cluster_mode(spec: ServiceSpec) -> bool:
+    """Return whether a command turns on Redis Cluster, whose servers know each other only by IP address."""
+    return _REDIS_CLUSTER.search(" ".join(command_of(_container(spec)))) is not None
 
 
 @lru_cache(maxsize=2)
@@ -73,7 +81,15 @@ def _groups(specs: Sequence[ServiceSpec]) -> Iterator[Group]:
         rest = (each for each in candidates if each.name not in taken)
         for group in _by(lambda spec: _NUMBER.sub("0", spec.name), rest):
             if len(group) >= MIN_NUMBERED:
-                yield _group(group, "they have the same image, their own data and numbered names")
+                reason = "they have the same image, their own data and numbered names"
+                yield _group(group, reason)._replace(has_peers=_show_peering(group))
+
+
+def _show_peering(specs: Sequence[ServiceSpec]) -> bool:
+    """Return whether one of these services names another, such as its seed, or runs in cluster mode."""
+    owners = {name: spec.name for spec in specs for name in _names(spec)}
+    names_another = (owners.get(word, spec.name) != spec.name for spec in specs for word in _words(spec))
+    return any(names_another) or any(map(has_cluster_mode, specs))
 
 
 def _group(specs: Iterable[ServiceSpec], reason: str) -> Group:

@@ -1,6 +1,7 @@
 """Puts a profile into the line that plans and `shoal service explain` show. Pure."""
 
 from cluster.api.deployments import ProfileReport
+from cluster.extensions.readiness import readiness
 from cluster.extensions.role import Role
 from cluster.objects import Service
 from manager.profile.service import DataKind, Profile, profile
@@ -13,6 +14,7 @@ def profile_report(view: View, service: Service) -> ProfileReport:
     """Return a service's profile as clients see it."""
     known = profile(view, service)
     text = f"{_role(known, service)} ({known.role_reason}), {_data(known)}{_doubt(known)}"
+    text += _member_advice(known, service)
     engine = known.engine.name if known.engine else ""
     return ProfileReport(
         service=service.spec.name, role=known.role, data=known.data, engine=engine, text=text
@@ -45,6 +47,18 @@ def _doubt(known: Profile) -> str:
         return "; if it exits with 0, it is a one-off job"
     is_unseen = known.role is Role.WORKER and known.stated_role is None and known.served is None
     return "; no port is awaited" if is_unseen else ""
+
+
+def _member_advice(known: Profile, service: Service) -> str:
+    """Say what Shoal can't tell about a member, and how the user can."""
+    if known.role is not Role.MEMBER:
+        return ""
+    advice = "" if known.has_peers else "; if they are independent, set `x-shoal: {role: server}`"
+    container = service.spec.task_template.container_spec
+    test = container.healthcheck.test if container and container.healthcheck else None
+    if (not test or test[0] == "NONE") and readiness(service.spec.labels) is None:
+        advice += "; without a health check, Shoal does not check that it has joined its group"
+    return advice
 
 
 def _listed(names: list[str]) -> str:

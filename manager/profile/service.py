@@ -14,7 +14,7 @@ from cluster.objects.service import Served
 from cluster.spec import ServiceSpec
 from cluster.states import TaskState
 from manager.profile.data import written_data
-from manager.profile.groups import Group, group_of
+from manager.profile.groups import Group, group_of, has_cluster_mode
 from manager.profile.history import (
     has_command,
     keeps_running,
@@ -230,6 +230,21 @@ class Profile:
     def group(self) -> tuple[str, ...]:
         """Return the sorted full names of the services of a member's group; none for any other role."""
         return self._group.names if self._group is not None and not self.is_job else ()
+
+    @property
+    def has_peers(self) -> bool:
+        """Return whether the service is a member, and more than numbered names show that it needs others."""
+        return self._group is not None and self._group.has_peers and not self.is_job
+
+    @property
+    def keeps_address(self) -> bool:
+        """Return whether a slot's next task gets the last one's addresses, if those are free."""
+        return bool(self.group) or self.needs_its_address
+
+    @property
+    def needs_its_address(self) -> bool:
+        """Return whether other servers are likely to remember the addresses of the service's tasks."""
+        return self.has_peers or has_cluster_mode(self._spec)
 
     @cached_property
     def _group(self) -> Group | None:

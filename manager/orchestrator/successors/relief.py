@@ -30,6 +30,8 @@ def can_be_relieved(snapshot: ServiceSnapshot, old: Task) -> bool:
     # These choose the moment of each stop themselves, by the tasks that serve then.
     if has_standbys(labels) or min_running(labels, len(snapshot.tasks)) or moves_live(labels):
         return False
+    if snapshot.safe_profile is not None and snapshot.safe_profile.needs_its_address:
+        return False  # a successor that is prepared beside the old task would have another address
     # A leader of an earlier release would start the successor beside the old task.
     return not _needs_its_place(service.spec) and not snapshot.has_manager_without_relief
 

@@ -9,7 +9,10 @@ from msgspec.structs import replace
 from cluster.objects import ContainerStatus, DataMove, Node, Task, TaskStatus
 from cluster.spec import NodeSpec
 from cluster.states import Availability, NodeState, TaskState
-from manager.data.members import member_name
+from manager.data.members import group_services, member_name
+from manager.dispatcher.dataplane import DataplaneIndex
+from manager.problems.members import _problem
+from manager.store import Event
 from tests.unit.deployments.live import Json, Live, service
 from tests.unit.deployments.shop import change_node
 from tests.unit.deployments.stack_data import change, mount
@@ -239,3 +242,36 @@ async def test_a_drain_waits_for_the_member_that_a_release_has_stopped(live: Liv
     assert (await live.ended(release))["Status"] == "deployed"
     assert len(set(group.nodes())) == 2
     assert group.fewest == 2
+
+
+@pytest.mark.parametrize(("seed", "waits"), [("", True), ("kv1", False)], ids=["independent", "peers"])
+async def test_clients_of_numbered_servers_wait_unless_they_are_peers_or_all_down(
+    live: Live, seed: str, waits: bool
+) -> None:
+    members = as_services(1, Template={"Networks": [{"Target": "shop_net"}]})
+    members[1]["Spec"]["TaskTemplate"]["ContainerSpec"]["Env"].append(f"SEED={seed}")
+    group = await deployed(live, members, Networks=[{"Name": "shop_net", "Driver": "overlay"}])
+    index, first = DataplaneIndex(live.view), live.service("kv1")
+
+    async def first_is_awaited_without(*numbers: int) -> bool:
+        before, old = {task.id: task for task in live.view.all(Task)}, {task.id for task in group.tasks()}
+        group.fault = lambda task: (
+            (CRASHED if task.id in old else STARTING) if number_of(task) in numbers else None
+        )
+        await live.run(8)
+        changed = (task for task in live.view.all(Task) if task != before.get(task.id))
+        index.apply(live.view, [Event(before.get(task.id), task) for task in changed])
+        return index.service((first.endpoint.virtual_ips[0].network_id, first.id)).holds
+
+    assert await first_is_awaited_without(1) is waits
+    assert not await first_is_awaited_without(1, 2, 3)
+
+
+@pytest.mark.parametrize(("count", "moves"), [(6, 2), (4, 0)])
+async def test_half_of_a_group_on_one_node_is_reported_if_it_can_be_spread(
+    live: Live, count: int, moves: int
+) -> None:
+    await live.deploy(_member("kv", "shop_data{{.Task.Slot}}", 1, replicas=count))
+    await add_nodes(live, "host3")
+    problem = _problem(live.view, group_services(live.view, live.service("kv")))
+    assert (repr(problem).count(" host3`") if problem else 0) == moves

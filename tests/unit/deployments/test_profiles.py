@@ -99,6 +99,17 @@ async def test_a_plan_does_not_promise_that_a_members_clients_wait(live, deploy)
     assert not any("connections wait" in line for line in plan)
 
 
+async def test_a_members_note_names_the_role_and_the_check_that_may_be_missing(deploy):
+    checked = {name: peer(name, "abc") | {"healthcheck": {"test": "true"}} for name in "abc"}
+    numbered = {f"z{n}": {**APP, "volumes": ["/data"]} for n in range(3)}
+    notes = {
+        each.split()[0]: each for each in (await deploy(checked | numbered))["Notes"] if " is a " in each
+    }
+    for hint in ("role: server", "health check"):
+        assert hint in notes["shop_z0"]
+        assert hint not in notes["shop_a"]
+
+
 async def test_kinds_of_data(live, deploy):
     await deploy(
         {
