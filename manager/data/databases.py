@@ -70,12 +70,16 @@ def sharing_advice(spec: ServiceSpec, *data: Data) -> str:
 
 
 def own_data_advice(spec: ServiceSpec, data: Data) -> str:
-    """Say how each replica gets data of its own in place of this common data."""
+    """Say how each replica gets data of its own in place of this common data.
+
+    The service is removed first, because a rolling update would have empty members join the one that runs.
+    """
     source = data.source + "-{{.Task.Slot}}"
     how = how_to_name(spec, data.mount, source) if data.mount else ""
+    again = "deploy with --allow-empty-volumes" if STACK in (spec.labels or ()) else "create it again"
     return (
-        f"give each its own {data.kind}, {source}{how}, and apply that with --allow-empty-volumes: the "
-        f"replicas start empty, and {data} is kept"
+        f"give each its own {data.kind}, {source}{how}, remove the service with "
+        f"`shoal service rm {spec.name}`, and {again}: the members start empty, and {data} is kept"
     )
 
 

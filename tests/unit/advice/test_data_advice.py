@@ -73,6 +73,7 @@ async def test_members_get_a_volume_each(shoal: Shell) -> None:
     refusal = await refused(shoal, "service scale -d shop_db=3")
     write(DB.replace("}", ", deploy: {replicas: 3}}"))
     write_advised_yaml(refusal.err, FILE, "Task.Slot")
+    await shoal.follow(refusal, "service rm")
     (flag,) = re.findall(r"--allow[\w-]+", refusal.err)
     await refused(shoal, f"{DEPLOY} {flag}", 0)
     await running(shoal)
