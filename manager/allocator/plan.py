@@ -61,7 +61,7 @@ class Plan:
     blocked: dict[Key, str]
     now: int
     writes: list[Write] = field(default_factory=list)
-    deferred: list[Key] = field(default_factory=list)
+    deferred: list[Key] = field(default_factory=list, kw_only=True)
     """These tasks wait until their predecessors release their addresses. That is no error."""
     _new: dict[Key, StoreObject] = field(default_factory=dict)
     # Networks, with the services for which they have no address, and what is said of it: nothing becomes free

@@ -1,98 +1,28 @@
 """The members of a group keep their quorum through releases, rollbacks and drains."""
 
-from collections.abc import Callable
-from typing import Any
-
 import pytest
-from msgspec.structs import replace
 
-from cluster.objects import ContainerStatus, DataMove, Node, Task, TaskStatus
-from cluster.spec import NodeSpec
-from cluster.states import Availability, NodeState, TaskState
-from manager.data.members import group_services, member_name
+from cluster.objects import DataMove, Task, TaskStatus
+from cluster.states import NodeState, TaskState
+from manager.data.members import group_services
 from manager.dispatcher.dataplane import DataplaneIndex
 from manager.problems.members import _problem
 from manager.store import Event
-from tests.unit.deployments.live import Json, Live, service
-from tests.unit.deployments.shop import change_node
-from tests.unit.deployments.stack_data import change, mount
-
-STARTING = TaskStatus(state=TaskState.STARTING, container=ContainerStatus(pid=7))
-CRASHED = TaskStatus(state=TaskState.FAILED, error="task: non-zero exit (1)")
-START_SECONDS = 3
-
-
-def _member(name: str, volume: str, revision: int, **more: Any) -> Json:
-    volumes = [mount(volume) | {"Target": "/data"}]
-    return service(name, Container={"Mounts": volumes, "Env": [f"REV={revision}"]}, **more)
-
-
-def as_services(revision: int, **more: Any) -> list[Json]:
-    return [_member(f"kv{n}", f"shop_data{n}", revision, **more) for n in (1, 2, 3)]
-
-
-def as_replicas(revision: int, **more: Any) -> list[Json]:
-    return [_member("kv", "shop_data{{.Task.Slot}}", revision, replicas=3, **more)]
-
-
-Shape = Callable[..., list[Json]]
-both_shapes = pytest.mark.parametrize("shape", [as_services, as_replicas])
-
-
-def revision_of(task: Task) -> int:
-    return int(task.spec.container_spec.env[0].removeprefix("REV="))
-
-
-def number_of(task: Task) -> int:
-    return int(task.service_name[-1]) if task.service_name[-1].isdigit() else task.slot
-
-
-class Group:
-    """A member takes some seconds to get ready, unless `fault` gives its status. `fewest` were ever ready."""
-
-    def __init__(self, live: Live) -> None:
-        self.live, self.fewest = live, 3
-        self.fault: Callable[[Task], TaskStatus | None] = lambda _: None
-        self._started: dict[str, int] = {}
-        live.amend = self._status
-
-    def _status(self, task: Task, status: TaskStatus) -> TaskStatus:
-        if status.state is not TaskState.RUNNING:
-            return replace(status, healthy=task.status.healthy)
-        now = self.live.clock.now()
-        is_young = now - self._started.setdefault(task.id, now) < START_SECONDS * 10**9
-        return STARTING if is_young else self.fault(task) or status
-
-    def tasks(self) -> list[Task]:
-        return [task for task in self.live.view.all(Task) if task.running and task.service_id]
-
-    def revisions(self) -> list[int]:
-        return [revision_of(task) for task in sorted(self.tasks(), key=member_name)]
-
-    def nodes(self) -> list[str]:
-        return sorted(task.node_id for task in self.tasks())
-
-    def count(self) -> None:
-        self.fewest = min(self.fewest, sum(task.status.fit for task in self.tasks()))
-
-
-async def add_nodes(live: Live, *names: str) -> None:
-    model = live.view.get(Node, "host1")
-    for name in names:
-        description = replace(model.description, hostname=name)
-        await live.api.put(Node(id=name, description=description, status=model.status))
-
-
-async def deployed(live: Live, members: list[Json], **wanted: Any) -> Group:
-    await add_nodes(live, "host3")
-    group = Group(live)
-    assert (await live.deploy(*members, **wanted))["Status"] == "deployed"
-    live.each_tick = group.count
-    return group
-
-
-async def drain(live: Live, name: str) -> None:
-    await change_node(live, name, spec=NodeSpec(availability=Availability.DRAIN))
+from tests.unit.deployments.groups import (
+    CRASHED,
+    STARTING,
+    Shape,
+    add_nodes,
+    as_services,
+    both_shapes,
+    deployed,
+    drain,
+    member,
+    number_of,
+    revision_of,
+)
+from tests.unit.deployments.live import Live, service
+from tests.unit.deployments.stack_data import change
 
 
 @both_shapes
@@ -271,7 +201,7 @@ async def test_clients_of_numbered_servers_wait_unless_they_are_peers_or_all_dow
 async def test_half_of_a_group_on_one_node_is_reported_if_it_can_be_spread(
     live: Live, count: int, moves: int
 ) -> None:
-    await live.deploy(_member("kv", "shop_data{{.Task.Slot}}", 1, replicas=count))
+    await live.deploy(member("kv", "shop_data{{.Task.Slot}}", 1, replicas=count))
     await add_nodes(live, "host3")
     problem = _problem(live.view, group_services(live.view, live.service("kv")))
     assert (repr(problem).count(" host3`") if problem else 0) == moves

@@ -5,9 +5,9 @@ import pytest
 from cluster.objects import Task
 from cluster.states import NodeState
 from manager.data.members import member_name
+from tests.unit.deployments.groups import CRASHED, Group, add_nodes, as_replicas, as_services, drain
 from tests.unit.deployments.live import Json, Live, service
 from tests.unit.deployments.stack_data import change
-from tests.unit.deployments.test_groups import CRASHED, Group, add_nodes, as_replicas, as_services, drain
 
 NETWORK = {"Networks": [{"Name": "shop_net", "Driver": "overlay"}]}
 ATTACHED = {"Template": {"Networks": [{"Target": "shop_net"}]}}
