@@ -32,6 +32,7 @@ from manager.deployments.judging.changed_passwords import password_warnings
 from manager.deployments.judging.commits import confirm_commit
 from manager.deployments.judging.corrections import corrects_checks
 from manager.deployments.judging.earlier_images import downgrade_warnings, with_earlier_images
+from manager.deployments.judging.fixed_primaries import failover_warnings
 from manager.deployments.judging.major_versions import major_version_warnings
 from manager.deployments.judging.notes import confirm_notes
 from manager.deployments.judging.way_out import way_out
@@ -166,6 +167,7 @@ def _planned(
     steps, refusals = with_earlier_images(view, stack, planner.steps), planner.refusals
     told = [*password_warnings(view, planner.view, deployment, steps), *told]
     told += (*major_version_warnings(view, deployment, steps), *downgrade_warnings(view, deployment, steps))
+    told += failover_warnings(view, deployment, steps)
     told += interruption_warnings(view, planner.view, steps, planner.now) if policy.checks_data else []
     releases = history(view, stack) if present and policy.from_files else []
     warnings = (*_crash_warning(view, releases), *opt_out_warnings(view, deployment), *told[:_MAX_TOLD])
