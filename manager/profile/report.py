@@ -43,6 +43,8 @@ def _data(known: Profile) -> str:
 
 def _doubt(known: Profile) -> str:
     """Say what only a run can show, and what Shoal does not check until then."""
+    if known.is_job and not known.has_job_mode and known.stated_role is None:
+        return "; if it is meant to keep running, set `x-shoal: {role: worker}`"
     if known.may_end and not known.is_job:
         return "; if it exits with 0, it is a one-off job"
     is_unseen = known.role is Role.WORKER and known.stated_role is None and known.served is None

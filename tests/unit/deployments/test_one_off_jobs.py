@@ -197,6 +197,15 @@ async def test_a_server_that_waits_does_not_excuse_a_failing_job(live):
     assert (await live.ended(await live.post(job("crash"), web("deaf")), 200))["Status"] == "rolled-back"
 
 
+async def test_a_plan_says_how_to_bring_back_a_worker_that_passes_for_a_job(live):
+    await live.deploy(job("takes8"))
+    await live.run(10)
+    (known,) = (await preview(live, job("takes8")))["Profiles"]
+    assert "role: worker" in known["Text"]
+    await live.deploy(job("takes8", Spec={"Labels": {"shoal.role": "worker"}}))
+    assert live.starts["job", "takes8"] == 2
+
+
 async def test_a_first_run_that_hung_does_not_hide_the_job(live):
     await live.deploy(job("endless"), web("v1"))
     await live.deploy(job("takes1"), web("v1"))
