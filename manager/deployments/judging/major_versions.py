@@ -17,7 +17,7 @@ def major_version_warnings(view: View, release: Deployment, steps: Sequence[Depl
 
     A restore brings the data of its image.
     """
-    for step in () if release.backup else steps:
+    for step in steps if release.policy.checks_data else ():
         if step.service is None or not has_new_image(step) or not _keeps_data(view, step):
             continue
         if (engine := profile(view, Service(id=step.object_id, spec=step.service)).engine) is None:
