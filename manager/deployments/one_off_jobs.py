@@ -85,15 +85,15 @@ def _program(spec: TaskSpec) -> tuple[str, ...]:
     return (image_id(spec.image), *command_of(spec.container_spec or ContainerSpec()))
 
 
-def has_quit(view: View, service: Service) -> bool:
-    """Return whether a service has exited with 0 for good, but is likely meant to keep running."""
+def has_quit(view: View, service: Service, spec: ServiceSpec) -> bool:
+    """Return whether a service has exited with 0 for good, but with this spec is likely meant to run on."""
     if (
         is_job(service)
         or not may_end(service.spec.task_template)
         or not readiness(view, service, COMPLETED).met
     ):
         return False
-    known = profile(view, service)
+    known = profile(view, _with_spec(service, spec))
     if not known.may_end:
         return True
     return (

@@ -234,7 +234,9 @@ def _restarted(
         )
     else:
         starts_again = member.wanted.starts_again or (
-            context.deployment.safe and context.deployment.policy.revives_services and has_quit(view, old)
+            context.deployment.safe
+            and context.deployment.policy.revives_services
+            and has_quit(view, old, spec)
         )
         again = starts_again and restarts.has_ended(view, old)
         again |= context.deployment.policy.revives_services and restarts.lacks_tasks(view, old, context.now)
