@@ -268,6 +268,7 @@ class Controller:
 
     def __init__(self, home: Path) -> None:
         self.clone, key = home / "shoal", home / "key"
+        self._connections = home / ".ansible/cp"
         run("git", "clone", "--quiet", "--no-hardlinks", str(ROOT), str(self.clone))
         run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(key))
         self.public_key = key.with_suffix(".pub").read_text().strip()
@@ -305,11 +306,17 @@ class Controller:
         assert shell.returncode == 0, "".join(lines[-50:])
         return "".join(lines)
 
+    def close(self) -> None:
+        """End the ssh connections, which Ansible keeps open for a minute after their last use."""
+        for path in self._connections.glob("*"):
+            subprocess.run(["ssh", "-F", "none", "-S", path, "-O", "exit", "machine"], check=False)
+
 
 def test_ansible_makes_and_changes_a_cluster(
-    empty: Cluster, tmp_path_factory: pytest.TempPathFactory
+    empty: Cluster, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
 ) -> None:
     controller = Controller(tmp_path_factory.mktemp("home"))  # a short path, as ssh keeps sockets there
+    request.addfinalizer(controller.close)
     empty.run("useradd --create-home admin; echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin")
     empty.run("apt-get update")  # in an image made just now, the empty lists would count as fresh
     empty.each(lambda machine: allow(machine, "admin", controller.public_key))
