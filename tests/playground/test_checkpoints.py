@@ -43,9 +43,11 @@ def test_without_criu_its_package_is_named(hosts: Cluster) -> None:
 
 @pytest.mark.skipif(not WORKS, reason="CRIU is not installed, or does not work with this kernel")
 def test_a_container_goes_on_where_it_was(hosts: Cluster) -> None:
-    """On its host with its address, then on another with the files that it has changed."""
+    """On its host, with its address if that is free, then on another with the files that it has changed."""
     shelf = str(hosts.playground.layout.directory / "shelf")
     publish = ("--publish", "8151:80")
+    fetch_state = ["curl", "-s", "http://127.0.0.1:8151/state"]
+    hosts.docker("run", "-d", "--name", "lower", "busybox", "sleep", "1000")
     hosts.docker(
         "run", "-d", "--name", "count", *publish, "busybox", "sh", "-c", f"httpd -p 80 -h /; {COUNT}"
     )
@@ -54,13 +56,21 @@ def test_a_container_goes_on_where_it_was(hosts: Cluster) -> None:
     eventually("it counts", lambda: len(numbers(hosts, "count")) > 3)
     hosts.docker("checkpoint", "create", "count", "k1")
     written = numbers(hosts, "count")
-    hosts.docker("run", "-d", "--name", "another", "busybox", "sleep", "1000")  # its address is not taken
+    hosts.docker("rm", "--force", "lower")  # an ordinary start would now get this lower address
     hosts.docker("start", "--checkpoint", "k1", "count")
     assert hosts.docker("inspect", "--format", address, "count") == before
     eventually("it goes on", lambda: len(numbers(hosts, "count")) > len(written))
-    assert hosts.playground.run("host1", ["curl", "-s", "http://127.0.0.1:8151/state"]).stdout.startswith(
-        "kept"
-    )
+    assert hosts.playground.run("host1", fetch_state).stdout.startswith("kept")
+
+    hosts.docker("checkpoint", "create", "count", "displaced")
+    written = numbers(hosts, "count")
+    for name in ("lower", "usurper"):
+        hosts.docker("run", "-d", "--name", name, "busybox", "sleep", "1000")
+    assert hosts.docker("inspect", "--format", address, "usurper") == before
+    hosts.docker("start", "--checkpoint", "displaced", "count")
+    assert hosts.docker("inspect", "--format", address, "count") != before
+    eventually("it goes on", lambda: len(numbers(hosts, "count")) > len(written))
+    assert hosts.playground.run("host1", fetch_state).stdout.startswith("kept")
 
     hosts.docker("checkpoint", "create", "--checkpoint-dir", shelf, "count", "k2")
     written = numbers(hosts, "count")
