@@ -3,7 +3,17 @@
 import pytest
 
 from manager.dispatcher.withdrawals import Withdrawals
-from tests.simulator.planting import Plant, StalePlant, planted, rewritten, search
+from tests.simulator.planted import PLANTS
+from tests.simulator.planting import Plant, StalePlant, original, planted, rewritten, search
+
+
+@pytest.mark.parametrize("bug", PLANTS)
+def test_a_bug_still_fits_the_code(bug: str) -> None:
+    """Only the sweep searches for the bugs. This test fails at the change that outdates one."""
+    patches = PLANTS[bug].patches()
+    assert patches
+    for owner, name, replacement in patches:
+        assert original(owner, name) is not replacement
 
 
 def test_a_renamed_function_is_named_and_earlier_patches_are_undone() -> None:

@@ -52,7 +52,9 @@ RECOVERY_PLANTS = {
         lambda: (volumes_api, "is_retained", lambda *_: False), "prune", "was pruned"
     ),
     "claimed data is listed as unused": _plant(
-        lambda: rewritten(catalog, "_row", "Standing.USED", "Standing.UNUSED"), "prune", "listed as unused"
+        lambda: rewritten(catalog, "_row", "status = Standing.USED", "status = Standing.UNUSED"),
+        "prune",
+        "listed as unused",
     ),
     "abandoning ends no wait": _plant(
         lambda: (data_api, "abandon", lambda *_, **__: None), "reinstall", "still waits after"
