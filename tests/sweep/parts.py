@@ -220,7 +220,8 @@ PARTS = (
     _apps("apps-outages", "outages", "postgres_ha"),
     _apps("apps-restores", "restore", "dump_restore"),
     Part("apps-large-volume", f"MEBIBYTES=1024 {RUN} --tier 2 tests/apps/test_plain_volume.py"),
-    Part("apps-large-backup", f"BACKUP_SCALE=0.1 {RUN} --tier 2 tests/apps/test_large_backup.py"),
+    # At this scale, the SQLite file is too large to be compared whole in a pause.
+    Part("apps-large-backup", f"BACKUP_SCALE=0.14 {RUN} --tier 2 tests/apps/test_large_backup.py"),
     Part("to-https", _tier_3("tests", "apps/real/test_to_https.py"), (MICROMAMBA,)),
     Part("front-door", _tier_3("tests", "apps/real/test_front_door.py"), (MICROMAMBA, CHROMIUM)),
     Part(
