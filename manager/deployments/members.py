@@ -17,8 +17,9 @@ class Member:
     """One service of a deployment, with its `depends_on` relations to the deployment's other services.
 
     `dependencies` are the service's own entries of `depends_on`, and `waits` are the same entries in the form
-    that a step stores. `dependents` are the entries of other services that name this service. The class is
-    unrelated to the role "member of a group".
+    that a step stores. `dependents` are the entries of other services that name this service.
+
+    Despite its name, this class has nothing to do with the service role "member of a group".
     """
 
     wanted: WantedService
@@ -99,10 +100,13 @@ def _waits(dependencies: dict[str, Dependency]) -> tuple[Wait, ...]:
 def first_members(ordered: Sequence[Member], new: Collection[str]) -> set[str]:
     """Return the names of the services to deploy in the migration stage, before the rest of the stack.
 
-    These are the migrations and their direct and indirect dependencies. `new` names the services that do not
-    exist yet, and the one-off jobs. They are included too, because a migration may need one without declaring
-    that, unless they depend on a migration or on a service outside this stage. The set is empty if there are
-    no migrations.
+    The set is empty if there are no migrations. Otherwise it has:
+
+    - The migrations, and their direct and indirect dependencies.
+    - The services in `new`, because a migration may need one of them without declaring the dependency. Such a
+      service is left out if it depends on a migration, or on a service outside this stage.
+
+    `new` names the services that do not exist yet, and the one-off jobs.
     """
     needed = {each.name for each in ordered if each.migration}
     if not needed:

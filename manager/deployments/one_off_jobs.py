@@ -56,11 +56,14 @@ def is_one_way(view: View, old: Service | None, spec: ServiceSpec) -> bool:
 
 
 def may_fail(view: View, old: Service | None, spec: ServiceSpec) -> bool:
-    """Return whether a failure of this service is tolerated, so that the deployment continues.
+    """Return whether a deployment continues even if this service fails.
 
-    That is true for a job whose image and command have succeeded before, since many jobs fail when their work
-    is already done. A service also counts as a job here if an exit with 0 would complete it and each of its
-    tasks failed within seconds of starting, because it may be a job that was recreated on its existing data.
+    Many jobs fail when their work is already done. So a failure is tolerated if all of these hold:
+
+    - An exit with 0 would complete the service, rather than restart it.
+    - The same image and command have completed before, or were part of a successful release.
+    - The service is known to be a job, or each of its tasks failed within seconds of starting. In the second
+      case it may be a job that was recreated on its existing data.
     """
     known = profile(view, _with_spec(old, spec))
     if not known.may_end or not (known.is_job or (old is not None and _has_only_failed(view, old))):
@@ -95,10 +98,14 @@ def _program(spec: TaskSpec) -> tuple[str, ...]:
 
 
 def has_quit(view: View, service: Service, spec: ServiceSpec) -> bool:
-    """Return whether a service that should probably keep running has exited with 0 and was not restarted.
+    """Return whether a service has exited with 0 and stayed down, although it should probably keep running.
 
-    The service should keep running if the new `spec` does not allow it to exit, or if its last run took
-    longer than `LONG_RUN` and the user has not declared its role (such as job or worker).
+    `spec` is the spec that is about to be deployed. The service should probably keep running in two cases:
+
+    - `spec` does not let the service end with an exit code of 0.
+    - The last run took longer than `LONG_RUN`, and the user has declared no role (such as job or worker).
+
+    The result is False for a service in a job mode.
     """
     if (
         is_job(service)

@@ -41,9 +41,10 @@ class Ownership:
         self._mounted = cache(partial(mounted, view))
 
     def stack_of(self, name: str, labelled: str) -> str:
-        """Return the stack that owns volume `name`, whose stack label has the value `labelled`.
+        """Return the name of the stack that owns the volume `name`, or "" if no stack does.
 
-        Return "" if the volume has no stack label, or if that stack treats the volume as external.
+        `labelled` is the value of the volume's stack label, or "" if it has none. The stack in the label is
+        the owner, unless that stack treats the volume as external.
         """
         return "" if not labelled or name in self._mounted(labelled)[1] else labelled
 
@@ -64,9 +65,11 @@ def is_used_by_others(view: View, stack: str, name: str) -> bool:
 def known_on(view: View, stack: str, node: Node, named: Collection[str] = ()) -> set[str]:
     """Return the names of the volumes on a node that probably belong to the stack.
 
-    The candidates are the volumes that the node has reported, or that the data guard records as being there.
-    Their labels are not known here, so a candidate counts if its name starts with `STACK_` and no other stack
-    seems to own it. A candidate in `named` always counts: pass the stack's volumes that have custom names.
+    The candidates are the volumes that the node has reported, and those that the managers have on record as
+    being on the node. Their labels are not known here, so the name decides: for the stack `shop`, a candidate
+    counts if its name starts with `shop_` and no other stack seems to own it.
+
+    A candidate in `named` always counts. Pass the stack's volumes that have custom names there.
     """
     claimed = (claim.source for claim in view.claims_at(node.id))
     names = {*holdings(node).listed, *claimed}

@@ -103,10 +103,11 @@ def restart_warning(step: DeploymentStep) -> list[str]:
 
 
 def cron_warning(step: DeploymentStep, written: ServiceSpec | None) -> list[str]:
-    """Return a warning, in a list, if the Compose file gives a cron job unlimited restarts.
+    """Return a list with one warning if the Compose file gives a cron job unlimited restarts, or else [].
 
-    The warning says how often a failed run will be retried. `written` is the spec as the file states it. The
-    list is empty if Shoal has already limited the retries and the step changes nothing.
+    `written` is the spec as the file states it. The warning says how often a failed run will be retried:
+    until it succeeds, or `CRON_RETRIES` times if Shoal has limited the retries in the step's spec. With
+    limited retries, the warning is given only if the step changes the service.
     """
     if step.service is None or written is None or not retries_for_ever(written):
         return []
@@ -241,8 +242,8 @@ def _stop_first_text(step: DeploymentStep) -> str:
 def _holds_clients(spec: ServiceSpec) -> bool:
     """Return whether Shoal makes all new connections to the service wait while its task is replaced.
 
-    That is so if the stack is safe, and clients cannot bypass the load balancer through host ports, the host
-    network or DNS round robin.
+    That is so if the stack has the safe defaults (`x-shoal: {defaults: safe}`), and clients cannot bypass the
+    load balancer through host ports, the host network or DNS round robin.
     """
     reached_directly = (
         any(port.publish_mode == "host" for port in spec.ports)

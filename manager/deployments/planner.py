@@ -176,10 +176,11 @@ class Planner:
             self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
 
     def _keeps_files(self) -> bool:
-        """Return whether the stack's services keep their containers' files across restarts by default.
+        """Return whether, by default, a restart keeps the files that the stack's containers have written.
 
-        A safe stack gets this default in its first release and then retains it. The default is never added
-        later, because a running stack may rely on getting fresh containers.
+        A stack gets this default if its first release has the safe defaults (`x-shoal: {defaults: safe}`),
+        and retains it in later releases that have them. An existing stack never gains the default, because
+        its services may rely on getting fresh containers.
         """
         if not (self._context.deployment.safe and self._policy.from_files):
             return False
@@ -190,8 +191,8 @@ class Planner:
     def _one_off_jobs(self) -> set[str]:
         """Return the names of the services that run to completion like jobs, but are not in a job mode.
 
-        The planner may deploy them before the migrations, because a service on which a migration depends may
-        need their results. The set is empty unless the stack is safe and has a migration.
+        The planner may deploy these services before the migrations, because a migration's dependency may need
+        their results. The set is empty unless the stack has the safe defaults and a migration.
         """
         if not (self._context.deployment.safe and any(each.migration for each in self._members)):
             return set()
@@ -244,9 +245,10 @@ class Planner:
         return new
 
     def _with_project_settings(self, spec: ServiceSpec) -> ServiceSpec:
-        """Return a spec from `shoal stack deploy` with the settings that only `shoal deploy` can express.
+        """Return `spec`, plus the settings of the service's previous version that only `shoal deploy` sets.
 
-        The settings are copied from the service's previous version, if there is one.
+        `spec` comes from `shoal stack deploy`, which cannot express those settings and would otherwise drop
+        them. Without a previous version, `spec` is returned unchanged.
         """
         if (old := predecessor(self.view, spec)) is not None:
             spec, warnings = with_project_settings(self.view, spec, old.spec)
@@ -439,9 +441,10 @@ class Planner:
         return {"moving": tuple(sorted(taken | given)), "partners": tuple(sorted(partners))}
 
     def _check_writers(self) -> None:
-        """Report each service that would start writing the same data as a service not in the Compose files.
+        """Report each service that would begin to write the same data as a leftover service of the stack.
 
-        Add a refusal if either service has the data guard, and otherwise a warning.
+        A leftover service is no longer in the Compose files, but this deployment does not remove it. Add a
+        refusal if either service uses the data guard, which allows only one writer. Otherwise add a warning.
         """
         wanted = self._wanted
         in_files = {*wanted.spare, *(each.name for each in self._members)}
@@ -490,10 +493,10 @@ class Planner:
             self.refusals += (Refusal(kind="service", name=name, message=each) for each in faults)
 
     def _link_partners(self) -> None:
-        """Complete the steps' `partners`: a service that gives up host names or ports lists who takes them.
+        """Add to each step's `partners` the services that take over host names or ports from its service.
 
-        Until this call, only the step of the taking service has the other service's id. An automatic rollback
-        needs the ids on both sides to move the host names and ports back.
+        Until this call, the link goes one way: the taker's step has the id of the giver. An automatic
+        rollback needs the link in both directions to move the host names and ports back.
         """
         takers: dict[str, set[str]] = {}
         for step in self.steps:
@@ -516,10 +519,12 @@ class Planner:
         """Plan the removal of the `left_out` services, which are no longer in the Compose files.
 
         If `blocked` is None, all of them are removed. Otherwise, `blocked` has services that are about to be
-        deployed, and only services whose data, host names or ports they need are removed, as after a rename.
+        deployed, and a left-out service is removed only if it is in their way, as after a rename: it writes
+        the same data as one of them, or has a host name or port that one of them wants.
 
-        The next stage waits for a removal to finish if the removed service writes the same data as a service
-        in `blocked`. If `blocked` is None or empty, the services in `coming` are used for that test.
+        If a removed service writes the same data as a service in `blocked`, the next stage waits until the
+        removed service has stopped. If `blocked` is None or empty, `coming` takes its place in these
+        comparisons.
         """
         group = blocked or coming
         data, claimed = set[str](), set[str]()
@@ -537,9 +542,10 @@ class Planner:
                 yield from self._add("service", old.spec.name, draft, stage=stage, gate=shares, moving=moving)
 
     def _followers(self, stage: Stage, is_due: Callable[[Service], bool]) -> Iterator[None]:
-        """Plan updates for services outside the deployment that use an old version of its secrets or configs.
+        """Plan updates that move services outside the deployment to the current secrets and configs.
 
-        Only the services that `is_due` accepts are planned in this `stage`.
+        This concerns the services that use an old version of one of the deployment's secrets or configs. Only
+        the services that `is_due` accepts are planned in this `stage`.
         """
         view = scoped(Transaction(self.view), self._caller)
         newest: list[Secret | Config | None] = [

@@ -135,8 +135,12 @@ def needs_of(spec: ServiceSpec) -> set[str]:
 def held(releases: Sequence[Deployment]) -> set[str]:
     """Return the ids of the releases whose secrets, configs and images must not be deleted.
 
-    These are the active release, the newest good release, and the release to which `shoal rollback` would
-    return by default: both now, and if the newest good release were the current one.
+    These releases are:
+
+    - The release that is being deployed or rolled back, if any.
+    - The newest good release.
+    - The default target of `shoal rollback` (`last_good`).
+    - The release that would be that target if the history ended at the newest good release.
     """
     good = [each for each in releases if each.status is DeploymentStatus.DEPLOYED and not each.repeats]
     since = [each for each in releases if good and each.number <= good[0].number]
@@ -152,8 +156,11 @@ def held(releases: Sequence[Deployment]) -> set[str]:
 def released_steps(view: View, stack: str) -> dict[tuple[StepKind, str], DeploymentStep]:
     """Return the step that last deployed each of a stack's objects, by the object's kind and name.
 
-    Steps that were never applied or were rolled back do not count. Nor do steps for services that were not
-    themselves deployed, but only got new secrets or configs, or had their spec noted by a partial deployment.
+    These steps do not count:
+
+    - Steps that were never applied, or were rolled back.
+    - Steps that only move a service outside the deployment to new secrets or configs (`follows`).
+    - Steps that only record the spec of a service that a partial deployment skips (`recorded`).
     """
     steps: dict[tuple[StepKind, str], DeploymentStep] = {}
     for release in history(view, stack):

@@ -111,9 +111,10 @@ def report(view: View, deployment: Deployment, now: int) -> Release:
 def _with_holds(
     view: View, steps: list[DeploymentStep], standings: dict[str, Standing], now: int
 ) -> Iterator[StepReport]:
-    """Yield a report for each step, with the reason, if any, why the data guard keeps a task waiting.
+    """Yield a report for each step, including any *hold*: the data guard's reason to keep a task waiting.
 
-    The held task may be the step's own, or belong to a dependency that the step waits for.
+    The data guard keeps a task from starting where that would endanger its service's data. The waiting task
+    may belong to the step's own service, or to a dependency that the step waits for.
     """
     nodes = Nodes(view)
     # A change that is still to come may end its service's hold.
@@ -134,9 +135,12 @@ def _with_holds(
 def _standings(view: View, deployment: Deployment, now: int, *, is_newest: bool) -> dict[str, Standing]:
     """Compute the current progress of a deployment's steps from the cluster's state, by step id.
 
-    For an ended deployment the result is empty, because the steps' stored states suffice. There are two
-    exceptions if it is the stack's newest: all steps are included while it waits for a canary, and otherwise
-    the optional steps that were skipped.
+    The result has:
+
+    - All steps, if the deployment is running or rolling back.
+    - All steps, if it is the stack's newest deployment and waits for a canary.
+    - Only the skipped optional steps, if it is the newest and has otherwise ended.
+    - No steps for an older deployment, because their stored states suffice.
     """
     status = deployment.status
     if status is DeploymentStatus.ROLLING_BACK:
@@ -168,11 +172,11 @@ def _with_check_output(view: View, standing: Standing) -> Standing:
 
 
 def within(view: View, release: Release, deployment: Deployment, stacks: tuple[str, ...]) -> Release:
-    """Return a release's report without what a team that may use only `stacks` must not see.
+    """Return the report `release`, redacted for a team that has access only to `stacks`.
 
-    A release can update services of other stacks that share its secrets. The steps of those services are
-    removed, and their names are masked. The cause of a failed backup is removed too. An empty `stacks` means
-    no restriction.
+    A release can update services of other stacks that share its secrets. The steps of services that the team
+    may not see are removed, and the names of those services are masked. The cause of a failed backup is
+    removed too. An empty `stacks` means no restriction.
     """
     steps = (*view.steps_of(deployment.id), *inherited_steps(view, deployment)) if stacks else ()
     hidden = {step.name for step in steps if step.before is not None and not may_see(step.before, stacks)}

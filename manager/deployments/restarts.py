@@ -64,8 +64,8 @@ def is_only_restarted(step: DeploymentStep) -> bool:
 def forced(spec: ServiceSpec, step: int = 1) -> ServiceSpec:
     """Return the spec with `force_update` raised by `step`, so that all tasks are replaced.
 
-    The size of the increase says how: with 1, the new tasks get fresh containers, and with `RESTART_STEP`
-    they get the old containers' files.
+    The size of the increase is a signal. With a `step` of 1, the new tasks get fresh containers. With
+    `RESTART_STEP`, the new containers get the files of the old ones.
     """
     template = spec.task_template
     return replace(spec, task_template=replace(template, force_update=template.force_update + step))
@@ -133,10 +133,11 @@ def follows_run(view: View, service: Service, dependencies: Iterable[Dependency]
 
 
 def has_ended(view: View, service: Service) -> bool:
-    """Return whether a service that is not a job has had tasks, and all of them have ended or are stopping.
+    """Return whether a service has had tasks, and all of them have ended or are stopping.
 
-    A service that is scaled to zero has not ended. A stopped service has ended only if it had completed its
-    work.
+    The result is False for a job, and for a service that is scaled to zero. For a service that a user has
+    stopped (`Service.stopped`), the result is True only if the service had run to completion
+    (`has_finished`).
     """
     if service.stopped:
         return not is_job(service) and has_finished(view, service)
@@ -161,8 +162,8 @@ def has_finished(view: View, service: Service) -> bool:
 def lacks_tasks(view: View, service: Service, now: int) -> bool:
     """Return whether a service that is not a job has a failed task that will not be replaced.
 
-    A deployment restarts such a service. The result is False during a running or paused update, because that
-    restart would replace the working tasks with the failing version.
+    A deployment restarts such a service. The result is False while an update of the service is running or
+    paused, because a restart would then replace the remaining good tasks with the failing version.
     """
     if is_job(service) or service.updating or update_paused(service):
         return False

@@ -27,9 +27,11 @@ REPORT_TIME = 10 * SECOND
 def given_up(view: View, check: Deployment, survey: Survey, deadlines: Deadlines) -> Sequence[Change]:
     """Return the writes that stop a restore's final check from waiting for services that cannot become ready.
 
-    The writes mark the services' steps as failed. That applies to a service that has been blocked (see the
-    module's docstring) for `REPORT_TIME`, and to one whose task waits for a dependency after a step of the
-    same stack has failed.
+    The writes mark a service's step as failed in two cases:
+
+    - For `REPORT_TIME`, the service has been blocked: it waits for a node, for data or for a lost image, or
+      its update is paused.
+    - The service's task waits for a dependency, and a step of the same stack has already failed.
     """
     running = survey.having(Progress.RUNNING)
     overdue = []
@@ -54,12 +56,15 @@ def given_up(view: View, check: Deployment, survey: Survey, deadlines: Deadlines
 def _left_behind(
     view: View, check: Deployment, survey: Survey, blocked: Sequence[DeploymentStep]
 ) -> Iterator[Change]:
-    """Yield the writes that mark the `blocked` steps, and those they may affect, as failed but optional.
+    """Yield the writes that let a restore's final check finish without the `blocked` steps' services.
 
-    The affected steps are the running and failed ones of the same stack, whose services may only be waiting
-    for a blocked service. For the same reason, that stack's routes are no longer checked. A service whose
-    data was restored (`step.gate`) needs only others of its kind, so it is marked only if one of those is
-    blocked.
+    The `blocked` steps are marked as failed but optional. So are the other running or failed steps that only
+    watch a service of the same stack, because those services may just be waiting for a blocked one. For the
+    same reason, the stack's routes are no longer checked.
+
+    The exception is a step with `gate` set, which stands for a job or for a service whose data was restored.
+    Such steps wait only for each other, so they are marked only if a blocked step of their stack has `gate`
+    set too.
     """
     stacks = {_stack_or_name(view, step) for step in blocked}
     wholly = {_stack_or_name(view, step) for step in blocked if step.gate}

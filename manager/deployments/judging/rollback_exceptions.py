@@ -117,9 +117,10 @@ def _has_paused_for_release(view: View, step: DeploymentStep) -> bool:
 
 
 def _shares_upgraded_database(view: View, step: DeploymentStep, owners: Sequence[DeploymentStep]) -> bool:
-    """Return whether undoing `step` would run its old image on a database that another service has upgraded.
+    """Return whether undoing `step` could run its old image on a database that another service has upgraded.
 
-    `owners` are the steps of the services that stay on their new version and may have upgraded a database.
+    `owners` are the steps of those other services: each stays on its new version, and may have upgraded a
+    database.
     """
     service = view.get(Service, step.object_id)
     if service is None or service.last_good or _has_gone_back(view, step):
@@ -128,10 +129,11 @@ def _shares_upgraded_database(view: View, step: DeploymentStep, owners: Sequence
 
 
 def _owns_data(view: View, step: DeploymentStep, steps: Sequence[DeploymentStep]) -> bool:
-    """Return whether the service has data whose format may depend on the version of its image.
+    """Return whether the step's service has data whose format may depend on the version of its image.
 
-    All its data counts, except data that it shares with another service that has the same image. That is
-    assumed to be ordinary files, which any version can read, unless it is known to be a database.
+    A known database always counts. Other data counts unless the service shares it with another service in
+    `steps` that gets the same image. Data shared in that way is assumed to be ordinary files, which any
+    version can read.
     """
     peers = (other for other in steps if other.name != step.name and new_image(other) == new_image(step))
     own = data_of_step(view, step).difference(*(data_of_step(view, peer) for peer in peers))
@@ -141,11 +143,11 @@ def _owns_data(view: View, step: DeploymentStep, steps: Sequence[DeploymentStep]
 def _with_renames(
     view: View, staying: Sequence[DeploymentStep], steps: Sequence[DeploymentStep], upgrading: dict[str, Task]
 ) -> RollbackExceptions:
-    """Return the exceptions for a rollback that must not undo the `staying` steps, nor the steps they need.
+    """Return a rollback's exceptions: the `staying` steps and the steps they need, adjusted for renames.
 
-    A renamed service that must stay on its new image is recreated with that image under its old name, because
-    the rolled-back clients call that name. It keeps the new name only if a service that is not rolled back
-    depends on it.
+    Suppose that the deployment renamed `db` to `postgres` and gave it a new image, which must stay. The
+    rolled-back clients call `db` again, so the rollback recreates `db` with the new image and removes
+    `postgres`. But if a service that is not rolled back depends on `postgres`, the rename stays too.
     """
     kept, amended = _with_needs(staying, steps), []
     removals = [step for step in steps if step.action is StepAction.REMOVE and step.since]
@@ -173,9 +175,10 @@ def _is_renamed_to(view: View, removal: DeploymentStep, created: DeploymentStep)
 
 
 def _with_container(removal: DeploymentStep, successor: Service) -> Service:
-    """Return the service that the step `removal` removed, with the container spec and login of `successor`.
+    """Return a renamed service under its old name, but with its new container spec and registry login.
 
-    `successor` is the same service under its new name.
+    `removal` is the step that removed the service with the old name. `successor` is the service with the new
+    name, and supplies the container spec and the login.
     """
     assert removal.before is not None
     old, new = way_back(removal.before), successor.spec.task_template

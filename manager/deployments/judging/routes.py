@@ -82,9 +82,9 @@ class RouteFailure(NamedTuple):
 class Verdict(NamedTuple):
     """The result of judging a deployment's routes.
 
-    `pending` is true if a route must be watched for longer. `doubted` has the routes that delay the
-    deployment because they answer badly but have not yet been declared failed. It gives the suspected cause,
-    by service id.
+    `pending` is true if a route must be watched for longer. `doubted` covers the routes that answer badly but
+    have not yet been declared failed, and so delay the deployment. It maps each such route's service id to
+    the suspected cause.
     """
 
     pending: bool = False
@@ -149,7 +149,10 @@ class RouteWatch:
         return None if self._traffic.probes else replace(self._deployment, routes=states, probed=probed)
 
     def _ends_a_stop(self) -> bool:
-        """Return whether the stack has stopped services, and the deployment starts all of them."""
+        """Return whether the stack has stopped services, and the deployment changes every one of them.
+
+        Such a change normally starts the service again. Stopped jobs are ignored.
+        """
         services = services_of(self._view, self._deployment.stack)
         stopped = {each.id for each in services if each.stopped and not is_job(each)}
         changed = {step.object_id for step in self._view.steps_of(self._deployment.id) if step.changed}
@@ -229,10 +232,11 @@ class RouteWatch:
     def _error_limit(
         self, step: DeploymentStep, statuses: Sequence[int], *, unavailable: bool
     ) -> tuple[int, bool]:
-        """Return for how many ns the route's errors are tolerated, and whether a data upgrade may be why.
+        """Return a pair: how many ns to tolerate the route's errors, and whether a data upgrade is suspected.
 
         `statuses` are the latest probes' results. `unavailable` is true if probes got no answer, or a 502,
-        503 or 504. The server may then still be starting, so it normally gets longer than `ERROR_TIMEOUT`.
+        503 or 504. The server may then still be starting, so the limit is normally longer than
+        `ERROR_TIMEOUT`.
         """
         deployment = self._deployment
         if not unavailable or not has_to_work(self._view, deployment, step):
@@ -249,8 +253,9 @@ class RouteWatch:
     def _has_lost_its_backend(self, proxy: DeploymentStep) -> bool:
         """Return whether this deployment made a service behind a reverse proxy stop listening on a port.
 
-        `proxy` is the step of the service that has the route. The result is False if that step changes the
-        proxy itself. If it is True, the proxy's 502 answers are a lasting fault, not a sign of a slow start.
+        If so, the proxy's 502 answers are a lasting fault, not a sign of a slow start. `proxy` is the step of
+        the reverse proxy, the service that has the route. The result is False if the deployment changes the
+        proxy too.
         """
         view, deployment = self._view, self._deployment
         return not proxy.changed and any(
@@ -267,8 +272,11 @@ class RouteWatch:
 def has_to_work(view: View, deployment: Deployment, step: DeploymentStep) -> bool:
     """Return whether errors on the step's route count against the deployment.
 
-    They do unless the route was already failing before the deployment. They count for no route once the
-    rollback has stopped a service again that was stopped before the deployment.
+    The errors count except in two cases:
+
+    - The route was already failing before the deployment.
+    - The deployment started a stopped service, and the rollback has stopped that service again. Errors are
+      then expected on every route of the stack.
     """
     undone = (each for each in view.steps_of(deployment.id) if each.state is StepState.UNDONE)
     stops_again = any(each.before is not None and each.before.stopped for each in undone)
@@ -350,11 +358,11 @@ def _await_reports(step: DeploymentStep, waited: int) -> Verdict:
 
 
 def _rejections(step: DeploymentStep, before: int, statuses: Sequence[int]) -> list[str]:
-    """Return a warning, in a list, if the latest probe in `statuses` was newly rejected with a 4xx status.
+    """Return a list with one warning if the route has begun to reject probes with a 4xx status, or else [].
 
-    `before` is the probe's status before the deployment. It must be 2xx or 3xx, or another 4xx if the new
-    status is 400. The release does not fail, because the change may be intended, as when a page now requires
-    a login.
+    `before` is the probe's status before the deployment, and the last of `statuses` is its status now. There
+    is a warning for a change from 2xx or 3xx to any 4xx, and for a change from another 4xx to 400. The
+    release does not fail, because the change may be intended, as when a page now requires a login.
     """
     status = statuses[-1] if statuses else NO_ANSWER
     # An API may always have answered 404 at its root. A 400 there is still news.

@@ -14,9 +14,10 @@ class Stopwatch:
     """
 
     def __init__(self, clock: Clock, time: Callable[[int], int] = int) -> None:
-        """Create a stopwatch that passes each reading of the monotonic `clock` through `time`.
+        """Create a stopwatch that reads the monotonic time from `clock`.
 
-        With `ClusterTime.at` as `time`, the timers leave out the periods in which the cluster was off.
+        The function `time` converts each reading, and by default leaves it unchanged. Pass `ClusterTime.at`
+        to make the timers leave out the periods in which the cluster was off.
         """
         self._clock, self._time = clock, time
         self._waits: dict[str, tuple[Mark, int]] = {}

@@ -97,10 +97,10 @@ def _upgrading(standing: Standing, task: Task) -> Standing:
 
 
 def _open_stage(survey: Survey) -> tuple[Stage, list[DeploymentStep]]:
-    """Return the latest stage whose steps may be applied now, and the steps that delay the next stage.
+    """Return a pair: the latest stage that may run now, and the steps that keep the next one from starting.
 
-    The stage is never earlier than that of a step that has already been applied. The clean-up stage starts
-    only when all other steps are done.
+    A deployment's steps are grouped into ordered stages (`Stage`). Once a step has been applied, the result
+    is never a stage before that step's. The clean-up stage starts only when all other steps are done.
     """
     begun = max((step.stage for step in survey.steps if step.since), default=Stage.PULL)
     holders: dict[Stage, list[DeploymentStep]] = {}
@@ -159,11 +159,16 @@ def _still_old(view: View, job: DeploymentStep) -> list[str]:
 
 
 def _effective_wait(view: View, step: DeploymentStep, wait: Wait) -> Wait:
-    """Return the dependency `wait`, with "started" changed to "healthy" while the dependency has old tasks.
+    """Return the `depends_on` entry `wait`, tightened from "started" to "healthy" where that is needed.
 
-    A new task of the dependency gets no connections until it is healthy. Before that, the step's service
-    would reach the old version, which may use another port. The condition is changed only if the step updates
-    a working service that takes traffic, in a stack with the safe defaults.
+    The condition is tightened if all of these hold:
+
+    - The dependency is being updated, and still runs old tasks.
+    - `step` updates a working service that takes traffic.
+    - The stack has the safe defaults.
+
+    The reason is that the dependency's new tasks get no connections until they are healthy. If the step's
+    service were updated sooner, it would reach the dependency's old version, which may use another port.
     """
     spec, other = step.service, view.by_name(Service, wait.name)
     if wait.condition != STARTED or spec is None or other is None or not other.updating:

@@ -43,8 +43,8 @@ _RENAME = (
 def draft(tx: Transaction, context: Context, spec: NetworkSpec) -> DeploymentStep:
     """Return the step that creates, keeps, updates or recreates the wanted network.
 
-    Raises Conflict if the existing network differs, and is an ingress network or does not belong to the
-    stack.
+    Raises Conflict if the existing network differs from `spec` and the stack may not change it. A stack may
+    change only its own networks, and never an ingress network.
     """
     old = tx.by_name(Network, spec.name)
     step = DeploymentStep(
@@ -217,8 +217,9 @@ def _moved(service: Service, old: Network, id: str) -> Service:
 def standing(view: View, step: DeploymentStep, now: int) -> Standing:
     """Return the progress of a network's step, which is DONE unless the step recreates the network.
 
-    Such a step is done when no task is left on the old network. If the step was undone, the services that
-    worked before the deployment must also be healthy again.
+    A step that recreates the network is done when no task is left on the replaced network. A rollback
+    recreates the network once more, with its old settings. The step then also waits until the network's
+    services that worked before the deployment are healthy again.
     """
     if step.action is not StepAction.REPLACE or step.state is StepState.PENDING:
         return DONE
@@ -241,8 +242,8 @@ def standing(view: View, step: DeploymentStep, now: int) -> Standing:
 def needs_undo(view: View, step: DeploymentStep) -> bool:
     """Return whether a rollback must revert the step's network.
 
-    That is so if the step updated or recreated the network, or created it and no service or live task uses
-    it.
+    An updated or recreated network is always reverted. A network that the step created is removed only if no
+    service or live task uses it.
     """
     id = step.object_id
     if not step.since or view.get(Network, id) is None:

@@ -116,7 +116,9 @@ def _step(
 def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
     """Create the secret or config, store its new content or labels, or make an earlier version current again.
 
-    Raises Conflict if somebody else has changed the object since the plan was made.
+    Raises Conflict if the name no longer refers to the same id as when the plan was made: somebody else has
+    created or removed the object, or replaced it with another version. A change of labels alone keeps the id,
+    and is not detected.
     """
     cls, spec = class_of(step.object_kind), step.secret or step.config
     old: Secret | Config | None = tx.by_name(cls, step.name)

@@ -73,8 +73,8 @@ def _images_in_place(view: View, step: DeploymentStep) -> set[str]:
     """Return the images that need no pull for this step, because the service's nodes already have them.
 
     These are the service's previous images, since new tasks stay on the same nodes
-    (`manager.orchestrator.restart.image_node`). The set is empty for a new service, for a job, which may run
-    anywhere, and if the new placement excludes one of the current nodes.
+    (`manager.orchestrator.restart.image_node`). The set is empty in three cases: the service is new; it is a
+    job without a schedule, which may run anywhere; or its new placement excludes one of its current nodes.
     """
     if step.before is None or step.service is None or runs_once(step.service):
         return set()

@@ -40,7 +40,8 @@ from manager.task_versions import dirty, same_version
 def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
     """Create, update or remove the step's service, and return warnings for the user.
 
-    Raises Conflict if somebody else has changed the service since the plan was made.
+    Raises Conflict if the step updates a service that somebody else has changed or removed since the plan was
+    made (see `interference`).
     """
     if changed := interference(unscoped(tx), step):
         raise Conflict(changed)
@@ -85,10 +86,13 @@ def apply(tx: Transaction, context: Context, step: DeploymentStep) -> list[str]:
 
 
 def _with_update_at_once(tx: Transaction, context: Context, old: Service, service: Service) -> Service:
-    """Return `service`, set to replace all its tasks together if a restore is keeping them from starting.
+    """Return `service`, set to replace all its tasks at once if a restore of its data is in progress.
 
-    Unlike a rolling update, that update is never rolled back, so that no task of the previous spec can start
-    on the restored data. A job, or a service whose tasks need no replacement, is returned unchanged.
+    `old` is the service before the update. Unlike a rolling update, an update of all tasks at once is never
+    rolled back. So no task with the old spec can start on the restored data.
+
+    The service is returned unchanged if no restore keeps its tasks waiting, if it is a job, or if the new
+    spec needs no new tasks.
     """
     is_held = service.spec.name in held_by_restore(unscoped(tx))
     if not is_held or is_job(service) or same_version(old.spec, service.spec):
@@ -141,7 +145,11 @@ def _take_claims(tx: Transaction, step: DeploymentStep, spec: ServiceSpec) -> No
 
 
 def interference(view: View, step: DeploymentStep) -> str:
-    """Return a message if somebody else changed or removed the service during the deployment, or ""."""
+    """Return a message if somebody else changed or removed the service during the deployment, or else "".
+
+    Only changes to the spec count, as `_differences` finds them. The result is always "" for a step that
+    removes its service, and for a step that has yet to create its service.
+    """
     service = view.get(Service, step.object_id)
     written = step.state is not StepState.PENDING and step.since > 0
     if step.service is None or (step.action is StepAction.CREATE and not written):
@@ -158,11 +166,11 @@ def interference(view: View, step: DeploymentStep) -> str:
 
 
 def keeps_change(view: View, step: DeploymentStep) -> bool:
-    """Return whether a step was applied and not undone, and its service still differs from its earlier state.
+    """Return whether the step's service is still not back in the state that it had before the step.
 
     After a rollback, this identifies a service that the rollback skipped because somebody else had changed
-    it. The result is False for a step that is never undone, such as a job's, and for one whose undoing
-    failed.
+    the service. Only a step that was applied and has not been undone counts. The result is also False if
+    undoing the step failed, or if the step is exempt from rollback, as a job's step is.
     """
     if step.one_way or not step.since or step.state in (StepState.UNDONE, StepState.STUCK):
         return False
@@ -291,8 +299,8 @@ def _stopped(view: View, step: DeploymentStep) -> Standing:
 def needs_undo(view: View, step: DeploymentStep) -> bool:
     """Return whether a rollback must revert the step's service.
 
-    One-way steps, such as those of jobs, are not reverted, nor is a service that somebody else has changed
-    since.
+    The result is False if the step is exempt from rollback (`one_way`), as a job's step is. It is also False
+    if somebody else has changed the service during the deployment.
     """
     if step.one_way or step.action is StepAction.KEEP or interference(view, step):
         return False

@@ -16,7 +16,8 @@ from manager.orchestrator.jobs.job import is_job
 def server_at(service: Service, path: str) -> Engine | None:
     """Return the database engine that keeps its data, including passwords, at `path` in this service.
 
-    `path` has the form that `data_path` returns. Return None for a job, or if no such engine is recognised.
+    `path` is a container path in the slug form that `data_path` returns, such as "var.lib.mysql". Return None
+    for a job, or if no such engine is recognised.
     """
     if is_job(service):
         return None
@@ -25,10 +26,10 @@ def server_at(service: Service, path: str) -> Engine | None:
 
 
 def data_path(service: Service, source: str, mount: Mount | None) -> str:
-    """Return the container path at which `source` is mounted, as a slug that is valid in a volume's name.
+    """Return the container path at which `source` is mounted, as a slug: "var.lib.mysql" for /var/lib/mysql.
 
-    `source` is a volume's name or a host path. If `mount` is None, `source` is a volume declared by the
-    image, and the slug is the PATH in its name, SERVICE.PATH.SLOT.
+    `source` is a volume's name or a host path. `mount` is None for a volume that the image declares. Such a
+    volume is named SERVICE.SLUG.SLOT, so the slug is then taken from `source`.
     """
     if mount is None:
         return source.removeprefix(f"{service.spec.name}.").rpartition(".")[0]

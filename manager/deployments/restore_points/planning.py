@@ -128,8 +128,8 @@ def _driver_options(mount: Mount) -> Mapping[str, str]:
 def _is_skipped_device(view: View, volume: VolumeSource, options: Mapping[str, str]) -> bool:
     """Return whether backups skip a volume because of its `device` driver option.
 
-    Such a volume is skipped if the data guard does not track it (it has no mark), or if it is a bind mount of
-    a system path.
+    A volume with that option is skipped if it is a bind mount of a system path, or if its node reports no
+    `DataMark` for it. The mark is how Shoal's data guard recognises the data that it tracks.
     """
     if not (device := options.get("device")):
         return False

@@ -13,7 +13,10 @@ from manager.store.tables import stack_of
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True):
-    """The facts about a restore that `member_of` needs. `services` names those that get restored data."""
+    """The facts about a restore that `member_of` needs to work out how the restore affects a server.
+
+    `services` has the names of the services that get restored data.
+    """
 
     services: frozenset[str]
     data_as_of: int = 0
@@ -44,7 +47,8 @@ def question_for(steps: Sequence[RestoreStep], services: Collection[str]) -> Que
 def servers_of(view: View, names: Collection[str]) -> Iterator[Service]:
     """Yield the servers named in `names`, and all other servers in the stacks of the named services.
 
-    A server is left out if it, or a server that it requires, is stopped or scaled to zero.
+    A server is any service that is not a job. A server is left out if it is stopped or scaled to zero, or if
+    that is true of a server among its required dependencies, direct or indirect.
     """
     stacks = {stack_of(each) for name in names if (each := view.by_name(Service, name))} - {""}
     for service in view.all(Service):

@@ -1,8 +1,8 @@
 """Runs migrations again after a restore has replaced their data with data from before their last run. Pure.
 
-A job is marked as undone when its data is replaced, and any new run clears the mark. A job that the restore
-must not run (`why_left`) stays marked: it is reported among the cluster's problems, and the next deployment
-that includes it runs it.
+Such a job is marked as *undone*, because the work of its last run is lost. Any new run clears the mark. If
+the restore must not run the job (see `why_left`), the mark stays. The job is then reported among the
+cluster's problems, and runs with the next deployment that includes it.
 """
 
 from collections.abc import Iterator, Sequence
@@ -47,11 +47,13 @@ def newly_done(before: Restore, after: Restore) -> list[RestoreStep]:
 
 
 def follow(tx: Transaction, stack: str, taken: Sequence[RestoreStep], restore: Restore, now: int) -> None:
-    """Mark and rerun the stack's jobs whose work was undone by `taken`, restore steps that just finished.
+    """Mark the stack's jobs whose work a restore has just wiped out, and rerun the marked jobs when due.
 
-    A job that is marked as undone is started again once all its data is restored, unless `why_left` gives a
-    reason not to. The new runs start in one transaction, so that each job waits for the new runs of its
-    dependencies.
+    `taken` has the steps of `restore` that have just finished. A job is marked as undone if one of those
+    steps replaced its data with data that lacks the job's last run.
+
+    A marked job is rerun once all its data is restored, unless `why_left` gives a reason not to. The new runs
+    start in one transaction, so that each job waits for the new runs of its dependencies.
     """
     for job in _jobs(tx, stack):
         if any(_undoes(tx, step, job) for step in taken):
@@ -67,10 +69,10 @@ def follow(tx: Transaction, stack: str, taken: Sequence[RestoreStep], restore: R
 
 
 def held_back(view: View, name: str) -> Iterator[Task]:
-    """Yield the named service's unassigned tasks with `held` set, if the service must wait for a dependency.
+    """Set `held` on copies of the named service's unassigned tasks, and yield the copies for storing.
 
-    A task with `held` set does not start until its dependencies are ready. Storing these tasks therefore
-    keeps them from starting on restored data before a migration has run again.
+    A task with `held` set does not start until its dependencies are ready. So it cannot start on restored
+    data before a migration has run again. Nothing is yielded unless the service must wait for a dependency.
     """
     service = view.by_name(Service, name)
     if service is None or not held(service):
@@ -172,10 +174,13 @@ def _is_taken_back(view: View, job: Service) -> bool:
 
 
 def _is_failed_retry(view: View, release: Deployment) -> bool:
-    """Return whether a release from Compose files failed or was cancelled, and had no new container spec.
+    """Return whether a release was an unsuccessful attempt to redeploy the same containers, as in a restart.
 
-    It must have updated at least one service, and have left the container spec of each one unchanged, as a
-    mere restart does.
+    All of these must hold:
+
+    - The release was deployed from Compose files, and failed, was cancelled or was rolled back.
+    - It updated at least one service, and created none.
+    - It changed no service's container spec.
     """
     if release.status not in _GIVEN_UP or not release.policy.from_files:
         return False
