@@ -1,6 +1,6 @@
-"""Lets a backup read this manager's own volumes within shoald, instead of connecting through the leader.
+"""Lets a backup read this node's volumes in-process, without the usual connection through the leader.
 
-The request goes to the same handler as a request from another node, so it passes the same checks.
+Such a read goes to the same handler as a read from another node, so both pass the same checks.
 """
 
 import asyncio

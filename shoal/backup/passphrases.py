@@ -1,8 +1,8 @@
 """Changes a repository's passphrase, so that the new passphrase alone restores every backup.
 
-A backup's state file stays encrypted with the passphrase that was in use when the backup was made. The
-repository therefore keeps each former passphrase in a restic snapshot. Such a snapshot lacks the tag of
-backups, so no version of Shoal expires it.
+Each backup has a file with the managers' state, which stays encrypted with the passphrase of that time. The
+repository therefore keeps each former passphrase in a restic snapshot. These snapshots lack the tag that
+marks backups, so no version of Shoal deletes them along with old backups.
 """
 
 import asyncio
@@ -73,9 +73,11 @@ async def change(
 ) -> PassphraseResult:
     """Change the repository's passphrase to `new`. Raises ShoalError.
 
-    `switch` makes the managers store `new` as their passphrase. Wherever the change is interrupted, the
-    passphrase that the managers have opens all backups, and so does `new` once restic has a key for it.
-    Calling this function again completes an interrupted change.
+    `switch` is a callback that makes the managers store `new` as their passphrase.
+
+    The change is safe to interrupt: the passphrase that the managers have stored always opens all backups.
+    `new` opens all backups as soon as its restic key is added. Call this function again to complete an
+    interrupted change.
     """
     before, after = Repository(store, cache), Repository(replace(store, passphrase=new), cache)
     await before.unlock()

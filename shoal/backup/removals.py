@@ -71,7 +71,11 @@ class Removals:
     async def refusals(self) -> AsyncIterator[Failure]:
         """Yield each failed deletion as soon as it counts as forbidden, even while restic still retries it.
 
-        That is when the store's answer matches `DENIED`, or as `FAILURES` and `OVERLOAD_SECONDS` describe.
+        A deletion counts as forbidden in either case:
+
+        - The store's error text is a clear refusal (`DENIED`).
+        - The deletion has failed `FAILURES` times while the store kept answering reads. An error that looks
+          temporary, such as a timeout, must also have lasted `OVERLOAD_SECONDS`.
         """
         counts: Counter[str] = Counter()
         while await self._heard.wait():
@@ -96,7 +100,10 @@ class Removals:
                 self._heard.clear()
 
     async def was_refused(self, failure: Failure) -> bool:
-        """Return whether the store forbids a deletion that restic has given up. False means an outage."""
+        """Return True if the store forbids a failed deletion, or False if the cause seems to be an outage.
+
+        This is for a deletion that restic has stopped retrying.
+        """
         if DENIED.search(failure.answer):
             return True
         return not _TEMPORARY.search(failure.answer) and await self._store_answers()

@@ -1,4 +1,7 @@
-"""Runs restores in the background of a manager's shoald, one at a time, for a client or for the leader."""
+"""Runs restores in the background of a manager's daemon (shoald), one at a time.
+
+A client requests a restore, or the leader has this manager continue an unfinished restore.
+"""
 
 import asyncio
 import logging
@@ -57,7 +60,7 @@ class Job:
 
 
 class RestoreWork:
-    """Holds the restore `job` that was started last on this manager, or None."""
+    """Tracks this manager's latest restore. `job` is that restore's `Job`, or None if none has started."""
 
     def __init__(self) -> None:
         self.job: Job | None = None

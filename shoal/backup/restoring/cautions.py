@@ -62,9 +62,10 @@ async def _line_warnings(source: Source, chosen: Manifest) -> AsyncIterator[str]
 
 
 async def _descends(source: Source, backup: Manifest, ancestor: str) -> bool:
-    """Return whether the manifests' links to their previous backup lead from `backup` to the id `ancestor`.
+    """Return whether the backup with the id `ancestor` is a direct or indirect predecessor of `backup`.
 
-    The result is False if a backup in between has expired.
+    Each manifest names the previous backup, and this function follows that chain. The result is False if the
+    chain is broken, because a backup in between has expired or can't be read.
     """
     lines = source.lines(backup.cluster_id)
     previous = backup.origin.previous if backup.origin else ""
@@ -83,8 +84,9 @@ async def _read(source: Source, lines: Lines, id: str) -> Manifest | None:
 async def _stale_point_warnings(source: Source, restore: Restore, chosen: Manifest) -> AsyncIterator[str]:
     """Yield warnings about stale restore points that may have newer data than the `chosen` backup.
 
-    Only restore points with a volume or dump that `restore` writes count, and only the last one for each line
-    and stack.
+    A restore point is a backup of one stack. It is stale if it belongs to a superseded history (line) of the
+    cluster, as after a rollback of the managers. Only restore points that contain a volume or dump needed by
+    `restore` count. Each stack gets at most one warning per history, about its newest such restore point.
     """
     lines, seen = source.lines(chosen.cluster_id), set[tuple[str, str]]()
     wanted = {step.name for step in restore.steps if step.brings_data}
@@ -141,9 +143,10 @@ def _is_on_worker(source: Source, state: View | None, part: VolumePart) -> bool:
 async def _with_copy(
     source: Source, backup: Manifest, part: VolumePart, suits: Callable[[VolumePart], bool]
 ) -> Manifest | None:
-    """Return the newest other full backup that has a suitable copy of the volume `part`, or None.
+    """Return the newest full backup, other than `backup`, with an acceptable copy of the volume `part`.
 
-    `suits` says whether a copy is suitable. Stale backups are ignored.
+    A copy is acceptable if `suits(copy)` is true. Stale backups, which belong to a superseded history of the
+    cluster, are ignored. Return None if no backup qualifies.
     """
     lines = source.lines(backup.cluster_id)
     for id in lines.full_backups():

@@ -18,7 +18,7 @@ from shoal.backup.volumes import list_volumes
 
 
 class Copier:
-    """Plans and prepares one request's restore of a stack's data into another stack.
+    """Plans a restore of one stack's backed-up data into another stack (`--into`), for one API request.
 
     Its methods raise ShoalError.
     """
@@ -32,9 +32,10 @@ class Copier:
         return await self._plan(backups, restore, asked)
 
     async def resume(self, restore: Restore) -> None:
-        """Plan an unfinished restore into another stack again, and raise an error if it now has obstacles.
+        """Check that an unfinished restore into another stack can continue, and raise an error if it can't.
 
-        The target stack may have been redeployed since the restore began.
+        The restore is planned again, because the target stack may have been redeployed since the restore
+        began. No step is taken here.
         """
         ids = dict.fromkeys([restore.backup, *(step.backup for step in restore.steps)])
         backups = [await self._source.manifest(id) for id in ids]

@@ -36,7 +36,10 @@ _POSTGRES_USER = '"${POSTGRES_USER:-$(cat "$POSTGRES_USER_FILE" 2>/dev/null || e
 
 
 class _Empty(NamedTuple):
-    """Records that a service's volumes were empty on the nodes `node_ids` in the run with the id `run`."""
+    """The result of a check that has found a service's volumes empty.
+
+    `node_ids` are the nodes that were checked. `run` is the id of the restore attempt that made the check.
+    """
 
     service: Json
     node_ids: frozenset[str]
@@ -44,7 +47,7 @@ class _Empty(NamedTuple):
 
 
 class DumpLoader:
-    """Takes a restore's EMPTY steps, which check that a database is empty, and DUMP steps, which load a dump.
+    """Executes a restore's EMPTY steps (check that a database is empty) and DUMP steps (load its dump).
 
     The results of the checks are kept only in memory. A resumed restore therefore begins each load anew, with
     empty volumes.
@@ -59,14 +62,19 @@ class DumpLoader:
         self.start_seconds = START_SECONDS
 
     def note_written(self, step: RestoreStep) -> None:
-        """Remember the volume of a finished step as empty, if the step has emptied that volume for a dump."""
+        """If the finished `step` has emptied a volume for a dump, remember that the volume is empty.
+
+        Any other step is ignored.
+        """
         if step.source == NO_FILES:
             self._emptied.add(step.name)
 
     async def take(self, step: RestoreStep, manifest: Manifest, repository: Repository) -> None:
-        """Take an EMPTY or DUMP step.
+        """Execute an EMPTY step (check that a database is empty) or a DUMP step (load its dump).
 
-        Raises NotLoaded if the user must load the dump, and ShoalError if loading fails.
+        Only the DUMP step reports a failed check. It raises NotLoaded if the dump is left for the user to
+        load, as when the database already has data. It raises ShoalError if the load fails, or if a volume
+        was emptied for a dump that now can't be loaded.
         """
         name = step.name
         if step.kind is StepKind.EMPTY:

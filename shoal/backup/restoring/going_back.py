@@ -1,6 +1,7 @@
-"""The restore steps that put back a volume's earlier data or a stack's earlier specs, or delete such data.
+"""Executes the steps that undo a restore, and the step that deletes a volume's set-aside data.
 
-They need no repository, and are safe to repeat.
+A restore keeps the data that it replaces as a set-aside copy. Undoing the restore puts back that data, and
+the services' earlier specs. These steps need no repository, and are safe to repeat.
 """
 
 from collections.abc import Callable
@@ -67,9 +68,9 @@ async def put_specs_back(proxy: Manager, stack: str, report: Callable[[str], Non
 
 
 async def discard_copy(swarm: ThisNode, step: RestoreStep, report: Callable[[str], None]) -> None:
-    """Delete the set-aside data that `step.copy` names, which an earlier drill (test restore) wrote.
+    """Delete `step.copy`, a copy of a volume's old data that an earlier test restore (drill) set aside.
 
-    A failure is reported as a warning, not raised.
+    Only the latest drill's copy is kept. A failure is reported as a warning, not raised.
     """
     assert step.copy is not None
     name = copy_name(step.name, step.copy.stamp) if step.copy.node_id else f"{step.copy.stamp} of {step.name}"

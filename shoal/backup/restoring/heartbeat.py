@@ -1,4 +1,4 @@
-"""Sends the leader heartbeats while a step transfers data, so that it does not consider the restore stuck."""
+"""Sends heartbeats while a restore transfers data, so that the leader doesn't report the restore as stuck."""
 
 import time
 from collections.abc import AsyncGenerator, Callable

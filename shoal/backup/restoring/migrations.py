@@ -20,10 +20,10 @@ STATE_ONLY = (
 
 
 async def plan_lines(proxy: Manager, plan: Restore, state: View | None = None) -> list[str]:
-    """Return the plan's lines about migration jobs whose changes the restored data lacks. Raises ShoalError.
+    """Return the lines of a restore's plan that tell the user about database migration jobs.
 
-    `state` is the managers' state in the backup. Pass it only if the restore also brings back the services'
-    specs.
+    A job gets a line if the restored data lacks the job's changes. `state` is the managers' state in the
+    backup. Pass `state` only if the restore also brings back the services' specs. Raises ShoalError.
     """
     lines = []
     jobs = await _ask(proxy, "migrations", {"steps": plan.steps})
@@ -43,8 +43,8 @@ async def plan_lines(proxy: Manager, plan: Restore, state: View | None = None) -
 async def servers_to_restart(proxy: Manager, restore: Restore) -> list[str]:
     """Return the names of the services that need a restart after a restore. Raises ShoalError.
 
-    Such a service may have migrated its database when it started, and the restored data is older than that
-    start.
+    These services may migrate their database on startup, and started after the restored data was saved. The
+    restored data may therefore lack their migrations.
     """
     question = question_for(restore.steps, {name for step in restore.steps for name in step.services})
     members = msgspec.convert(await _ask(proxy, "members", question), list[Member])

@@ -1,7 +1,12 @@
 """Chooses the node for each restored local volume, and warns of services that can't use it there. Pure.
 
-`hosts` is the user's `--node` choice, from old name to new name; the key "" is for `--node NEW`. `up` has the
-nodes that are up, `present` the cluster's current volumes, and `local` the steps that write local volumes.
+Parameters that the functions share:
+
+- `hosts`: the user's `--node OLD=NEW` options, as {OLD: NEW}. A plain `--node NEW` is {"": NEW}, and applies
+  to all unavailable nodes.
+- `up`: the names of the nodes that are up.
+- `present`: the cluster's current volumes.
+- `local`: the restore steps that write local volumes.
 """
 
 import shlex
@@ -40,10 +45,10 @@ def hosts_without_data(
     hosts: Mapping[str, str],
     up: Collection[str],
 ) -> set[str]:
-    """Return the nodes that `--node NEW` should replace even if they count as up, as their data is gone.
+    """Return the hostnames of the nodes that have lost the volumes to restore, even if they still appear up.
 
-    Such a node has died a moment ago, or is a new machine with the old name. The result has hostnames, and is
-    empty without `--node NEW`.
+    Such a node has died a moment ago, or is a new machine with the old name. `--node NEW` normally replaces
+    only nodes that are down, but should replace these nodes too. Without that option, the result is empty.
     """
     if "" not in hosts:
         return set()
@@ -63,10 +68,11 @@ def follow_moved_volumes(
     hosts: Mapping[str, str],
     up: Collection[str],
 ) -> tuple[RestoreStep, ...]:
-    """Return the steps, with each claimed volume that has moved since the backup sent to its current node.
+    """Return `steps`, changed so that a volume that has moved since the backup is restored on its new node.
 
-    A node that the user has chosen with `--node` takes precedence. Raises Conflict if the volume's node is
-    down.
+    This applies only to claimed volumes: local volumes that the managers have tied to a service's replica. A
+    node that the user has chosen with `--node` takes precedence. Raises Conflict if the volume's new node is
+    down and no `--node` option replaces that node.
     """
     volumes = [step for step in steps if step.kind is StepKind.VOLUME and not step.target]
 
@@ -101,8 +107,8 @@ def _needs_node(volumes: Sequence[str], hosts: Mapping[str, str], up: Collection
 def check_used(hosts: Mapping[str, str], known: Collection[str], up: Collection[str]) -> None:
     """Raise InvalidArgument if a `--node` option would have no effect.
 
-    `known` has the names that are valid as OLD in `--node OLD=NEW`. `--node NEW` has an effect only if one of
-    those nodes is not up, and has no option of its own.
+    `--node OLD=NEW` has no effect if OLD is not in `known`. A plain `--node NEW` has no effect if every node
+    in `known` is either up or the OLD of another option.
     """
     why = (
         f"the node before = must be {' or '.join(sorted(known))}"
@@ -136,11 +142,13 @@ def check_up(hosts: Mapping[str, str], up: Collection[str]) -> None:
 def settled(
     local: Sequence[RestoreStep], hosts: Mapping[str, str], up: Mapping[str, Json], also: Collection[str] = ()
 ) -> dict[str, str]:
-    """Validate the `--node` options, and map each node that had local volumes in the backup to its target.
+    """Validate the `--node` options, and return {node in the backup: node that gets its local volumes}.
 
     The targets are chosen before the restore begins, so that a node's volumes stay together even if that node
-    goes down meanwhile. `also` has further nodes that `--node` may name, because volumes have moved there.
-    Raises InvalidArgument, NotFound, Conflict.
+    goes down meanwhile. Steps that already have their own `destination` add nothing to the result.
+
+    `also` names the nodes to which volumes have moved since the backup. These nodes are also valid as OLD in
+    `--node OLD=NEW`. Raises InvalidArgument, NotFound, Conflict.
     """
     is_obeyed = {destination_of(step, hosts, up) for step in local} == {hosts.get("")}
     doubtful = {old: new for old, new in hosts.items() if old or not is_obeyed}
@@ -174,10 +182,13 @@ def further_lost_volumes(
     now: int,
     later_dates: Sequence[int] = (),
 ) -> Iterator[tuple[VolumePart, str]]:
-    """Yield each lost volume that the restored stacks and services still need, with advice on restoring it.
+    """Yield (volume, advice on restoring it) for each lost volume that `restore` does not bring back.
 
-    A volume is lost if its data is missing or its node is unavailable. `saved` is the manifest's `volumes`.
-    `later_dates` is the manifest's `later_dates`, which is empty unless a clock was wrong.
+    A volume is lost if its data is missing or its node is unavailable. Only volumes that share a stack or a
+    service with a restored volume count.
+
+    `saved` and `later_dates` are the `volumes` and `later_dates` of the backup's manifest. `later_dates` is
+    empty unless a clock was wrong.
     """
     written = {(step.name, step.host) for step in restore.steps}
     restored = [part for part in saved if (part.name, part.node) in written]
@@ -216,10 +227,11 @@ def further_lost_volumes(
 def _moved_since(
     part: VolumePart, volumes: Sequence[VolumeSource], now: int, later_dates: Sequence[int]
 ) -> tuple[list[VolumeSource], bool]:
-    """Return (copies, dates are unreliable) for a local volume that has moved to another node.
+    """Find the leftover copies of a local volume that may be newer than its backup `part`.
 
-    Each move leaves a copy of the volume on the old node. With reliable dates, only the newest copy is
-    returned, and only if it is newer than the backup. If a clock was wrong, all copies are returned.
+    Each move of a volume to another node leaves a copy on the old node. Return `(copies, doubtful)`.
+    `doubtful` is True if a wrong clock makes the dates unreliable, and `copies` then has all leftover copies.
+    Otherwise `copies` has just the newest copy, or is empty if no copy is newer than the backup.
     """
     dates = {each.name: time_of_move(part.name, each.name) for each in volumes if part.kind == "local"}
     copies = sorted((each for each in volumes if dates.get(each.name)), key=lambda each: each.name)
@@ -305,10 +317,10 @@ def _placement_outcome(service: Json, node: Json, nodes: Iterable[Json]) -> str:
 
 
 def of_managers(local: Iterable[RestoreStep], nodes: Iterable[Node]) -> Iterator[str]:
-    """Yield a warning that a volume is not restored, for each of the `local` steps whose host was a manager.
+    """Yield a "volume is not restored" warning for each step in `local` whose volume was on a manager.
 
-    `nodes` are the nodes in the backup. This is for `--state-only`, which restores no volumes: the workers
-    keep theirs, but the former managers are replaced.
+    `nodes` are the nodes in the backup. This is for a cluster restore with `--state-only`, which restores no
+    volumes. The workers keep their volumes, but the former managers are replaced, so their volumes are gone.
     """
     managers = {name for e in nodes if e.role is Role.MANAGER for name in (e.description.hostname, e.id)}
     for step in local:

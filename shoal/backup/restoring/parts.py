@@ -65,9 +65,9 @@ async def restore_image(
     state: View,
     report: Callable[[str], None],
 ) -> None:
-    """Load a cluster image from a backup and publish it, unless a node still has the image.
+    """Load an image that the cluster built from a backup, and make the image available to the nodes.
 
-    Raises ShoalError, OSError.
+    Nothing happens if a node that is up still has the image. Raises ShoalError, OSError.
     """
     if await has_image(swarm, reference):
         return
@@ -117,10 +117,10 @@ async def restore_volume(
     force: bool,
     stamp: str = "",
 ) -> Replaced:
-    """Restore a backed-up volume under `name`, setting any existing data aside. Raises ShoalError.
+    """Restore a backed-up volume under `name`, and keep any existing data as a set-aside copy.
 
-    `node` is the node to which a local volume is written. `stamp` labels the data that is set aside, which
-    makes the write safe to repeat.
+    `node` is the node to which a local volume is written. `stamp` is the label for the set-aside copy. With a
+    `stamp`, the write is safe to repeat. Raises ShoalError.
     """
     local, hostname = part.driver != DRIVER, node["Description"]["Hostname"] if node else ""
     if local and node is None:
@@ -147,11 +147,13 @@ async def restore_volume(
 async def tell_set_aside(
     done: Done, name: str, hostname: str, which: str, report: Callable[[str], None]
 ) -> Earlier:
-    """Tell the user where a volume's replaced data was set aside, and return whether there was such data.
+    """Tell the user where the old data of the replaced volume `name` is kept.
 
-    `which` is the message's adjective for that data, such as "previous". `hostname` is empty for a replicated
-    volume. For a local volume, also wait until its node has had time to report the volume to the managers, so
-    that new tasks find it.
+    Return `Earlier.FILES` if the volume had old data, or else `Earlier.NOTHING`. `which` is the message's
+    adjective for that data, such as "previous". `hostname` is empty for a replicated volume.
+
+    For a local volume, also pause long enough for its node to report the volume to the managers, so that new
+    tasks find the volume.
     """
     if (aside := done.set_aside) and hostname:
         report(f"the {which} data is kept in the volume {aside} on {hostname}, until you remove that volume")

@@ -90,10 +90,13 @@ def _check_scope(backup: Manifest, stack: str | None) -> None:
 
 
 def can_replace(point: Manifest, point_state: View, backup: Manifest, state: View) -> bool:
-    """Return whether the restore point `point` can be used instead of a full `backup` to restore its stack.
+    """Return whether a stack can be restored from its restore point `point` instead of the full `backup`.
 
-    The restore point must be complete and consistent, and have all of the stack's volumes and dumps that the
-    backup has. The stack's services must have had the same images in both.
+    A restore point is a backup of one stack. All of these conditions must hold:
+
+    - The restore point has no failed part and no inconsistent volume.
+    - The restore point has each volume and dump of the stack that `backup` has.
+    - The stack's services have the same images in `point_state` (the restore point's state) as in `state`.
     """
 
     def images(view: View) -> set[tuple[str, str]]:
@@ -145,9 +148,10 @@ def unlisted_volumes(backup: Manifest, state: View, stack: str) -> list[tuple[st
 
 
 def excluded_and_lost(state: View, stack: str, claimed: Sequence[ClaimedData]) -> list[ClaimedData]:
-    """Return the claimed volumes whose node is down or removed, and which `stack` excludes from backups.
+    """Return the volumes of `stack` that are excluded from backups and whose node is down or removed.
 
-    A volume counts only if every service that claims it excludes it.
+    `claimed` lists the data that the managers have tied to services' replicas, and the result is a subset of
+    that list. A volume that several services use counts only if all of those services exclude it.
     """
     excluded = {
         (service.spec.name, name)
@@ -197,11 +201,14 @@ def volume_plan(
 
 
 def without(restore: Restore, names: Sequence[str]) -> Restore:
-    """Return `restore` with the steps of these names marked as skipped (`--without`). Raises InvalidArgument.
+    """Return `restore` with steps marked as skipped, one or more for each of the `names` (`--without NAME`).
 
-    Of the unfinished steps with a name, those that have failed or that no backup has data for are skipped. If
-    there are none, those that write data or node labels are skipped. A LOGIN step with the same name, which
-    sets a service's credentials, is skipped too.
+    Several unfinished steps may share a name, such as the steps for one volume on several nodes. If some of
+    them are stuck (they have failed, or no backup has their data), only the stuck steps are skipped. If none
+    is stuck, all steps of that name that write a volume or a node's labels are skipped. In both cases, a
+    LOGIN step of that name, which sets a database's credentials, is skipped too.
+
+    Raises InvalidArgument if a name matches no step that can be skipped.
     """
     left = [
         step for step in restore.steps if not step.done and step.kind not in (StepKind.STACK, StepKind.SPECS)
@@ -301,7 +308,7 @@ def _homes(backups: Sequence[Manifest], state: View, steps: Sequence[RestoreStep
 
 
 def _images(backups: Sequence[Manifest], state: View, stack: str | None) -> Iterator[RestoreStep]:
-    """Yield a step for each cluster image that the services need, oldest image first.
+    """Yield a step for each cluster-built image that the services need and the backups have, oldest first.
 
     The order matters because later builds take their base images from the image that was published last.
     """

@@ -15,9 +15,11 @@ PLAN_SECONDS = 300.0
 
 
 async def ask(proxy: Manager, question: Question, saved: Saved) -> Proposal:
-    """Ask the manager to plan the restore in `question`, and return the question's proposal, filled in.
+    """Send a planning request (`question`) to the manager, and return the proposed restore.
 
-    `saved` has the manifests and states of the backups that the restore reads. Raises ShoalError.
+    `question` contains a draft proposal. The result is that draft with the manager's additions, such as
+    steps, warnings and obstacles. `saved` has the manifests and states of the backups that the restore reads.
+    Raises ShoalError.
     """
     body = await asyncio.to_thread(encoded_question, question, saved)
     answer = await proxy.post_bytes(RESTORE_PLAN, body, timeout=PLAN_SECONDS)

@@ -1,4 +1,4 @@
-"""Checks a proposed restore before it begins, if it restores into a running cluster instead of a new one.
+"""Checks a restore of a volume or stack before it begins. A restore of the whole cluster is not checked here.
 
 The checks change nothing in the cluster.
 """
@@ -82,11 +82,13 @@ class Preflight:
         return replace(step, node_id=self._up[hostname]["ID"]) if hostname else step
 
     async def _check_unfinished(self) -> None:
-        """Add an obstacle if another restore is unfinished.
+        """Refuse the new restore, by adding an obstacle, if an earlier restore is unfinished.
 
-        If that restore has stopped, has the same subject, and has no remaining step that the new restore
-        lacks, the new restore replaces it instead. A dry run gets only a warning about a restore that is
-        still running.
+        There are two exceptions:
+
+        - The new restore replaces the earlier restore if the earlier one has stopped, both restore the same
+          volume or stack, and the new one includes all remaining steps of the earlier one.
+        - A dry run gets only a warning if the earlier restore is still running.
         """
         if (unfinished := await read_restore(self._swarm.proxy)) is None:
             return
@@ -126,10 +128,11 @@ class Preflight:
         self._proposal.restore = without(self._restore, [step.name for step in lacking])
 
     async def _check_drivers(self) -> None:
-        """Make each step write to the replicated volume if its local volume has since been converted to one.
+        """Check the volumes to restore that are now replicated volumes, and adapt their steps.
 
-        Add an obstacle instead if the backup has that local volume from several nodes. Without `--force`,
-        also add one for each replicated volume to restore whose node is unreachable.
+        - If a volume was local in the backup, its step is changed to write to the replicated volume.
+        - If the backup has local volumes of that name from several nodes, the restore is refused instead.
+        - If a replicated volume's node is unreachable, the restore is refused unless `--force` is given.
         """
         steps = [s for s in self._restore.steps if s.kind is StepKind.VOLUME and not s.target]
         local = await self._source.local_steps(self._restore)
@@ -156,9 +159,10 @@ class Preflight:
                 self._refuse(Conflict(message).unless("--force"))
 
     async def _check_layers(self) -> None:
-        """Add an obstacle for each volume with a layer that is missing from the repository.
+        """Refuse the restore if the repository lacks one of the archives (layers) that make up a volume.
 
-        That happens if a user runs `restic forget` on the earlier backup that stored the layer.
+        Backups reuse the layers of earlier backups for unchanged files. A layer therefore goes missing if a
+        user runs `restic forget` on the earlier backup.
         """
         steps = [each for each in self._restore.steps if each.kind is StepKind.VOLUME and each.backup]
         parts = [(step, part) for step in steps if (part := await self._source.volume(step)).layers]
@@ -172,9 +176,9 @@ class Preflight:
                 self._refuse(Conflict(message))
 
     async def _choose_nodes(self) -> dict[tuple[str, str], str]:
-        """Choose each local volume's target node. Return the nodes' names by (volume, node in the backup).
+        """Choose the node to which each local volume is restored, and record the choice in the proposal.
 
-        Raises ShoalError.
+        Return {(volume name, its node in the backup): target node's name}. Raises ShoalError.
         """
         local = await self._source.local_steps(self._restore)
         choice = self._choice({step.host for step in local})

@@ -44,8 +44,9 @@ def with_origins(
 ) -> dict[str, str]:
     """Return the `--node OLD=NEW` options in `choice`, with each OLD translated to a name in `known`.
 
-    A user may give a node's id where the restore uses its hostname, or the reverse. `aliases` maps each of
-    these to the other. An OLD stays unchanged unless it is an alias of exactly one `known` name.
+    `known` has the node names that the restore uses. A user may give a node's id where the restore uses its
+    hostname, or the reverse. `aliases` maps ids to hostnames, and hostnames to ids. An OLD stays unchanged if
+    it is already in `known`, or if it is an alias of no known name or of several.
     """
 
     def origin(word: str) -> str:

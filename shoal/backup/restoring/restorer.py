@@ -336,9 +336,10 @@ class Restorer:
             raise
 
     async def _reopen(self, asked: ResumeRequest, restore: Restore) -> Restore:
-        """Open the repository for an unfinished restore, and return it with unfinished dump loads reset.
+        """Prepare an unfinished restore for continuing, and return the updated restore.
 
-        For a restore into another stack, also wait for a running backup, and check the restore again.
+        The repository is opened, and each failed or interrupted load of a dump is reset to begin anew. A
+        restore into another stack also waits for any running backup to end, and is then checked again.
         """
         await self._open(asked, restore)
         restore = await self._repeat_loads(restore)
@@ -384,7 +385,10 @@ class Restorer:
         return await self._run(restore, proposal.replaces_run, asked, proposal.warnings)
 
     async def _show_plan(self, proposal: Proposal) -> None:
-        """Show the age of each part. Then show the plan, or raise ShoalError if something blocks it."""
+        """Show the user the age of the data to restore, and then the restore's plan.
+
+        If the proposal has obstacles, raise ShoalError instead of showing the plan.
+        """
         restore = proposal.restore
         for step in (each for each in restore.steps if each.backup and not each.done):
             manifest = await self._source.manifest(step.backup)
@@ -418,9 +422,10 @@ class Restorer:
     async def _run(
         self, restore: Restore, expected: str, asked: ResumeRequest, warnings: Sequence[str] = ()
     ) -> Json:
-        """Store `restore` as the unfinished restore, take its steps, and return the outcome for the API.
+        """Save `restore` in the managers' state, execute its steps, and return the outcome for the API.
 
-        `expected` is the run id of the stored restore to replace, or "" if none is stored.
+        The managers store one unfinished restore. `expected` must be the `run` id of the restore that they
+        currently store, or "" if they store none.
         """
         # Another manager can continue only with the cluster's own repository.
         membership = self._swarm.membership() if asked.store is None else None
@@ -498,10 +503,10 @@ class Restorer:
         return fields
 
     async def _further_lost_volumes(self, restore: Restore) -> list[tuple[VolumePart, str]]:
-        """Return the lost volumes that the restored services still need, each with advice on restoring it.
+        """Return (volume, advice on restoring it) for each lost volume that the restored services still need.
 
-        After the loss of a host, users may restore volumes one by one, and the stack works only after the
-        last one.
+        After the loss of a host, users may restore volumes one by one, and the stack works only once all of
+        its volumes are back.
         """
         if restore.subject == CLUSTER or not any(step.services for step in restore.steps):
             return []

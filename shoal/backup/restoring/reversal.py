@@ -15,10 +15,11 @@ from shoal.backup.restoring.run import EARLIER_LEADER, PRIVATE, read_restore, wr
 
 
 async def reverse(proxy: Manager, runner: str) -> Plan:
-    """Ask the leader to replace the unfinished restore by the steps that reverse it, and return that plan.
+    """Ask the leader to turn the unfinished restore into its abort, and return the plan for that abort.
 
-    `runner` is the node id of the manager that will take those steps. The plan's `restore` is None if nothing
-    can be put back. Raises ShoalError.
+    The result's `restore` field has the steps that put back the replaced data and specs, or is None if
+    nothing can be put back. `runner` is the node id of the manager that will execute those steps. Raises
+    ShoalError.
     """
     if await read_restore(proxy) is None:
         raise NotFound(NO_RESTORE)
@@ -65,9 +66,10 @@ async def end_as_is(proxy: Manager) -> Json:
 
 
 def with_reversal_fields(outcome: Json, restore: Restore) -> Json:
-    """Return `outcome` with the command that undoes a finished restore, where that is possible.
+    """Return a restore's API result `outcome`, extended by the fields about undoing and aborting.
 
-    If `restore` is itself an abort or undo, also add which volumes have not been put back.
+    If `restore` has finished and can be undone, the command that undoes it is added. If `restore` is itself
+    an abort or undo of another restore, the result also lists the volumes whose old data was not put back.
     """
     if outcome.get("Restored"):
         outcome = outcome | _undo_command(restore)

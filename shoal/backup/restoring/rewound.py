@@ -21,10 +21,10 @@ REWIND_TOLD = 7 * 24 * 3600 * SECOND
 
 
 def rewound_at(state: View | None, part: VolumePart) -> int:
-    """Return when (in ns) the managers noticed that a backed-up volume's node was rolled back, or 0.
+    """Return when (in ns) the managers noticed that the volume's node was rolled back to a VM snapshot, or 0.
 
-    `state` is the managers' state in the backup. A rollback counts only if it affected the copy of the volume
-    that was backed up, and was noticed at most `REWIND_TOLD` before the backup.
+    `part` is a volume in a backup, and `state` is the managers' state in that backup. A rollback counts only
+    if it affected the backed-up copy of the volume, and was noticed at most `REWIND_TOLD` before the backup.
     """
     for node in state.all(Node) if state is not None and part.kind == "local" else ():
         rewind, mark = node.rewind, holdings(node)[part.name].mark
@@ -36,7 +36,7 @@ def rewound_at(state: View | None, part: VolumePart) -> int:
 
 
 def copy_in(backup: Manifest, part: VolumePart) -> VolumePart | None:
-    """Return `backup`'s entry for the volume that `part` describes in another backup, or else None."""
+    """Return `backup`'s entry for the same volume as `part`, or None. `part` is from another backup."""
     return stand_in(Missing(part.key, part.name, "", slots=part.slots, node_id=part.node_id), backup.volumes)
 
 
@@ -49,10 +49,12 @@ async def rewound_backups(
 ) -> dict[str, VolumePart]:
     """Return the backups that a restore should skip, as they saved a volume after its node was rolled back.
 
-    The result maps each backup's id to such a volume, newest backup first. Only volumes that pass `is_wanted`
-    count, and only rollbacks noticed within `REWIND_SHOWN` before `now`, which is how long users see the
-    problem `data-rewound`. After that, the user has evidently kept the older data, and skipping would lose
-    the writes made since. The result is empty unless an earlier backup has the volume.
+    The result is {backup id: an affected volume}, newest backup first. Only volumes that pass `is_wanted`
+    count. The result is empty if no earlier full backup has the affected volumes to restore instead.
+
+    Only rollbacks noticed within `REWIND_SHOWN` before `now` count. For that long, Shoal shows users the
+    problem `data-rewound`. A user who has not restored by then has evidently accepted the rolled-back data,
+    and skipping the backups would lose the writes made since the rollback.
     """
     found: dict[str, VolumePart] = {}
     for id, snapshot in reversed(lines.manifests.items()):

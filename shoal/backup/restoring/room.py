@@ -20,11 +20,11 @@ from shoal.backup.volumes import ask_nodes, room_for
 
 
 class Need(NamedTuple):
-    """The disk space that restoring a volume needs. `size` is the size of its archive in bytes.
+    """The disk space needed to restore the volume `target`.
 
-    `path` is the volume's device or folder if it has its own disk, and otherwise "". `dump_size` is the size
-    of a dump that will be loaded into the volume. It serves as an estimate of the size of the database's
-    files.
+    `size` is the size of the volume's archive in bytes. `dump_size` is the size of a dump that will be loaded
+    into the volume, and serves as an estimate for the database's files. `path` is the volume's device or
+    folder if the volume has its own disk, and otherwise "".
     """
 
     target: VolumeTarget

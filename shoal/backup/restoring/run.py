@@ -29,8 +29,8 @@ _ATTEMPTS = 120
 class Replaced(NamedTuple):
     """The result of a step that has replaced a volume.
 
-    `earlier` says whether the volume had data before. `node_id` is the node of a local volume, and otherwise
-    "".
+    `earlier` says whether the volume had data before. `node_id` is the node to which a local volume was
+    restored. It is "" for a replicated volume, and for a step that puts old data back.
     """
 
     node_id: str
@@ -55,10 +55,12 @@ async def read_restore(proxy: Manager) -> Restore | None:
 
 
 async def write_restore(proxy: Manager, expected: str, restore: Restore | None) -> list[str]:
-    """Store `restore` as the unfinished restore, or delete the stored restore if `restore` is None.
+    """Save `restore` in the managers' state as the unfinished restore. With None, delete the saved restore.
 
-    Return the names of the services that must stop for the restore, but still run. The managers refuse unless
-    the stored restore has the run id `expected` ("" if none is stored).
+    Return the names of the services that must stop for the restore, but still run.
+
+    This is a compare-and-swap: the managers refuse the write unless `expected` is the `run` id of the restore
+    that they currently store, or "" if they store none.
     """
     change = {"expected": expected, "restore": msgspec.to_builtins(restore)}
     return list(await proxy.call("POST", RECORD, change))
@@ -86,9 +88,10 @@ class Run:
         report: Callable[[str], None],
         former: Mapping[str, str] = {},
     ) -> None:
-        """`former` maps the ids of nodes in the backup to their hostnames, for a restore of the cluster.
+        """`take` executes one step. `former` is {node id: hostname} for nodes in the backup.
 
-        A new machine that joins with such a hostname takes the place of that node.
+        `former` is used only in a restore of the whole cluster. A new machine that joins with one of these
+        hostnames takes the place of the former node.
         """
         self._former = former
         self._proxy = proxy
@@ -110,11 +113,14 @@ class Run:
             await self.end(Ending(run=self.restore.run))
 
     async def take_steps(self, expected: str) -> None:
-        """Store this run's restore, and take its steps until none can be taken.
+        """Save the restore in the managers' state, and execute its steps until none can be executed.
 
-        `expected` is the run id of the stored restore to replace, or "" if none is stored. Afterwards,
-        `phase` is WRITTEN if all steps are done, STALLED if the remaining steps have failed or need an absent
-        node, and INTERRUPTED if the leader changed during a step.
+        `expected` must be the `run` id of the restore that the managers currently store, or "" if they store
+        none. Afterwards, `phase` is:
+
+        - WRITTEN if all steps are done;
+        - STALLED if the remaining steps have failed or need an absent node;
+        - INTERRUPTED if the leader changed during a step.
         """
         steps = tuple(step if step.done else replace(step, failed=False) for step in self.restore.steps)
         await write_restore(self._proxy, expected, replace(self.restore, steps=steps, waits=""))
@@ -134,9 +140,10 @@ class Run:
                 return
 
     async def end(self, ending: Ending) -> bool:
-        """Tell the leader that all steps are done, and return whether it will run a final check.
+        """Tell the leader that all steps are done, and return whether the leader will run a final check.
 
-        There is no final check while the managers run a version of Shoal that can't store one.
+        The final check waits for the restored services to become ready. There is no such check while the
+        managers run a version of Shoal that can't store one.
         """
         try:
             return bool(await self._ask("POST", "end", ending))
@@ -170,9 +177,10 @@ class Run:
 
     @property
     def awaited_namesakes(self) -> dict[str, str]:
-        """Return the hostname, by node id, of each `absent` node that the steps identify by its id.
+        """Return {node id: hostname} for the missing nodes that a restore of the cluster is waiting for.
 
-        A new machine must join with that hostname to take the node's place.
+        Only nodes that the steps name by id, as when several nodes shared a hostname, are included. A new
+        machine must join with the returned hostname to take such a node's place.
         """
         return {id: hostname for id, hostname in self._former.items() if id in self.absent}
 
@@ -210,7 +218,10 @@ class Run:
         self._request = replace(request, attempt=attempt)
 
     async def _ask(self, method: str, path: str, body: msgspec.Struct | None = None) -> Any:
-        """Send the leader a request, and retry while no leader is available. It must be safe to repeat."""
+        """Send the leader a request, and try up to `_ATTEMPTS` times while no leader is available.
+
+        The request must be safe to repeat.
+        """
         for attempts_left in reversed(range(_ATTEMPTS)):
             try:
                 return await self._proxy.call(method, f"{PRIVATE}/{path}", msgspec.to_builtins(body))

@@ -25,9 +25,9 @@ def called_by_id(backup: Manifest, state: View, present: Mapping[str, str] = {})
 
 
 def with_node_ids(backup: Manifest, state: View, by_id: Collection[str]) -> Manifest:
-    """Return the manifest with a node id filled in for each local volume, whether stored or failed.
+    """Return the manifest with a node id filled in for each local volume, even one that failed to be saved.
 
-    If that id is in `by_id`, it also replaces the hostname in the volume's entry.
+    For the nodes in `by_id`, the id also replaces the hostname in the volume's entry.
     """
     owners = _Owners(backup, state)
 
@@ -51,9 +51,9 @@ def with_node_ids(backup: Manifest, state: View, by_id: Collection[str]) -> Mani
 class _Owners:
     """Infers which node had each local volume, for backups of Shoal 0.4.0 or earlier, which lack node ids.
 
-    Among nodes that share a hostname, it prefers the one on which, in the backup's state, the same replica
-    slots used the volume. Volumes without slots, such as those of a global service, are matched to nodes in
-    order.
+    Such a backup has only hostnames, and several nodes may share one. The backup's state shows which replica
+    slots used the volume on each node, and the node whose slots match the manifest's entry is preferred.
+    Volumes without slots, such as those of a global service, are matched to nodes in order.
     """
 
     def __init__(self, backup: Manifest, state: View) -> None:
@@ -84,18 +84,20 @@ class _Owners:
 
 
 def saved_names(backup: Manifest, state: View) -> dict[str, str]:
-    """Return {node id: name} for all nodes of a backup. The name is the hostname, or else the id.
+    """Return {node id: the name that a restore uses for the node}, for all nodes of a backup.
 
-    `called_by_id` decides which. `backup` must be a result of `with_node_ids`.
+    The name is the node's id if `called_by_id` returns that node, and otherwise its hostname. `backup` must
+    be a result of `with_node_ids`.
     """
     by_id = called_by_id(backup, state)
     return {e.id: e.id if e.id in by_id else e.description.hostname for e in state.all(Node)}
 
 
 def namesakes(state: View, by_id: Collection[str]) -> dict[str, str]:
-    """Return {node id: hostname} for the backup's nodes in `by_id`: ready nodes first, then by role.
+    """Return {node id: hostname} for the backup's nodes in `by_id`, in the order in which they are replaced.
 
-    Managers come before workers. New machines with the same hostname replace these nodes in that order.
+    If several nodes shared a hostname, new machines that join with that hostname take their places in this
+    order: nodes that were ready come first, and within each group, managers come before workers.
     """
     nodes = (each for each in state.all(Node) if each.id in by_id)
     ranked = sorted(nodes, key=lambda e: (e.status.state is not NodeState.READY, e.role is not Role.MANAGER))

@@ -1,6 +1,7 @@
-"""Tells the managers when a foreign backup, one that they have no record of, was restored.
+"""Tells the managers that a foreign backup was restored, so that they can stop reporting stale data.
 
-Once the cluster has all data of that backup, the managers no longer report the cluster's data as stale.
+A foreign backup has this cluster's id, but the managers have no record of making it, as when they were rolled
+back. They report the cluster's data as stale until all data of that backup is restored.
 """
 
 from collections.abc import Callable
@@ -15,11 +16,13 @@ from shoal.backup.restoring.source import Source
 async def settle(
     swarm: ThisNode, source: Source, restore: Restore, report: Callable[[str], None]
 ) -> list[str]:
-    """After a restore of a volume or stack, record that the cluster now has the restored backup's data.
+    """Tell the managers if a volume or stack has just been restored from a foreign backup. Return warnings.
 
-    This matters if other managers made that backup under this cluster's id: once all its data is restored,
-    this cluster is no longer stale. Return a warning if some of that data is not yet restored, or if the
-    managers could not be reached. Otherwise return [].
+    A foreign backup has this cluster's id, but the managers have no record of making it. They report the
+    cluster's data as stale until all data of that backup is restored.
+
+    The result has one warning if some of that data is still not restored, or if the managers or the
+    repository could not be reached. Otherwise the result is [].
     """
     if restore.subject == CLUSTER or (membership := swarm.membership()) is None:
         return []

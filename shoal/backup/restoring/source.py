@@ -96,12 +96,14 @@ class Source:
     ) -> list[Manifest]:
         """Choose the backup to restore. Return its manifest, followed by those of earlier backups if needed.
 
-        Earlier backups are added, newest first, until they have every part that failed in the chosen one. If
-        the request names no backup, the newest full backup is chosen; or, for a `stack` or a `volume`, a
-        newer restore point that has the same parts and images.
+        If the request names no backup, the newest full backup is chosen. For a `stack` or a `volume`, a newer
+        restore point (a backup of one stack) is preferred if it can replace that backup (`plan.can_replace`).
 
-        The user is told of missing parts for which `concerns` returns true. If `stack` is given, only parts
-        that matter to that stack are mentioned.
+        If the chosen backup failed to save some parts, earlier backups are added, newest first, until all of
+        those parts are found or no backup is left.
+
+        The user is told about each missing part for which `concerns` returns true. If `stack` is given, only
+        parts that the stack may need are mentioned.
         """
         snapshots = await manifest_snapshots(self.repository, asked.backup or "")
         membership = self._swarm.membership()
@@ -180,17 +182,18 @@ class Source:
         return manifests
 
     def lines(self, cluster_id: str) -> Lines:
-        """Return the `Lines` object that says which of a cluster's backups are stale or foreign.
+        """Return a cluster's backups, grouped into histories (`Lines`).
 
-        It knows no backups until the method `backups` has been called.
+        The result tells which backups are stale (of a superseded history) or foreign (unknown to the
+        managers). The result is empty until the method `backups` has been called.
         """
         return self._lines.get(cluster_id) or Lines((), cluster_id)
 
     def _without_stale(self, snapshots: list[Snapshot], chosen: str) -> list[Snapshot]:
-        """Return `snapshots` without those of stale backups, or all of them if none would remain.
+        """Return `snapshots` without the stale backups: those of a superseded history of the cluster.
 
-        `chosen` is the id of the backup that the user has asked for, or "". If that backup is stale, the
-        backups of its line stay in the result.
+        `chosen` is the id of the backup that the user has asked for, or "". If that backup is stale, all
+        backups of its history are kept. If no snapshot would remain, `snapshots` is returned unfiltered.
         """
 
         def counts(snapshot: Snapshot) -> bool:
@@ -203,10 +206,11 @@ class Source:
     async def _points_with_failed_parts(
         self, manifests: list[Manifest], concerns: Callable[[Missing], bool], stack: str, volume: str
     ) -> list[Manifest]:
-        """Return the restore points that have a newer copy of a failed part than any full backup has.
+        """Return the restore points that contain a part which the chosen backup failed to save.
 
-        Only parts that failed in the chosen backup, `manifests[0]`, and for which `concerns` returns true
-        count. `stack` and `volume` filter the restore points, if given.
+        The chosen backup is `manifests[0]`. A restore point counts only if it is newer than every full backup
+        that has the part, and if `concerns` returns true for the part. `stack` and `volume` filter the
+        restore points, if given.
         """
         chosen = manifests[0]
         found: dict[str, Manifest] = {}
@@ -221,10 +225,13 @@ class Source:
     async def _points_after(
         self, backup: Manifest, stack: str, volume: str, incomplete: Collection[str] = ()
     ) -> list[Manifest]:
-        """Return the restore points since the last full backup that are newer than `backup`, newest first.
+        """Return the restore points that are newer than both `backup` and the last full backup, newest first.
 
-        Stale backups, and those whose ids are in `incomplete` or `self.rewound`, are treated as absent. If
-        given, `stack` selects the points of that stack, and `volume` those that contain that volume.
+        A restore point is a backup of one stack. If `stack` is given, only that stack's restore points are
+        returned. If `volume` is given, only those that contain the volume are returned.
+
+        Stale backups, and backups whose ids are in `incomplete` or `self.rewound`, are ignored. They do not
+        count as the last full backup either.
         """
         points, passed = (
             [],
@@ -271,11 +278,14 @@ class Source:
         return self._manifests[backup]
 
     async def _with_node_names(self, manifest: Manifest) -> Manifest:
-        """Return the manifest with its nodes named by id where needed, and with missing fields filled in.
+        """Return the manifest, completed and adjusted with the help of the backup's state.
 
-        Earlier versions of Shoal stored neither a local volume's node id nor which project files were copied
-        into it. Everything is derived from the backup's state; if that is unreadable, the manifest is
-        returned unchanged. Also updates `by_id` and `aliases`.
+        - A node whose hostname is ambiguous or has changed is named by its id, and added to `self.by_id`.
+        - Fields that earlier versions of Shoal did not store are filled in: each local volume's node id, and
+          the record of the project files that were copied into the volume.
+
+        `self.aliases` gains the ids and hostnames of the backup's nodes. If the state can't be read, the
+        manifest is returned unchanged.
         """
         is_kept = manifest.id in self._states or not self._manifests
         if (state := await self.readable_state(manifest)) is None:
@@ -323,7 +333,7 @@ class Source:
         return Saved(manifests, {id: each for id, each in states.items() if each is not None}, self.by_id)
 
     async def planned(self, question: Question) -> Proposal:
-        """Have the manager plan (part of) a restore as `question` asks, and return the resulting proposal.
+        """Send a planning request (`question`) to the manager, and return the proposed restore.
 
         The manifests and states of the backups that the restore reads are sent along.
         """
@@ -348,9 +358,10 @@ class Source:
         return [step for step in steps if (await self.volume(step)).driver != DRIVER]
 
     async def with_volume(self, chosen: Manifest, name: str, host: str | None = None) -> Manifest | None:
-        """Return the newest backup other than `chosen` that has the volume `name`, or None.
+        """Return the newest full backup other than `chosen` that has the volume `name`, or None.
 
-        If `host` (a hostname or node id) is given, the volume must be from that node.
+        If `host` (a hostname or node id) is given, the volume must be from that node. Stale backups, which
+        belong to a superseded history of the cluster, are tried last.
         """
         async for other in other_backups(self.repository, chosen):
             if any(
@@ -360,7 +371,10 @@ class Source:
         return None
 
     async def with_stack(self, chosen: Manifest, name: str) -> Manifest | None:
-        """Return the newest backup other than `chosen` that has services of the stack `name`, or None."""
+        """Return the newest full backup other than `chosen` that has services of the stack `name`, or None.
+
+        Stale backups, which belong to a superseded history of the cluster, are tried last.
+        """
         async for other in other_backups(self.repository, chosen):
             state = await self.readable_state(other)
             self._states.pop(other.id, None)  # the states of all backups may not fit into memory
@@ -369,9 +383,10 @@ class Source:
         return None
 
     async def describe_lack(self, backup: str, step: RestoreStep) -> tuple[str, Manifest | None]:
-        """Return a message that `backup` lacks the volume or dump that `step` needs, and an alternative.
+        """Return `(message, other)` for a step whose volume or dump is missing from `backup`.
 
-        The alternative is the newest other backup that has the data, or None.
+        `message` tells the user what is missing. `other` is the manifest of another full backup that has the
+        data, or None. The first match in the order of `other_backups` is chosen.
         """
         chosen = await self.manifest(backup)
         if step.kind is StepKind.VOLUME:

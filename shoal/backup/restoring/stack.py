@@ -115,10 +115,10 @@ def is_unsupported(error: ShoalError) -> bool:
 
 
 async def _releases(proxy: Manager, path: str) -> Releases:
-    """Fetch the stack's list of releases from the API path `path`.
+    """Fetch a stack's releases (its deployments) from the API path `path`.
 
-    If the leader does not support releases, the result says that the stack exists, without any releases or
-    expiry.
+    If the leader does not support releases, return a placeholder: an existing stack that has no releases and
+    no automatic removal (`expiry`).
     """
     try:
         return msgspec.convert(await proxy.call("GET", path), Releases)
