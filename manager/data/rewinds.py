@@ -18,7 +18,8 @@ A node reports its most recently used data first, so those sources are the ones 
 def last_rewind(node: Node, reported: NodeDescription, now: int) -> Rewind | None:
     """Return what to store in `Node.rewind` when a node connects with the description `reported`.
 
-    That is a new `Rewind` if some of the node's data is older than in its last report, or else the old value.
+    If any of the node's data is older than in its last report, the result is a new `Rewind`. Otherwise it is
+    the present value of `node.rewind`.
     """
     before, after = holdings(node), holdings(reported)
     marks = after.marks
@@ -29,10 +30,11 @@ def last_rewind(node: Node, reported: NodeDescription, now: int) -> Rewind | Non
 
 
 def _went_back(before: Holding, after: Holding) -> bool:
-    """Return whether two reports of the same copy show that it was reverted to an earlier state.
+    """Return whether a node's copy of a volume or folder was reverted between two of the node's reports.
 
-    They do if `after` has an earlier time of last use than `before`, or the same time but a lower count of
-    the hours during which tasks could write to the copy.
+    A reversion shows as an earlier time of last use in `after` than in `before`. If the two times are equal,
+    it shows as a lower count of the hours during which tasks could write to the copy. The result is False if
+    the reports are not about the same copy.
     """
     old, new = before.mark, after.mark
     if old is None or new is None or not new.is_of_same_copy(old):

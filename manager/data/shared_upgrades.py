@@ -11,11 +11,12 @@ from manager.task_versions import image_id
 
 
 def may_share_database(view: View, step: DeploymentStep, owner: DeploymentStep) -> bool:
-    """Return whether the service of `step` may open an embedded database in the data of `owner`'s service.
+    """Return whether the service of `step` may share an embedded database with the service of `owner`.
 
-    With the same image, it may if both services write any of the same data. With another image, it must write
-    all of the owner's data, which excludes a proxy that shares only the uploads. This is a guess, because
-    nodes do not report which volume has the database.
+    Nodes do not report which volume has the database, so this is a guess from the volumes and folders that
+    the two services write. If both have the same image, one common volume or folder is enough. Otherwise the
+    service of `step` must write all that the other service writes. That rules out, for example, a proxy that
+    shares only an application's uploads.
     """
     owned = data_of_step(view, owner)
     shared = owned & data_of_step(view, step)
@@ -24,10 +25,11 @@ def may_share_database(view: View, step: DeploymentStep, owner: DeploymentStep) 
 
 
 def release_decides_rollback(view: View, service: Service) -> bool:
-    """Return whether a service's failed update must pause, and leave the rollback to the stack's release.
+    """Return whether a service's failed update must pause instead of rolling back by itself.
 
-    That is so if another service in the release may have upgraded an embedded database that both use. Only
-    the release knows whether that other service keeps its new image.
+    The update must pause if the stack's newest release has given new images to this service and to another
+    one, and the two may share an embedded database. The other service may have upgraded the database, so only
+    the rollback of the whole release can decide whether this service may return to its old image.
     """
     releases = view.deployments_of((service.spec.labels or {}).get(STACK, ""))
     release = max(releases, key=lambda each: each.number, default=None)

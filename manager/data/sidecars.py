@@ -34,8 +34,9 @@ def barred_by_followers(view: View, owner: Task) -> dict[str, str]:
 def data_home(view: View, task: Task) -> Node | None:
     """Return the node on which a sidecar's task must run because of its data, or None if there is none.
 
-    If the data guard does not tie the task to a node, `task.data_node` counts, unless that node is drained or
-    the task has stopped waiting for it.
+    The data guard's choice of node comes first. An unassigned task that the guard does not tie to its data
+    must run where its replica's volumes were (`task.data_node`). That requirement ends if the node is
+    drained, or is down and the task has stopped waiting for it.
     """
     if (location := data_rule(view, task).location) is not None:
         return location.node
@@ -45,10 +46,10 @@ def data_home(view: View, task: Task) -> Node | None:
 
 
 def leaves_for_followers(view: View, owner: Task) -> str:
-    """Return why a task must leave its node so that a waiting sidecar can start, or "" if the task stays.
+    """Return why the task `owner` must leave its node so that a waiting sidecar can start, or "" if it stays.
 
-    The task leaves only if another node suits it and all its sidecars, so it never moves back and forth. It
-    also stays if it has data on the node, or belongs to an affinity group.
+    The task leaves only if another node suits both the task and all its sidecars, so that it never moves back
+    and forth. A task that has data on its node, or belongs to an affinity group, never leaves.
     """
     if affinity(owner.service_labels) or all(task.node_id for task in follower_tasks(view, owner)):
         return ""

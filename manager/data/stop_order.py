@@ -1,8 +1,8 @@
-"""Decides in which order a move stops its tasks, so that no work is cut off and servers stop last. Pure.
+"""Decides in which order to stop the tasks whose volumes are moving to another node. Pure.
 
-Tasks stop in *turns*: jobs, then workers, then servers. Within a turn, a task stops before the tasks that it
-depends on. Otherwise a request in a proxy would wait for the stopped server behind the proxy, while the
-server's move waits for the proxy to finish that request.
+Tasks stop in *turns*, so that no work is cut off: jobs, then workers, then servers. Within a turn, a task
+stops before the tasks that it depends on. For example, a proxy stops before its backend. In the opposite
+order, the proxy's requests would wait for the stopped backend, while the move waited for those requests.
 """
 
 from collections.abc import Iterable
@@ -41,10 +41,11 @@ class _Turn(IntEnum):
 
 
 def running_on(view: View, move: DataMove, now: int) -> set[str]:
-    """Return the ids of the tasks that a move or drain must not stop yet, as others have to end first.
+    """Return the ids of the tasks that must keep running for now, although their volumes are to be moved.
 
-    The set also has the tasks that get time to finish a job or a data upgrade. It is empty unless the move's
-    phase is STOPPING, or is BLOCKED on a drained node.
+    In the move's phase STOPPING, these tasks are waiting for others to end first, or are being given time to
+    finish a job or a data upgrade. If the move is BLOCKED and its source node is drained, they are the node's
+    tasks that others there depend on (see `still_needed`). In all other cases the set is empty.
     """
     if move.phase is MovePhase.BLOCKED:
         node = view.get(Node, move.source_id)
@@ -67,9 +68,9 @@ def running_on(view: View, move: DataMove, now: int) -> set[str]:
 def still_needed(view: View, leaving: Iterable[Task]) -> set[str]:
     """Return the ids of the `leaving` tasks that must stop later, as other `leaving` tasks depend on them.
 
-    `leaving` are tasks that are all about to stop. Only those of safe stacks count. If a server stopped
-    before its worker, the worker could not finish its job, and its next connection would hang for a minute
-    (`GAP_HELD_FOR`).
+    `leaving` are tasks that are all about to stop. Only running tasks of stacks with the safe defaults count.
+    For example, a database must outlast a worker that uses it. Otherwise the worker could not finish its job,
+    and its next connection would hang for a minute (`GAP_HELD_FOR`).
     """
     tasks = [
         task
@@ -82,10 +83,11 @@ def still_needed(view: View, leaving: Iterable[Task]) -> set[str]:
 
 
 def awaited(view: View, move: DataMove) -> str:
-    """Return a phrase that says which task or cluster member (see `members`) a move waits for, or "" if none.
+    """Return a phrase that says what a move of volumes is waiting for, or "" if it waits for no task.
 
-    While a move waits for a data upgrade or for another member to be ready, it stays in the phase COPYING,
-    and its tasks keep running.
+    An example is "task web.1 to stop; its grace period is 10 s". A move can also wait for a data upgrade, or
+    for another member of a clustered program such as etcd to be ready. During these two waits, the move stays
+    in the phase COPYING and its tasks keep running.
     """
     turns = _turns(view, move) if move.phase in (MovePhase.COPYING, MovePhase.STOPPING) else {}
     if _Turn.UPGRADE in turns:

@@ -31,9 +31,10 @@ def is_back(service: Service) -> bool:
 
 
 def data_of_step(view: View, step: DeploymentStep, *, with_shared: bool = False) -> set[str]:
-    """Return the sources of the data written by the service that a deployment step changes or removes.
+    """Return the volume names and host paths that the service of a deployment step writes.
 
-    Data that is listed as shared is included only with `with_shared`.
+    Data that the label `shoal.data.shared` lists is included only with `with_shared`. For a step that removes
+    a service, the spec from before the removal is used.
     """
     spec = step.service or (step.before.spec if step.before else None)
     return written_data(view, step.object_id, spec, with_shared=with_shared) if spec else set()
@@ -82,9 +83,10 @@ def has_new_image(step: DeploymentStep) -> bool:
 
 
 def replaced_volumes(view: View, step: DeploymentStep) -> list[str]:
-    """Return the volumes and folders that a step has mounted in place of other data at the same path.
+    """Return the volumes and folders that a step has mounted in place of others at the same container path.
 
-    The list has the new sources, and only those that a task has since run on with write access.
+    For example, the result is ["new"] if the mount `old:/data` became `new:/data`. A volume or folder is
+    listed only once a task has run with write access to it. A service without the data guard has none.
     """
     if step.before is None or step.service is None or not step.since or not is_guarded(step.service.labels):
         return []
@@ -171,10 +173,11 @@ def _is_working_on_data(view: View, step: DeploymentStep) -> bool:
 
 
 def awaited_upgrade(view: View, task: Task) -> str:
-    """Return why a move must not stop this task yet, and how to end that wait; "" if the task may stop.
+    """Return why this task must not be stopped yet to move it to another node, or "" if it may stop.
 
-    A move waits while the task may be setting up or upgrading its data, runs a migration, or is needed by a
-    running migration.
+    The move waits while the task may be setting up or upgrading its data, runs a migration or job, or is
+    needed by a running migration or job. The text follows "waits for", and includes a command that ends the
+    wait.
     """
     if task.desired_state.stops or DEFAULTS not in task.service_labels or on_down_node(view, task):
         return ""
@@ -182,9 +185,10 @@ def awaited_upgrade(view: View, task: Task) -> str:
 
 
 def _running_migration(view: View, task: Task) -> str:
-    """Return why a move must wait for a running migration or job, and how to end the wait; or "".
+    """Return a phrase that names a running migration or job for which `task` must keep running, or "".
 
-    A migration or job counts if it belongs to this task's service, or if its step depends on that service.
+    The migration or job is either the task's own service, or depends on that service. The phrase follows
+    "waits for", and includes a command that ends the wait.
     """
     releases = view.deployments_of(task.service_labels.get(STACK, ""))
     if not releases or task.status.state is not TaskState.RUNNING:
@@ -213,10 +217,10 @@ def _running_migration(view: View, task: Task) -> str:
 
 
 def _own_upgrade(view: View, task: Task) -> str:
-    """Return why to wait for a task that may be setting up or upgrading its data, and how to end the wait.
+    """Return a phrase saying that `task` may be setting up or upgrading its data, or "" if it is not.
 
-    Return "" if there is nothing to wait for. Any start of a task counts, not only one caused by a
-    deployment.
+    The phrase follows "waits for", and includes a command that ends the wait. A task may upgrade its data at
+    any start, not only at one caused by a deployment.
     """
     service = view.get(Service, task.service_id)
     if service is None or task.one_off is not None:
@@ -278,9 +282,12 @@ def _may_be_upgrading(task: Task, *, while_listening: bool) -> bool:
 def may_upgrade_while_listening(view: View, step: DeploymentStep) -> bool:
     """Return whether a step's task may still be upgrading its data although its port is open.
 
-    That is assumed if the step changes the image, and either the new image is not built from the project's
-    files or the service is a database server (which projects often rebuild to add an extension). Such servers
-    may listen as soon as they start, and be unhealthy or answer 503 until their data is upgraded. If the
-    project's own program behaves that way, a faulty release is far more likely.
+    The result is True if the step changes the image of one of these:
+
+    - A third-party program, meaning that the image is not built from the project's files.
+    - A database server, even with a built image, since projects often rebuild one to add an extension.
+
+    Such programs may listen as soon as they start, and be unhealthy or answer 503 until their data is
+    upgraded. In the project's own program, the same symptoms are far more likely to mean a faulty release.
     """
     return has_new_image(step) and (not is_built(step) or is_database(view, step))

@@ -35,7 +35,7 @@ class Writer(NamedTuple):
 
 
 class Use(NamedTuple):
-    """The fact that the `service` of this name, which has these `labels`, writes `data`."""
+    """A service that writes a volume or folder (`data`), with its name (`service`) and its `labels`."""
 
     service: str
     labels: Labels
@@ -56,8 +56,11 @@ def stack_in(labels: Labels) -> str:
 def may_share(one: Use, other: Use) -> bool:
     """Return whether two services may write the same data at the same time.
 
-    They may if either declares the data as shared, or if they are partners in one stack. Services that are
-    not in the same stack also may if one of them is in a stack and mounts the data as an `external` volume.
+    Any one of these allows it:
+
+    - Either service lists the data in the label `shoal.data.shared`.
+    - They are in the same stack, and are partners: one Compose file lets both write the data.
+    - They are not in the same stack, and a stack's service among them mounts the data as `external`.
     """
     if is_declared(one.labels, one.data) or is_declared(other.labels, other.data):
         return True
@@ -82,9 +85,9 @@ def _is_per_replica(data: Data) -> bool:
 
 
 def exclusive_data(service_id: str, spec: ServiceSpec) -> list[Data]:
-    """Return the local data that a slot's old and new task must not write at the same time.
+    """Return the local volumes and folders that a replica's old and new task must not write at the same time.
 
-    Data that is listed as shared, or that several replicas write anyway, is left out.
+    Data is left out if the label `shoal.data.shared` lists it, or if several replicas write it anyway.
     """
     written = [each for each in data_of_spec(service_id, spec) if each.written and each.is_local]
     placement = spec.task_template.placement

@@ -81,8 +81,9 @@ def service_changes(
 def _is_third_digest(released: ServiceSpec, present: ServiceSpec, wanted: ServiceSpec) -> bool:
     """Return whether the three specs use the same image tag, but with three different digests.
 
-    Somebody has then pulled a newer image by hand since the last release, and the deployment brings yet
-    another one. That does not count as reverting the manual change.
+    The specs are the last release's, the service's present one, and the one to deploy. Three digests mean
+    that somebody has pulled a newer image by hand, and that the deployment brings yet another. The plan then
+    does not report the deployment as reverting a manual change.
     """
     images = {spec.task_template.image for spec in (released, present, wanted)}
     return len(images) == 3 and len({image.partition("@")[0] for image in images}) == 1
@@ -91,9 +92,9 @@ def _is_third_digest(released: ServiceSpec, present: ServiceSpec, wanted: Servic
 def undone_between_releases(view: View, target: DeploymentStep, later: Sequence[DeploymentStep]) -> list[str]:
     """Return the Compose keys of a service whose manual changes a rollback would overwrite.
 
-    Only changes made between two releases count, for example with `docker service update`. `target` is the
-    service's step in the release to roll back to. `later` has the service's steps in later releases, oldest
-    first.
+    A manual change is one made outside a deployment, for example with `docker service update`. Only those
+    made between two releases count, not those made since the newest release. `target` is the service's step
+    in the release to roll back to. `later` has the service's steps in later releases, oldest first.
     """
     service = view.by_name(Service, target.name)
     if service is None or target.service is None:

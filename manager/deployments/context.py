@@ -48,6 +48,6 @@ DONE = Standing(Progress.DONE)
 
 
 def new_crashes(step: DeploymentStep, streak: int) -> int:
-    """Return how many crashes of a service's present streak have happened since the step was planned."""
+    """Return how many of a service's `streak` consecutive crashes happened after the step was planned."""
     # A shorter streak is a new one: the count begins anew when a task has run for a while.
     return streak - step.crashes if streak >= step.crashes else streak

@@ -60,7 +60,7 @@ class Deployer(Controller):
         generation: Callable[[], int] = lambda: 0,
         ask_routes: AskRoutes = lambda nodes, probes: Heard(),
     ) -> None:
-        """`generation` returns how often the cluster was recovered by force or from a backup."""
+        """`generation` returns a number that rises when the cluster is recovered by force or from backup."""
         super().__init__(store, clock)
         self._rng, self._generation = rng, generation
         self._began = store.view().index
@@ -75,9 +75,9 @@ class Deployer(Controller):
     def touched(self, view: View, event: Event) -> set[str]:
         """Return the names of the stacks that must be reconsidered after a store event.
 
-        An event for a deployment or a step affects only its own stack. Any other event affects all stacks
-        with an active deployment. A changed service or an ended task also affects its own stack, if that has
-        releases.
+        For an event about a deployment or a step, the result is that object's stack. For any other event, it
+        is all stacks with an active deployment. An event about a service or an ended task adds the stack of
+        that service or task, if the stack has releases.
         """
         obj = event.object
         if isinstance(obj, Deployment | DeploymentStep):

@@ -1,8 +1,8 @@
 """The deployer's part in a major upgrade of PostgreSQL (`shoal deploy --upgrade-database`). Pure.
 
-The upgrade runs as a restore, which moves the data to the new version, or puts the old files back after a
-failure. The deployer waits meanwhile. `manager.restores.upgrades` runs that restore and sets the
-`UpgradeState`.
+The upgrade is carried out by the code that restores backups, and so counts as a *restore*. This restore
+converts the data to the new version, or puts the old files back after a failure. The deployer waits
+meanwhile. `manager.restores.upgrades` runs the restore and sets the `UpgradeState`.
 """
 
 from collections.abc import Iterable, Iterator
@@ -25,7 +25,7 @@ def state_of(step: DeploymentStep) -> UpgradeState | None:
 
 
 def is_upgraded(view: View, step: DeploymentStep) -> bool:
-    """Return whether the step's database upgrade took effect and the old image has not been restored."""
+    """Return whether the step has upgraded a database, and the service has not returned to its old image."""
     service = view.get(Service, step.object_id) if state_of(step) is UpgradeState.SERVING else None
     return service is not None and image_id(service.spec.task_template.image) != old_image(step)
 
@@ -56,11 +56,16 @@ def goes_back(release: Deployment) -> bool:
 
 
 def awaits_restore(view: View, release: Deployment) -> bool:
-    """Return whether the deployer must pause a release until a database upgrade's restore has made progress.
+    """Return whether the deployer must pause an active release because of a database upgrade.
 
-    It must while the data is being converted or the old files are being put back. It also must if the release
-    is rolled back or cancelled after the conversion, but before the new server may start. During that time
-    the database is stopped, so a failure of another service would say nothing about the release.
+    The release pauses while the upgrade is in one of these states:
+
+    - MOVING: the data is being converted to the new version.
+    - RETURNING: the old files are being put back.
+    - MOVED (converted, but not yet in use), if the release is being rolled back or has been cancelled.
+
+    The database serves no clients in these states, so a failure of another service would say nothing about
+    the release.
     """
     if not (release.upgrades and release.status.active):
         return False
@@ -70,9 +75,10 @@ def awaits_restore(view: View, release: Deployment) -> bool:
 
 
 def activity(view: View, step: DeploymentStep) -> str:
-    """Return a status text for a step whose database upgrade is moving data or waiting for a restore.
+    """Return a status text for a step's database upgrade, or "" to show the step's ordinary progress.
 
-    Return "" in all other cases, in which the step's ordinary progress is shown.
+    There is a text while the data is being converted, while the old files are being put back, and while the
+    upgrade waits for an unrelated restore to finish.
     """
     restore = cluster.restore if (cluster := view.cluster()) else None
     if step.upgrade is None or restore is None:

@@ -231,10 +231,11 @@ class _Decision:
                     self.plan.do(request)
 
     def _blame(self, survey: Survey, failures: Sequence[RouteFailure]) -> None:
-        """Find the first of the `failures` whose route was not failing before, and fail the steps behind it.
+        """Fail the steps that are suspected of having broken an HTTP route.
 
-        `suspects` picks those steps. Each failure names a task of the step's service if that task may have
-        answered requests, so that clients can show its log.
+        Only one route is considered: the first in `failures` that was not already failing before the
+        deployment. `suspects` picks the steps. Where possible, a failed step names a task of its service that
+        may have answered requests, so that clients can show the task's log.
         """
         before = self._deployment.routes
         broken = [each for each in failures if before[each.step.object_id] is not RouteState.FAILING]
@@ -263,11 +264,12 @@ class _Decision:
         return self._deadlines.has_time("return", self._deployment.timeout or TIMEOUT)
 
     def _awaits_kept_updates(self, survey: Survey) -> bool:
-        """Return whether the rollback must wait to learn whether some services can stay on their new version.
+        """Return whether the rollback must wait for the update of a service that it has not reverted.
 
-        Among the services that the rollback does not revert (`survey.kept`), one may have a failed update and
-        stay only because another is still updating. The rollback then waits for that update, for a limited
-        time. If it fails too, both services are rolled back.
+        `survey.kept` has the steps that the rollback leaves on their new version. The rollback waits, for a
+        limited time, if one of these services has a failed (paused) update while another is still updating.
+        The failed service may be kept only for the sake of the updating one, and both are rolled back if the
+        second update fails too.
         """
         states = {endings.update_state(self._view, step) for step in survey.steps if step.id in survey.kept}
         is_undecided = {UpdateState.PAUSED, UpdateState.UPDATING} <= states

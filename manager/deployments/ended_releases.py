@@ -52,11 +52,16 @@ RESTART_ADVICE = "With `restart: unless-stopped`, a task that crashes is replace
 def watch(view: View, release: Deployment, now: int, *, may_resume: bool = True) -> Plan:
     """Return the write, if any, that updates the status of a stack's newest release after it has ended.
 
-    A DEPLOYED release becomes CRASHING if one of its services crashes within `WATCHED` of the release's end.
+    A DEPLOYED release becomes CRASHING if, within `WATCHED` of its end, a replica keeps crashing or crashes
+    and is not restarted.
 
-    A CANARY release, which waits for a canary's promotion, fails or is rolled back if one of its steps fails.
-    Once all its steps are done, it becomes DEPLOYED. If it has HTTP routes to check and `may_resume` is true,
-    it becomes RUNNING instead, so that the routes are checked first.
+    A CANARY release is waiting for a canary's promotion. Its next status is:
+
+    - ROLLING_BACK if the canary was aborted and the release has an automatic rollback.
+    - FAILED if a step has failed in any other case.
+    - RUNNING if all steps are done, there are HTTP routes to check, and `may_resume` is true. The deployer
+      then checks the routes.
+    - DEPLOYED if all steps are done in any other case.
     """
     plan = Plan()
     if release.status is DeploymentStatus.DEPLOYED and is_recent(release.ended_at, now, WATCHED):
@@ -84,7 +89,8 @@ def watch(view: View, release: Deployment, now: int, *, may_resume: bool = True)
 def _aborted(view: View, release: Deployment, failed: Sequence[DeploymentStep]) -> DeploymentStep | None:
     """Return a step in `failed` whose service was rolled back, as by `shoal canary abort`, or None.
 
-    A service counts only if this release changed it, or an unfinished release that this one superseded did.
+    Only services that `release` has changed count. If `release` superseded an unfinished release, the
+    services changed by the unfinished release count too.
     """
     changed = {step.object_id for step in (*failed, *inherited_steps(view, release)) if step.changed}
     services = ((step, view.get(Service, step.object_id)) for step in failed if step.object_id in changed)
@@ -135,10 +141,12 @@ def has_crashed(task: Task) -> bool:
 def trim(view: View, releases: Sequence[Deployment], now: int, guard: AgeGuard | None = None) -> Plan:
     """Return the writes that delete a stack's old releases and shrink the remaining ones.
 
-    `releases` is the stack's history, newest first. As a release ages, first its steps are deleted and later
-    the release itself. For each ended release, the pull tasks are deleted, and the steps stop protecting from
-    deletion the secrets, configs and images that no rollback needs. After the clock has jumped, `guard`
-    delays the deletion of a removed stack's releases.
+    `releases` is the stack's history, newest first. An old release first loses its steps, and is later
+    deleted itself. Every ended release loses the tasks that pulled its images. Its secrets, configs and
+    images lose their protection from deletion unless a rollback needs them.
+
+    The releases of a removed stack are deleted after `FORGOTTEN`. `guard` delays that deletion if the clock
+    has jumped.
     """
     plan, last, kept = Plan(), releases[0], held(releases)
     gone, for_undo = False, needed_to_go_back(view, last.stack)
@@ -182,10 +190,11 @@ def trim(view: View, releases: Sequence[Deployment], now: int, guard: AgeGuard |
 
 
 def _forget_oldest(view: View, quota: Quota, newest: str, plan: Plan) -> None:
-    """Add writes to `plan` that delete the releases of surplus removed stacks under a quota's name pattern.
+    """Add writes to `plan` that limit how many removed stacks under a quota keep their release history.
 
-    If the quota allows N stacks, the N most recently deployed of the removed stacks keep their releases. The
-    stack named `newest` is always one of those N.
+    `quota` covers all stacks whose names match a pattern. If it allows N stacks, then N removed stacks keep
+    their releases: the stack named `newest`, and the most recently deployed of the others. The releases of
+    the remaining removed stacks are deleted.
     """
     removed = {*stacks_with_releases(view, quota)} - live_stacks(view) - {newest}
     histories = sorted((history(view, each) for each in removed), key=lambda each: -each[0].created_version)

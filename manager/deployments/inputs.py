@@ -87,17 +87,18 @@ class DeploymentInputs:
 
     @property
     def warnings(self) -> list[str]:
-        """The warnings about variables that the request lacks and that keep their deployed values.
+        """The warnings about variables that are missing from the request, and so keep their deployed values.
 
-        There are such warnings only if the client did not report which inputs it has read.
+        The list is always empty if the client has reported which inputs it read, since `judge` then checks
+        for missing inputs.
         """
         return list(self._warnings)
 
     def judge(self, planned: Planned) -> Planned:
         """Check a plan made from `wanted` for missing and outdated inputs, and set `verdict` to the result.
 
-        Return a copy of the plan with the resulting refusals or warnings added. If the client reported its
-        inputs, the copy also has the records of them that are to be stored with the stack.
+        Return a copy of the plan with the resulting refusals or warnings added. If the client has reported
+        which inputs it read, the copy's field `inputs` has the input records to store with the stack.
         """
         if self._judgement is None:
             warnings = (*planned.deployment.warnings, *self._warnings)

@@ -170,11 +170,11 @@ class _PathJudge:
         }
 
     def is_left_out(self, spec: ServiceSpec, path: str) -> bool:
-        """Return whether to drop the service's mount of `path`, which happens only to an optional path.
+        """Return whether to drop the service's bind mount of the host path `path`.
 
-        The mount is dropped if none of the nodes that may run the service has the path. If the service
-        already runs without the mount, it is enough that one of those nodes lacks the path, because the
-        service's data may be on that node.
+        Only the mount of an optional path, one that the service can run without, is ever dropped. It is
+        dropped if the path is missing on all nodes that may run the service. For a service that already runs
+        without the mount, one such node without the path is enough, as the service's data may be there.
         """
         mounts = (mount for each, mount in binds_of(spec.task_template) if each == path)
         if not is_optional(path) or any(map(_always_creates, mounts)):
@@ -233,11 +233,11 @@ class _PathJudge:
         return "the stack was restored from a backup, which lacks that folder" * (path in self._restored)
 
     def _abandon_advice(self, path: str) -> str:
-        """Return ", and then `COMMAND`" with the command that gives up the data recorded at `path`, or "".
+        """Return ", and then `COMMAND`", where COMMAND makes Shoal stop waiting for the data once at `path`.
 
-        The result is "" if no node is recorded as having data there. While such a record (a `DataClaim`)
-        exists, creating the folder is not enough, because Shoal does not start a task on an empty folder in
-        place of its data.
+        The text follows the advice to create the missing folder. Creating it is not enough while a
+        `DataClaim` records that a node has data at `path`, because Shoal does not start a task on an empty
+        folder in place of its data. Return "" if there is no such record.
         """
         claims = (each for each in self._view.claims_on(path) if holds(self._view, each))
         commands = {abandoning(self._view, [location_of(self._view, each)]) for each in claims}

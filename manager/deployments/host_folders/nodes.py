@@ -181,8 +181,8 @@ def _model_tasks(service: Service) -> list[Task]:
 def _demands(table: NodeTable, tasks: Sequence[Task]) -> list[Requirements]:
     """Return the scheduling requirements of each service that has a task in `tasks`.
 
-    In each, the CPU and memory are the sums over all `tasks`, so that a node passes only if they all fit on
-    it together.
+    Every entry asks for the total CPU and memory of all `tasks`, not only those of its own service. A node
+    then meets the requirements only if all the tasks fit on it together.
     """
     each_task = [Requirements.of(task, table.drivers, table.encrypted, table.volumes) for task in tasks]
     nano_cpus, memory = sum(e.nano_cpus for e in each_task), sum(e.memory_bytes for e in each_task)

@@ -22,10 +22,10 @@ from manager.store import View
 
 @dataclass
 class NamedImage:
-    """One image name in a deployment request, with the `wanted` services that use the name.
+    """One image name in a deployment request, with the requested services that use the name (`wanted`).
 
-    `known` has the stack's digest for the name and the existing services that use it. `pulled` has the digest
-    that `shoal compose pull` fetched for the name, or is None.
+    `known` has the stack's present digest for the name, and the existing services that use the name. `pulled`
+    has the digest that `shoal compose pull` fetched for the name, or is None.
     """
 
     name: str
@@ -75,8 +75,9 @@ def digests_in_use(view: View, image: StackImage) -> set[str]:
 def is_waiting(view: View, pulled: PulledImage, image: StackImage) -> bool:
     """Return whether a digest fetched by `shoal compose pull` is still waiting to be deployed.
 
-    That is so if some service uses another digest, and all such digests are in `pulled.replaces`. So a pull
-    stops counting once a service has moved on to a third digest.
+    Suppose that the stack ran digest A (`pulled.replaces`) when digest B was pulled. B is waiting as long as
+    some service still uses A. The pull is out of date, and the result is False, once any service has moved on
+    to a third digest.
     """
     behind = digests_in_use(view, image) - {pulled.digest}
     return bool(behind) and behind <= set(pulled.replaces)
@@ -92,8 +93,11 @@ def waiting_pulls(view: View, stack: str) -> list[str]:
 def needs_lookup(view: View, image: NamedImage) -> bool:
     """Return whether the managers must ask the registry for the image's digest.
 
-    They must if the user wants the newest image, or if no digest is known and the stack has never run the
-    image. They need not if the client has already resolved the digest, or if no service may be pinned.
+    A lookup is never needed if the client has already resolved the digest, or if no service may be pinned to
+    a digest. Otherwise it is needed in two cases:
+
+    - The user wants the newest image.
+    - No digest is known, and none of the stack's services has run the image.
     """
     if not image.may_pin or image.asked(Pinning.RESOLVED):
         return False
@@ -127,8 +131,11 @@ def decide(view: View, image: NamedImage, looked_up: str) -> list[WantedService]
 def _requested_digest(view: View, image: NamedImage, looked_up: str) -> str:
     """Return the digest to which the user has asked to switch this image name, or "" if there is no request.
 
-    In order of priority, that is a digest that the client has resolved, the registry's digest `looked_up` if
-    the user wants the newest image, and a digest from `shoal compose pull` that is not deployed yet.
+    The first of these that exists is chosen:
+
+    1. A digest that the client has resolved.
+    2. The registry's digest, `looked_up`, if the user wants the newest image.
+    3. A digest that `shoal compose pull` has fetched, and that is not deployed yet.
     """
     if resolved := image.asked(Pinning.RESOLVED):
         return digest_in(resolved[0].spec.task_template.image)

@@ -1,4 +1,8 @@
-"""Works out a stack's digest for each image name: the digest that its servers run, or last ran. Pure."""
+"""Works out a stack's digest for each image name, such as `postgres:17`. Pure.
+
+The *stack's digest* is the one that its servers run, or last ran. A *server* is a long-running service, as
+opposed to a job.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -38,10 +42,11 @@ class StackImage:
     """The digests of this image name that releases have replaced with other digests."""
 
     def is_followed_by(self, service: Service) -> bool:
-        """Return whether a pinned service should switch from its own digest to the stack's digest.
+        """Return whether a service that is pinned to a digest should switch to the stack's digest.
 
-        A job or a stopped service should. A running server should only if a release has already moved other
-        services off the server's digest. The result is False if either digest is unknown.
+        A job or a stopped service always should. A running server should only if it was left behind: releases
+        have replaced its digest in other services, and have deployed the stack's digest. The result is False
+        if either digest is unknown.
         """
         own = digest_in(service.spec.task_template.image)
         if not own or not self.digest:
@@ -74,9 +79,12 @@ def stack_images(view: View, stack: str) -> dict[str, StackImage]:
 def last_digest(view: View, service: Service, *, has_data: bool) -> str:
     """Return the digest to remember for a service that is being removed, for use when it is deployed again.
 
-    Return "" if the digest is unknown, if the service is a job that runs once, or if its Compose file
-    specifies a digest. Also return "" during a canary, since the new image is unproven, unless the service
-    has data, which that image may have changed.
+    Return "" in these cases:
+
+    - The digest is unknown, or the Compose file specifies it.
+    - The service is a job that runs once.
+    - The service has a canary, whose image is unproven, and has no data. With data, the canary's digest is
+      remembered, because its image may have changed the data.
     """
     is_on_trial = service.last_good is not None and not has_data
     if runs_once(service.spec) or is_on_trial or not _unpinned_name(service.spec):
@@ -174,12 +182,13 @@ def _add_releases(view: View, stack: str, images: dict[str, StackImage]) -> None
 def _current_digest(view: View, image: StackImage) -> str:
     """Return the stack's digest for an image name, or "" if none is known.
 
-    The first of these that exists is chosen:
+    A *released* digest is one from the latest release that deployed this image name (`image.released`). A
+    *server* is a long-running service. The first of these that exists is chosen:
 
-    1. A digest that a server has and that the latest release of this name deployed.
-    2. That release's digest, if the release is still active or only jobs that run once use the name.
-    3. Any server's digest. It outranks an ended release, as Docker commands change services without a
-       release.
+    1. A released digest that a server uses.
+    2. A released digest, if the release is still active, or if only jobs that run once use the name.
+    3. Any server's digest. It takes priority over the digest of an ended release, because Docker commands
+       change services without making a release.
     4. The digest of a job that runs once. It comes last, as a failed release does not roll such a job back.
     """
 

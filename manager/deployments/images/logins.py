@@ -45,11 +45,14 @@ def has_logins(view: View, stack: str) -> bool:
 
 
 def pooled_logins(view: View, user: Caller, stack: str, image: str) -> tuple[str, ...]:
-    """Return the logins stored in the stack that `user` may use to pull `image`.
+    """Return the registry logins stored in the stack that `user` may use to pull `image`.
 
-    A service's login is shared for all images of its registry if an ordinary deployer of the stack may change
-    that service. Otherwise it is shared only for the service's own repository, and only with users who may
-    change the service, or with admins once the service has been removed.
+    Each login is stored with a service. Who may use it depends on who may change that service's image:
+
+    - If any user with the role DEPLOYER for the stack may, all of the stack's users get the login, for all
+      images in its registry.
+    - Otherwise only the users who may change the image get the login, and only for the service's own
+      repository. Once such a service has been removed, only admins do.
     """
     if not (
         stack and has_logins(view, stack) and user.may_use(stack) and (repository := repository_of(image))

@@ -43,9 +43,11 @@ def digest_of(view: View, service: Service) -> str:
 def digest_to_pin(view: View, service: Service, of_stack: str) -> str:
     """Return the digest to which an unpinned service can be pinned without restarting its tasks.
 
-    Return "" if the digest is unknown, or the service is already pinned, is being updated or has a canary.
-    `of_stack` is the digest that the stack's other services run under the same image name. It is returned if
-    the service's tasks have all ended without reporting a digest, as for a migration that ran long ago.
+    Normally this is the digest that the tasks run. If all tasks have ended and their digest is unknown, as
+    for a migration that ran long ago, the result is `of_stack`: the digest that the stack's other services
+    use for the same image name.
+
+    Return "" if no digest is known, or if the service is already pinned, is being updated or has a canary.
     """
     if digest_in(service.spec.task_template.image) or service.updating or service.last_good:
         return ""

@@ -15,8 +15,12 @@ from manager.store import View
 def with_kept_digest(view: View, spec: ServiceSpec, old: Service | None) -> tuple[ServiceSpec, list[str]]:
     """Add the digest that the stack already uses to the image of a spec from `docker stack deploy`.
 
-    Return the spec and a list with a warning about the added digest. The spec is returned unchanged, with no
-    warning, if it has a digest, the stack does not use the safe defaults, or no digest is known.
+    Return the new spec, and a list with one warning about the added digest. The spec is returned unchanged,
+    with an empty list, in these cases:
+
+    - The spec has a digest, or is an edit as by `docker service update --image`, which is taken literally.
+    - The stack does not use the safe defaults, or has no digest for this service's image.
+    - Existing services use the image name, all without a digest. They may run an image from `docker load`.
     """
     template, name = spec.task_template, spec.task_template.image
     is_edit = has_defaults(spec)  # as by `service update --image`, whose image is taken literally

@@ -17,8 +17,12 @@ from manager.task_versions import image_id
 def corrects_checks(view: View, release: Deployment | None, wanted: WantedStack) -> bool:
     """Return whether the request `wanted` may supersede the active `release` to fix a failing check.
 
-    That is so if the release waits for services that seem to be upgrading their data, the request gives each
-    of them the same image with a different health or readiness check, and no migration is running.
+    All of these must hold:
+
+    - The release has an automatic rollback, and the request allows superseding (`wanted.supersede`).
+    - The release is waiting for services that seem to be upgrading their data.
+    - The request gives each of those services the same image, but another health or readiness check.
+    - No migration is running.
     """
     if release is None or not (release.status.active and release.policy.rolls_back and wanted.supersede):
         return False

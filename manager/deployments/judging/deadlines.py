@@ -80,8 +80,8 @@ class Deadlines:
     def awaits_upgrades(self, survey: Survey) -> bool:
         """Return whether to keep waiting for tasks that may be upgrading their data.
 
-        The wait ends after `TIMEOUT` without progress. With `--timeout`, the result is always True, and
-        `enforce` applies that limit instead.
+        By default, the wait ends after `TIMEOUT` without progress. If the user has given `--timeout`, the
+        result is always True, because `enforce` ends the wait when the user's timeout has passed.
         """
         if self._deployment.timeout:  # `enforce` ends that wait
             return True
@@ -137,8 +137,8 @@ class Deadlines:
     def _has_crashed_for_job(self, step: DeploymentStep) -> bool:
         """Return whether the service may have crashed only because a one-off job had not finished yet.
 
-        That is so if the release has run such jobs, and the service's latest ended task, if any, ended no
-        later than they did (`excused_until`).
+        The result is True if the release has run one-off jobs, and the service has not crashed since the jobs
+        finished (`excused_until`). It is False for a step that is itself a job.
         """
         if not self.excused_until or step.one_way:
             return False

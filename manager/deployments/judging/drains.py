@@ -11,8 +11,8 @@ from manager.store import View
 def is_moving(view: View, service: Service) -> bool:
     """Return whether the service is starting a replacement for a working task that a node drain has stopped.
 
-    The result is True only for a service whose clients' connections wait for the new task instead of failing
-    (`holds_clients`).
+    Only a service for which Shoal keeps new connections waiting until a task is ready (`holds_clients`)
+    counts. For any other service the result is False, because its clients do see an outage.
     """
     slots = group(view.tasks_of_service(service.id)).values()
     return holds_clients(view, service) and any(

@@ -30,9 +30,9 @@ The first number has at most four digits, because a longer one may be a commit i
 
 
 def with_earlier_images(view: View, stack: str, steps: Sequence[DeploymentStep]) -> list[DeploymentStep]:
-    """Return the steps, with `earlier_image` set on those that create a service on a removed service's data.
+    """Return the steps, with `earlier_image` set wherever a new service takes over a removed service's data.
 
-    `earlier_image` is the image that last wrote the data. The removed service may have had a different name.
+    `earlier_image` is the last image of the removed service. The two services may have different names.
     """
     created = [step for step in steps if step.action is StepAction.CREATE]
     wanted = {step.id: data for step in created if (data := data_of_step(view, step, with_shared=True))}

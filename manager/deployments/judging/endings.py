@@ -97,9 +97,10 @@ def after_last_step(view: View, deployment: Deployment, survey: Survey, verdict:
 
 
 def _possible_jobs(view: View, deployment: Deployment, survey: Survey) -> Iterator[str]:
-    """Yield a hint that names the new services which may be one-off jobs that are still running.
+    """Yield at most one hint, which names the new services that may really be unfinished one-off jobs.
 
-    Another service may have failed only because such a job has not finished.
+    Such a service is still on its first run. Another service may have failed only because it needs the job's
+    work.
     """
     created = (step for step in survey.having(Progress.DONE) if step.action is StepAction.CREATE)
     services = filter(None, (view.get(Service, step.object_id) for step in created if deployment.safe))
@@ -196,7 +197,8 @@ def with_running_migrations(view: View, deployment: Deployment, ending: Ending) 
 def with_changed_behaviour(view: View, deployment: Deployment, ending: Ending) -> Ending:
     """Return the ending, with warnings added about services that no longer listen on a port or have exited.
 
-    An exit is mentioned only if its code was 0 and the deployment succeeded, since nothing else reveals it.
+    An exit is mentioned only if its code was 0, the deployment succeeded, and the stack uses the safe
+    defaults. Such a service counts as complete, so the user would not otherwise notice that it has stopped.
     """
     has_succeeded = (
         ending.status in (DeploymentStatus.DEPLOYED, DeploymentStatus.CANARY) and not ending.failing

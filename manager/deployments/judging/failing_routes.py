@@ -44,7 +44,7 @@ def _fails_visitors(answers: Answers, released_at: int) -> bool:
 
 
 def _fails_probes(answers: Answers) -> bool:
-    """Return whether the latest probes all got a server error (5xx), and no visitor has been served since."""
+    """Return whether Shoal's latest probes of a route all got a 5xx, and no real client was served since."""
     probes = answers.probes[-MIN_ERRORS:]
     if len(probes) < MIN_ERRORS or any(status < 500 for _, status in probes):
         return False

@@ -1,7 +1,8 @@
 """Warns when a plan restarts Redis replicas in a way that could undo a Sentinel failover. Pure.
 
-A Redis server starts in the role that its command gives it. If Sentinel has promoted a replica whose command
-has `--replicaof HOST`, a restart makes it copy the former primary's data again, which loses its newer writes.
+A Redis server starts in the role that its command line gives it. Suppose that Sentinel has promoted a replica
+whose command has `--replicaof HOST`. After a restart, that server copies the former primary's data again, and
+so loses the writes that it has accepted since the promotion.
 """
 
 import re

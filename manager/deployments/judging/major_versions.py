@@ -1,12 +1,14 @@
 """Checks that a planned PostgreSQL image has the same major version as its data files. Pure.
 
-PostgreSQL reads only files of its own major version. The version of the files is what their node reads in
-PG_VERSION, or else the tag of the image that is running on them. The version of the new image is its PG_MAJOR
-if that node has the image, or else its tag.
+PostgreSQL reads only files of its own major version. The two versions are found as follows:
 
-A plan is refused only if it is certain to fail. An unknown image or a custom entrypoint may upgrade the files
-by itself, and so only gets a warning, as does an unknown version. With `--upgrade-database`, the plan gets a
-`DatabaseUpgrade` instead.
+- The files' version is read from PG_VERSION by their node. If the node has not answered, it is taken from the
+  tag of the image that is running on the files.
+- The new image's version is its variable PG_MAJOR if the node has the image, and is otherwise in its tag.
+
+A change to an older version is always refused. A change to a newer one is refused only if it is certain to
+fail. It gets only a warning if a version is unknown, or if an unknown image or a custom entrypoint may
+upgrade the files by itself. With `--upgrade-database`, Shoal plans a `DatabaseUpgrade` instead, if it can.
 """
 
 import re
@@ -80,7 +82,7 @@ class Verdict:
 
 
 class _Change(NamedTuple):
-    """A step whose new `spec` starts a PostgreSQL image on existing `data` that it has not run on before."""
+    """A step that starts a PostgreSQL image, in the new `spec`, on existing `data` new to that image."""
 
     step: DeploymentStep
     spec: ServiceSpec

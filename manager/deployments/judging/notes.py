@@ -1,6 +1,6 @@
 """Remembers which notes a client has already shown to the user, so that no client repeats them.
 
-A *note* is a remark about the Compose files that the client prints when it deploys them. A release stores a
+A *note* is a remark about the Compose files, printed by the client during a deployment. A release stores a
 hash of each note.
 """
 
@@ -13,9 +13,10 @@ from manager.store import Transaction, View
 
 
 def told_notes(view: View, stack: str) -> list[str]:
-    """Return the hashes of the notes already shown to the user, from the newest good release that has any.
+    """Return the hashes of the notes about the stack's Compose files that the user has already seen.
 
-    The list is empty if the stack has no services.
+    The hashes come from the newest successful release that has recorded them. The list is empty if the stack
+    has no services.
     """
     for each in history(view, stack) if services_of(view, stack) else ():
         if each.status is DeploymentStatus.DEPLOYED and each.told_notes is not None:

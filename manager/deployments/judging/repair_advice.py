@@ -92,9 +92,10 @@ def _repairs(view: View, release: Deployment, releases: Sequence[Deployment]) ->
 
 
 def rollback_risk(view: View, good: Deployment) -> str:
-    """Return a warning if a rollback to `good` would run old images on data that newer ones have used, or "".
+    """Return a warning if a rollback to the release `good` would run old images on newer data, or else "".
 
-    The warning continues a sentence about the rollback: ", but runs the old version of SERVICES on data …".
+    The data counts as newer if a later image may have changed it. The warning continues a sentence about the
+    rollback: ", but runs the old version of SERVICES on data …".
     """
     later = [each for each in view.deployments_of(good.stack) if each.number > good.number]
     names = {name for each in later for name in each.kept}
