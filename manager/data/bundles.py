@@ -156,10 +156,13 @@ def cause(view: View, node: Node, bundle: Bundle) -> str:
 
 
 def _task_stays(view: View, node: Node, service: Service, slot: int) -> bool:
-    """Return whether a slot's task stays on its node, although the service's spec rules that node out.
+    """Return whether a slot's task stays on `node`, although the service's spec no longer allows that node.
 
-    The orchestrator leaves the task there if the node is paused, if the update is paused, or if a canary
-    deployment has so far updated only other slots.
+    The orchestrator leaves the task there in two cases:
+
+    - The task's own spec allows the node, and the update is paused or is a canary that has yet to reach the
+      slot.
+    - The node is paused, and the task already has the service's current spec.
     """
     state = service.update_status.state if service.update_status else None
     partial = service.last_good is not None or state in (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)

@@ -30,7 +30,7 @@ def put_claim(tx: Transaction, claim: DataClaim) -> None:
 
 
 def at_node(view: View, claim: DataClaim, node_id: str) -> DataClaim:
-    """Return the claim changed to point to the given node, which then no longer counts as abandoned."""
+    """Return the claim with `node_id` as its node, and with `node_id` removed from its abandoned nodes."""
     node = view.get(Node, node_id)
     return replace(
         claim,
@@ -42,7 +42,7 @@ def at_node(view: View, claim: DataClaim, node_id: str) -> DataClaim:
 
 
 def given_up(view: View, claim: DataClaim) -> DataClaim:
-    """Return the claim with its node cleared. If that node may have data, record the node as abandoned."""
+    """Return the claim without a node. Add the former node to `abandoned` if that node may have the data."""
     left = (claim.node_id,) if holds(view, claim) else ()
     abandoned = (*claim.abandoned, *left)[-MAX_KEPT:]
     return replace(claim, node_id="", unconfirmed=(), used=False, abandoned=abandoned)
@@ -59,9 +59,11 @@ def release_fileless(tx: Transaction, node: Node) -> None:
 
 
 def as_chosen(view: View, claim: DataClaim, mark: DataMark | None) -> DataClaim:
-    """Return the claim with `mark` set, and with `chosen_in` saying that it postdates the last recovery.
+    """Return the claim updated to record that a user, a move or a restore has just chosen its copy.
 
-    If `mark` is None, the claim's mark is unchanged. If it has none, `following_reports` adds one later.
+    `chosen_in` is set to the number of manager recoveries so far, which shows that the claim does not come
+    from an old backup. `mark` replaces the claim's mark, unless `mark` is None. A claim that is left without
+    a mark gets one later from `following_reports`.
     """
     return replace(claim, mark=mark or claim.mark, chosen_in=recoveries(view))
 
@@ -78,10 +80,10 @@ def following_reports(view: View, claim: DataClaim) -> DataClaim:
 
 
 def follow_reports(tx: Transaction, node_id: str) -> None:
-    """Update every claim that points to this node, so that it points to the newest reported copy of its data.
+    """Point each claim on this node to the node that reports the newest copy of the claim's data.
 
-    All claims are computed before any is written. If the machine has rejoined under a new node id, the data
-    of one claim may be the only evidence of that, and the other claims need that evidence too.
+    All new claims are computed before any is written. A machine that has rejoined under a new node id is
+    recognised by the data claimed on its old id. Writing one claim early could remove the only such evidence.
     """
     for claim in [following_reports(tx, each) for each in tx.claims_at(node_id)]:
         put_claim(tx, claim)
@@ -103,11 +105,14 @@ def note_forgotten_node(tx: Transaction, node_id: str, address: str, description
 
 
 def is_outdated(view: View, task: Task, source: str) -> bool:
-    """Return whether a task's node may have an outdated copy of data that the task's slot has abandoned.
+    """Return whether a task's node may have an old copy of `source` that the task must not start on.
 
-    Nobody has chosen that copy, so the node renames it and gives the task an empty volume. The result is
-    False for a task that its node has already blocked for lack of the data: abandoning the data is then how a
-    user accepts the files there.
+    That is so if the task's slot has abandoned its data, and this node has an older or unmarked copy that no
+    claim points to. Nobody has chosen that copy, so the node renames the copy and gives the task an empty
+    volume.
+
+    The result is False for a task that is already waiting on its node for missing data (`Task.lacks_data`). A
+    user who abandons the data of such a task accepts the files that are on the node.
     """
     own = view.get(DataClaim, claim_id(task.service_name, task.slot, source))
     if task.lacks_data or own is None or own.mark is None or holds(view, own):
@@ -124,7 +129,7 @@ def is_outdated(view: View, task: Task, source: str) -> bool:
 
 
 def mark_for(view: View, task: Task, data: Data) -> DataMark:
-    """Return the mark that a task's data has once the task has started on its node."""
+    """Return the mark (identity and age) that the node's copy of `data` gets when `task` starts there."""
     now = max(task.created_at, task.status.timestamp)
     mark = _present_mark(view, data.source, task.node_id) or _mark_of_new_copy(view, task, data.source, now)
     return replace(mark, used_at=max(now, mark.used_at, mark.generation)) if data.written else mark
@@ -164,7 +169,10 @@ def mark_running(tx: Transaction, task: Task) -> None:
 
 
 def _present_mark(view: View, source: str, node_id: str) -> DataMark | None:
-    """Return the mark of a node's copy if a claim points to the copy or no newer one is known; else None."""
+    """Return the existing mark of a node's copy, or None if the copy needs a new mark.
+
+    The existing mark is kept if a claim points to the copy, or if no newer copy of the same data is known.
+    """
     claims = (each for each in view.claims_on(source) if holds(view, each))
     here = (following_reports(view, each) for each in claims if location_of(view, each).node_id == node_id)
     if marks := [claim.mark for claim in here if claim.mark is not None]:
@@ -175,8 +183,9 @@ def _present_mark(view: View, source: str, node_id: str) -> DataMark | None:
 def _mark_of_new_copy(view: View, task: Task, source: str, now: int) -> DataMark:
     """Return a new mark for a task's data on a node that does not have the newest copy.
 
-    The mark outranks all known marks of the source. It has the identity of the slot's former data, if any,
-    unless another claim still points to data with that identity. Otherwise it has a new identity.
+    The mark's generation is later than all known generations of the source. The mark reuses the identity in
+    the slot's claim, so that the new copy supersedes the slot's former copy. A new identity is made if the
+    slot has none, or if another slot's claim still points to data with the old identity.
     """
     own = view.get(DataClaim, claim_id(task.service_name, task.slot, source))
     others = (each for each in view.claims_on(source) if each != own and holds(view, each))

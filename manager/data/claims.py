@@ -87,10 +87,11 @@ def assign(tx: Transaction, task: Task) -> bool:
 
 
 def _first_claims(view: View, task: Task) -> Iterator[DataClaim]:
-    """For a one-off command of a service that has never started, yield claims for the service's first slot.
+    """Yield claims for a service's slot 1, if `task` is a one-off command and the service has never started.
 
-    The claims make the service's first task start on the node where the command creates the volumes, even if
-    that node has not reported them yet. If the node rejects the command, the claims are deleted later.
+    The command creates the service's volumes on its node. The claims make the service's first task start on
+    that node too, even before the node reports the volumes. If the node rejects the command, the claims are
+    deleted later.
     """
     service = view.get(Service, task.service_id) if task.one_off is not None else None
     if (
@@ -115,9 +116,10 @@ def _follow_reports_on(tx: Transaction, source: str) -> None:
 
 
 def _required_sources(view: View, task: Task) -> tuple[str, ...]:
-    """Return the sources that the task's node must verify it has before it starts the task.
+    """Return the volume names and folder paths that the node must find before it starts the task.
 
-    These are the sources that an earlier task has used on that node, and that nobody has abandoned.
+    A source is required if an earlier task has used it on that node, nobody has abandoned it, and the node is
+    able to check for it (see `_can_check`).
     """
     return tuple(
         data.source
@@ -163,8 +165,8 @@ def _is_accepted_as_local(view: View, source: str, node_id: str) -> bool:
 def _can_check(node: Node | None, claim: DataClaim, data: Data) -> bool:
     """Return whether a node can verify that it has a claim's data.
 
-    It can if the claim has a mark and the node's version of Shoal supports marks. Otherwise the slot must
-    write the data, and the data must not be a volume with a `device` option.
+    The node compares marks if the claim has a mark and the node's version of Shoal supports marks. Without
+    marks, the node cannot verify data that the slot only reads, or a volume with a `device` option.
     """
     if claim.mark is not None and holdings(node).keeps_marks:
         return True
@@ -223,10 +225,11 @@ def relocate(
 
 
 def installed(tx: Transaction, source: str, node_id: str, mark: DataMark | None) -> None:
-    """Record that an import or a restore has written a copy with `mark` on a node.
+    """Record that an import or a restore has written a copy of `source`, with `mark`, on a node.
 
-    The claims that point to that node get the mark. Any `later-image` or `later-mount` hold on the source is
-    lifted, because a user has chosen this data.
+    The claims that point to that node get the mark. A user has chosen this data, so after a manager recovery
+    tasks no longer wait because of the image that last ran on the source (`later-image` hold), or because
+    their service had switched to another source (`later-mount` hold).
     """
     for claim in tx.claims_on(source):
         if claim.node_id == node_id:
@@ -241,9 +244,11 @@ def installed(tx: Transaction, source: str, node_id: str, mark: DataMark | None)
 def abandon(tx: Transaction, source: str, node_id: str, to: str = "", mark: DataMark | None = None) -> None:
     """Give up a node's copy of a volume or folder, so that no task waits for that copy. Nothing is deleted.
 
-    With `to`, the tasks use the copy on that node instead. The copy that they use next gets `mark`, and so
-    outranks the abandoned copy. Raises FailedPrecondition if a task still uses the copy on a node that is not
-    down.
+    `to` is the id of a node whose copy the tasks are to use instead. `mark` is stored in the claims, so that
+    the next copy in use counts as newer than the abandoned copy.
+
+    Raises FailedPrecondition if a task still uses the abandoned copy, unless the node is down or removed, or
+    the task is only waiting there for missing data.
     """
     node = tx.get(Node, node_id)
     users = [
@@ -342,7 +347,7 @@ class _WriteClaim(Change):
 
 @dataclass(frozen=True)
 class _Reassign(Change):
-    """A change that unblocks an assigned task which waits for data that was since abandoned or relocated."""
+    """A change that unblocks a task waiting on its node for data that has since been abandoned or moved."""
 
     task_id: str
 
@@ -368,9 +373,10 @@ def recall_tasks(tx: Transaction, node_id: str) -> None:
 
 
 def recall_stale_servers(tx: Transaction, service_name: str) -> None:
-    """Stop a service's assigned but not yet running tasks that now have a `later-image` hold.
+    """Stop a service's assigned but not yet running tasks whose image may be too old for their database.
 
-    Those tasks were assigned before a node reported that a later image has run on the database's files.
+    After the managers are restored from a backup, a node may report that a later image has run on the files
+    (see `later_images`). The tasks stopped here were assigned before that report arrived.
     """
     service = tx.by_name(Service, service_name)
     for task in tx.tasks_of_service(service.id) if service is not None else ():
@@ -398,18 +404,20 @@ def _needs_reassignment(view: View, task: Task) -> bool:
 
 
 def _brings_mark(task: Task, claim: DataClaim) -> bool:
-    """Return whether a task's `data_marks` name the copy that a claim points to, or the claim has no mark.
+    """Return whether a task was assigned with the mark of the copy that the claim points to now.
 
-    A task that was assigned before that copy was chosen has an older mark.
+    The result is False for a task that was assigned before that copy was chosen, and True for any task if the
+    claim has no mark.
     """
     return claim.mark is None or claim.mark.is_of_same_copy(task.data_marks.get(claim.source))
 
 
 def _has_run(view: View, claim: DataClaim, running: Task | None) -> bool:
-    """Return whether a task has run with a claim's data on the claim's node.
+    """Return whether a task has run on the copy that a claim points to.
 
-    The candidates are the slot's `running` task, and the tasks in `claim.unconfirmed`, which were assigned to
-    the node but are not yet known to have written there. One-off commands do not count.
+    Two kinds of task are checked: `running`, the slot's running task, and the tasks in `claim.unconfirmed`,
+    which were assigned to the claim's node but are not yet known to have written there. One-off commands do
+    not count, because they may have written nothing.
     """
     tasks = (running, *(view.get(Task, id) for id in claim.unconfirmed))
     reported = holdings(view.get(Node, claim.node_id))[claim.source].mark
@@ -468,9 +476,11 @@ def plan_claims(view: View, service_name: str, now: int) -> Plan:
 
 
 def _with_served(claim: DataClaim, task: Task | None) -> DataClaim:
-    """Return the claim with the listening ports and the image of `task`, if that task uses the claim's data.
+    """Return the claim updated with the ports that `task` listens on and with the task's image.
 
-    A service that is later created on the same data treats that task as its predecessor.
+    A service that is later created on the same data can then treat `task` as its predecessor. Both fields are
+    cleared if the task listens on no port. The claim is unchanged if the task does not use the claim's data,
+    or has not reported its ports.
     """
     if task is None or task.status.served is None or all(e.source != claim.source for e in data_of(task)):
         return claim
@@ -482,9 +492,9 @@ def _with_served(claim: DataClaim, task: Task | None) -> DataClaim:
 def _missing_claims(view: View, task: Task) -> Iterator[DataClaim]:
     """Yield the claims that a task should have but that are not stored yet.
 
-    A running task lacks claims if it started before its service got the guard, or if its image declares
-    volumes. A pending task gets a claim on each volume whose node it waits for, because Shoal moves only
-    claimed volumes to a node that can run the task.
+    A running task lacks claims if it started before its service got the data guard, or if its image declares
+    volumes. A pending task may be waiting for the node that has its volumes. Those volumes get claims too,
+    because Shoal moves only claimed volumes to a node that can run the task.
     """
     for each in locations(view, task) if _waits(view, task) and allows(view, DATA_GUARD) else ():
         claim = _new_claim(task, each.data)
@@ -499,9 +509,12 @@ def _missing_claims(view: View, task: Task) -> Iterator[DataClaim]:
 def _is_obsolete(view: View, claim: DataClaim, task: Task | None) -> bool:
     """Return whether a claim should be deleted because it no longer describes local data of its slot.
 
-    That is so if the volume has become a replicated volume, or if the slot's running `task` shows one of
-    these: its image no longer declares the volume, the data is on a file server, or the task is no longer
-    tied to its data (see `is_bound`) and uses the source on another node.
+    `task` is the slot's running task, if any. The claim is obsolete in any of these cases:
+
+    - The volume has become a replicated volume.
+    - The volume was declared by an image, and the task's image does not declare it.
+    - The task reports that the data is on a file server.
+    - The task need not run where its data is (see `is_bound`), and uses the same source on another node.
     """
     if is_replicated(view, claim.source):
         return True
@@ -516,7 +529,10 @@ def _is_obsolete(view: View, claim: DataClaim, task: Task | None) -> bool:
 
 
 def is_used(view: View, claim: DataClaim) -> bool:
-    """Return whether the claim's service still exists, and mounts the claimed data in the claim's slot."""
+    """Return whether the claim's service still exists, and mounts the claimed data in the claim's slot.
+
+    An image-declared volume counts as mounted for as long as the service exists.
+    """
     service = view.by_name(Service, claim.service_name)
     if service is None:
         return False
@@ -525,10 +541,12 @@ def is_used(view: View, claim: DataClaim) -> bool:
 
 
 def _is_removed(view: View, claim: DataClaim) -> bool:
-    """Return whether a claim's data is gone from its node and from all nodes that it lists as abandoned.
+    """Return whether a claim's data is gone, so that the claim can be deleted.
 
-    The claim can then be deleted. A bind-mounted folder counts as gone only once a user has abandoned it. A
-    volume that the claim still points to never counts as gone while any service mounts it.
+    A bind-mounted folder is gone once a user has abandoned it. A volume is gone once neither the claim's node
+    nor any of the claim's abandoned nodes may have it. There are two exceptions for a claim that still names
+    a node: the result is False if that node was removed from the cluster, or if any service mounts the
+    volume.
     """
     if claim.node_id and view.services_using(mount_key(Mount(source=claim.source))):
         return False  # a successor has yet to get a claim of its own
@@ -552,7 +570,11 @@ class ClaimController(Controller):
     watches = (Service, Task, Node, DataClaim, ReplicatedVolume, Cluster)
 
     def subjects(self, view: View) -> set[str]:
-        """Return the names of the services that have claims or new folders, or a task that needs a claim."""
+        """Return the names of the services that this controller must look at.
+
+        These are the services with a claim, with a task that needs a claim, or with bind-mount folders that
+        have yet to be created (`Service.new_folders`).
+        """
         claiming = {task.service_name for task in view.all(Task) if _needs_claims(view, task)}
         claiming |= {service.spec.name for service in view.all(Service) if service.new_folders}
         return claiming | {claim.service_name for claim in view.all(DataClaim)}

@@ -23,7 +23,10 @@ GIVEN_UP_COPY = "Shoal was told to continue without this copy, or now uses the v
 
 
 def located_claims(view: View, source: str = "") -> Iterator[tuple[DataClaim, Location]]:
-    """Yield (claim, location) for each claim whose node may have data; with `source`, only for that one."""
+    """Yield (claim, location of its data) for each claim whose node may have the data.
+
+    If `source` is given, only the claims on that volume name or folder path are considered.
+    """
     claims = view.claims_on(source) if source else view.all(DataClaim)
     return ((claim, location_of(view, claim)) for claim in claims if holds(view, claim))
 
@@ -73,10 +76,13 @@ class Copies:
     def left_behind(self, name: str, node: Node, users: set[str]) -> str:
         """Return why a node's copy of a volume is a leftover that no service uses, or "" if it is not.
 
-        `users` are the names of the services that mount a volume of this name. A leftover is a copy that a
-        restore, an import or a move has renamed, that was abandoned, or whose users all have claims on other
-        nodes. A copy on a down node is one too if tasks use the volume elsewhere, and their slots never ran
-        on that node.
+        `users` are the names of the services that mount a volume of this name. A copy that a claim points to
+        or a task needs is never a leftover. Any other copy is a leftover in these cases:
+
+        - A restore, an import or a move has renamed the copy, and no service mounts the new name.
+        - The copy was abandoned.
+        - There are `users`, and they all have claims on other nodes' copies.
+        - The node is down, and tasks use the volume on other nodes, in slots that never ran on this node.
         """
         copy, claims = (name, node.id), self._view.claims_on(name)
         if self.claims.get(copy) or copy in self._wanted:
@@ -93,8 +99,8 @@ class Copies:
 def last_backup_of(view: View, name: str, node_id: str, hostname: str) -> int | None:
     """Return when (ns) a node's local volume was last backed up, or None if no backup is known.
 
-    If the volume is claimed on only one node and was backed up from only one node, that backup counts for the
-    claimed copy even if the two nodes differ, because a restore would write it to the claimed node.
+    A backup from another node counts if the volume is claimed only on this node, and was backed up only from
+    that other node. A restore would write such a backup to this node.
     """
     backups = cluster.backups if (cluster := view.cluster()) else None
     times = {e.node: e.time for e in (backups.volumes if backups else ()) if e.name == name and e.node}
@@ -109,7 +115,11 @@ def last_backup_of(view: View, name: str, node_id: str, hostname: str) -> int | 
 
 
 def awaited_data(view: View) -> Iterator[ClaimedData]:
-    """Yield each claimed volume or folder that a guarded slot would wait for rather than start without."""
+    """Yield each claimed volume or folder that its service cannot start without.
+
+    Only services with the data guard count. A service with a failover delay accepts losing its data, so that
+    data is left out if the delay is 0, or if the data's node is down or removed.
+    """
     for claim, at in located_claims(view):
         service = view.by_name(Service, claim.service_name)
         if service is None or not is_guarded(service.spec.labels) or not is_used(view, claim):

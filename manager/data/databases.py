@@ -81,8 +81,8 @@ def sharing_advice(spec: ServiceSpec, *data: Data) -> str:
 def own_data_way(spec: ServiceSpec, data: Data) -> Way:
     """Return the remedy that gives each replica its own volume or folder in place of the common `data`.
 
-    The remedy removes the service first, because in a rolling update the new, empty members would join the
-    member that still runs.
+    The remedy is meant for replicas that form a cluster, such as etcd. It has the user remove the service
+    first, because in a rolling update the new, empty replicas would join the old replica that still runs.
     """
     source = data.source + "-{{.Task.Slot}}"
     how = how_to_name(spec, data.mount, source) if data.mount else ""
@@ -102,11 +102,11 @@ def one_replica_advice(spec: ServiceSpec) -> str:
 
 
 def is_let_go(service: Service, task: Task) -> bool:
-    """Return whether to replace a task that its node has blocked as a second server on a database's files.
+    """Return whether a task that is blocked as a second database server should be replaced with a new task.
 
-    That is so if the service's labels now differ from the task's in which of its data may have several
-    writers, as after a user declares the data as shared. A task's labels never change, so only a new task
-    gets the new ones.
+    A node blocks a task if another replica already runs a server on the same files. A user can lift the block
+    with a service label, for example by declaring the data as shared. A task keeps the labels that it was
+    created with, so it is replaced if the service's labels now differ in which data may have several writers.
     """
     return task.is_second_server and (
         protected_data(task, task.service_labels) != protected_data(task, service.spec.labels)

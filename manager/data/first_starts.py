@@ -41,7 +41,7 @@ class FirstStart(Enum):
 
 
 def first_start(view: View, task: Task) -> FirstStart:
-    """Return whether a running task has finished initialising its data: OVER, UNFINISHED or UNKNOWN."""
+    """Return the state of a task's first-time initialisation of its data: OVER, UNFINISHED or UNKNOWN."""
     service, served = view.get(Service, task.service_id), task.status.served
     is_first = task.running and task.expectation is not None and task.expectation.served is None
     if not is_first or service is None or served is None or has_listened(task):
@@ -57,12 +57,12 @@ def first_start(view: View, task: Task) -> FirstStart:
 
 
 def first_set_up(view: View, task: Task, now: int) -> str:
-    """Return why an update must not yet replace a task that may be initialising its data; "" if it may.
+    """Return why an update must wait for a task that may be initialising its data, or "" if it need not wait.
 
     The text includes the command that ends the wait. For a recognised database, the update waits until the
-    database listens. For any other program it waits at most `SETUP_TIMEOUT`, and not at all if the update
-    changes the command or a deployment was cancelled since the task was created. Such a program may be stuck
-    on the very mistake that the update corrects.
+    database listens. Any other program may be stuck on the very mistake that the update corrects, so the
+    update waits at most `SETUP_TIMEOUT` for it. The update does not wait for such a program at all if the
+    container's command changes, or if a deployment of the stack was cancelled since the task was created.
     """
     service = view.get(Service, task.service_id)
     if service is None or task.expectation is None or not task.expectation.sets_up_data:
@@ -97,10 +97,14 @@ def first_set_up(view: View, task: Task, now: int) -> str:
 
 
 def _is_overruled(service: Service, task: Task) -> bool:
-    """Return whether the user has ended the wait for a first task to listen.
+    """Return whether a change to the service ends the wait for its first task to listen on a port.
 
-    That is so if the service was updated with `--force`, or now has the role `worker` or `job`. It is also so
-    if the ports that the task is expected to open were changed, or a published or routed port was removed.
+    Any of these changes since the task was created ends the wait:
+
+    - The service was updated with `--force`.
+    - The service now has the role `worker` or `job`.
+    - The label with the ports that the task is expected to open was changed.
+    - A published or routed port was removed.
     """
     spec, endpoint = service.spec, task.endpoint.spec if task.endpoint else None
     return (

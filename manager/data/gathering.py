@@ -1,6 +1,7 @@
 """Finds the `shoal task move` commands that bring a task's volumes together on one node. Pure.
 
-A task cannot start while its volumes are on different nodes. Moving another task takes its volumes along.
+A task cannot start while its volumes are on different nodes. `shoal task move` moves a running task together
+with its volumes, so the commands name other, running tasks that use those volumes.
 """
 
 from collections.abc import Sequence
@@ -15,7 +16,11 @@ from manager.store import View
 
 
 def check_together(view: View, service: Service) -> None:
-    """Raise Conflict if a new service's volumes are on several nodes, and `shoal task move` can fix that."""
+    """Raise Conflict if a new service could not start because its volumes are on different nodes.
+
+    The error lists the `shoal task move` commands that bring the volumes together. Nothing is raised if no
+    such commands exist, or during a restore.
+    """
     spec, cluster = service.spec, view.cluster()
     located = [] if cluster and cluster.restore else next_locations(view, service)
     if commands := gathering_moves(view, first_task(service), located):
@@ -43,8 +48,8 @@ def gathering_moves(view: View, task: Task, located: Sequence[Location]) -> str:
 def _task_to_move(view: View, task: Task, location: Location, home: Node) -> str:
     """Return the SERVICE.SLOT to pass to `shoal task move` to take the data at `location` to node `home`.
 
-    That is a running task in the data's bundle. Return "" if there is none, or the bundle can't move on
-    request.
+    The result names a running task that would take this data along, because the task's slot is in the data's
+    `Bundle`. Return "" if there is no such task, or if `_can_move_on_request` is False for the bundle.
     """
     bundle = next(
         (each for each in bundles(view, location.node_id) if location.data.source in each.sources), None

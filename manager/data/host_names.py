@@ -69,13 +69,16 @@ def names_of(view: View, services: Iterable[str]) -> dict[str, str]:
 
 
 def record(tx: Transaction, names: Mapping[str, str]) -> None:
-    """Store replicas' host names in `Cluster.host_names`, skipping names that they would get anyway."""
+    """Store {replica: host name} in `Cluster.host_names`, except names that the replicas would get anyway."""
     if (news := _unexpected(tx, names)) and (cluster := tx.cluster()) is not None:
         tx.update(replace(cluster, host_names=cluster.host_names | news))
 
 
 def is_unrecorded(view: View, task: Task) -> bool:
-    """Return whether a task has used its data under a host name that its successor would not get."""
+    """Return whether a task with data ran under a host name that must be stored for its successor to get it.
+
+    That is so if the name differs from the replica's stored name, or from its default name if none is stored.
+    """
     return has_data(task) and bool(_unexpected(view, _names_in_use(view, [task])))
 
 
@@ -101,10 +104,10 @@ class RecordNames(Change):
 
 
 def _names_in_use(view: View, tasks: Iterable[Task]) -> dict[str, str]:
-    """Return, for each replica among these tasks, the host name under which it last used its data.
+    """Return {replica: the host name under which the replica last used its data}, going by these tasks.
 
-    A stopped task is ignored if `Cluster.host_names` has a name for its replica. A restore may have stored
-    that name, with other data, after the task stopped.
+    A stopped task is ignored if `Cluster.host_names` has a name for its replica. The stored name may be
+    newer: a restore may have replaced both the replica's data and its name after the task stopped.
     """
     names, recorded = {}, _recorded(view)
     for task in sorted(

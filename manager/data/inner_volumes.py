@@ -20,8 +20,9 @@ from manager.store import View
 def inner_volumes(view: View, service: Service) -> Iterator[tuple[str, str]]:
     """Yield (problem, advice) for each volume that a service's image declares inside one of its mounts.
 
-    An inner volume is skipped if Shoal has given it a name and the outer mount is a local volume, because
-    both volumes then outlive the task and are backed up.
+    Shoal may have added a named mount for such a volume, in place of an anonymous volume. Nothing is yielded
+    for that volume if the enclosing mount is a local volume, because both volumes then outlive the task and
+    are backed up.
     """
     mounts = service.spec.task_template.mounts
     tasks = view.tasks_of_service(service.id) if mounts else ()
@@ -35,10 +36,12 @@ def inner_volumes(view: View, service: Service) -> Iterator[tuple[str, str]]:
 
 
 def without_inner_volumes(view: View, spec: ServiceSpec, old: Service | None) -> ServiceSpec:
-    """Return a guarded service's spec without the mounts that Shoal has added for inner volumes.
+    """Return `spec` without Shoal's mounts for image-declared volumes that lie inside another mount.
 
-    Such a mount stays if the `old` service has it, or if its volume contains data. All stay while an
-    available node runs an earlier version of Shoal, which would create anonymous volumes in their place.
+    Shoal adds a named mount for each volume that an image declares. Inside another mount, that volume would
+    hide part of the enclosing mount. The named mount is kept all the same if the `old` service has it, or if
+    its volume contains data. Nothing is removed while an available node runs an earlier version of Shoal,
+    because that node would create anonymous volumes instead.
     """
     container, mounts = spec.task_template.container_spec, spec.task_template.mounts
     had = {each.source for each in old.spec.task_template.mounts} if old else set()

@@ -12,10 +12,11 @@ from manager.store import View
 
 
 def is_older(view: View, service: Service, present: str, other: str) -> bool:
-    """Return whether volume `other` may lack writes that the service has made to its volume `present`.
+    """Return whether a service could lose writes by switching from its volume `present` to volume `other`.
 
-    That is so if the service may have written after `other` was last created, imported or written by a task.
-    So a copy that was made while the service was running is older, however recent the copy is.
+    That is so if the service may have written to `present` after `other` was last created, imported or
+    written by a task. So a copy that was made while the service was running counts as older, however recent
+    the copy is.
     """
     writers = _writers(view, service, present)
     # Scaling to zero deletes the tasks, and then the service's last change is when they have stopped.

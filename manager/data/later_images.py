@@ -1,12 +1,13 @@
-"""After a recovery, keeps a database's old image from starting on files that a later image has used.
+"""Keeps a database's old image off files that a later image has used, after the managers are recovered.
 
-The service may have been updated after the managers' backup, and the later image may have upgraded the files.
-So the image in the backup must not start on those files, whatever kind of volume or folder has them. Any
-third image is allowed, as a user must have chosen it.
+Example: the managers are backed up while a service runs `postgres:16`. The service is updated to
+`postgres:17`, which may upgrade the files. Restoring the managers brings back the spec with `postgres:16`.
+The service's task then gets a `later-image` *hold* and does not start, whatever kind of volume or folder has
+the files. Any third image is allowed, as a user must have chosen it.
 
-A *run* is a node's record that a database server ran on a source with some image. A run is *forgotten* if the
-recovered managers did not know of it. The hold ends with the server's next run, and returns if a user goes
-back to a copy on which the later image ran last.
+A *run* is a node's record that a database server ran on a volume or folder with some image. A run is
+*forgotten* if the recovered managers did not know of it. The hold ends with the server's next run. The hold
+comes back if a user switches to a copy of the data on which the later image ran last.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -47,9 +48,10 @@ class LaterImage(NamedTuple):
 
 
 def later_images(view: View, task: Task) -> Iterator[LaterImage]:
-    """After a recovery, yield each database of a task on which a later image ran after the managers' backup.
+    """Yield each of a task's databases that the task's image may be too old for, after a manager recovery.
 
-    The task still has the image from the backup, and must not start that image on those files.
+    A database is yielded if a different image ran on its files after the managers' backup was taken, and the
+    task still has the image from that backup. The task must not start on those files.
     """
     if not recoveries(view) or task.one_off is not None or not is_guarded(labels_of(view, task)):
         return
@@ -69,10 +71,10 @@ def _is_stale(image: str, forgotten: ForgottenRun) -> bool:
 
 
 def _last_if_forgotten(view: View, key: tuple[str, str]) -> list[tuple[Node, ForgottenRun]]:
-    """Return the nodes' reports of a database's last run, if the recovered managers did not know of that run.
+    """Return (node, run) for each report of a database's last run, if the managers had forgotten that run.
 
-    Otherwise, or if a user has allowed any image, the list is empty. `key` is (service name, source). For a
-    replicated volume, the report of the node that owns the volume comes first.
+    `key` is (service name, source). The list is empty if the managers knew of the last run, or if
+    `allow_any_image` was called for it. For a replicated volume, the node that owns the volume comes first.
     """
     found = [(node, each) for node in view.all(Node) for each in node.forgotten_runs if each.run.key == key]
     if not found:
@@ -93,9 +95,10 @@ def _last_run_at(view: View, key: tuple[str, str]) -> int:
 
 
 def later_image_on(node: Node, source: str, service: Service) -> str:
-    """Return the image that last ran on a node's copy, if it is later than the service's image; or "".
+    """Return the image that last ran on a node's copy of `source`, if the service's image predates it; or "".
 
-    If the service continued with that copy, its task would have a `later-image` hold.
+    This happens if the service's spec comes from a backup of the managers, and the other image ran after that
+    backup. The service's task would then be kept from starting on this copy (a `later-image` hold).
     """
     for each in node.forgotten_runs:
         is_last = each.run.service_name == service.spec.name and each.run in holdings(node)[source].runs
@@ -105,9 +108,11 @@ def later_image_on(node: Node, source: str, service: Service) -> str:
 
 
 def forgotten_runs(view: View, node: Node, reported: tuple[DatabaseRun, ...]) -> tuple[ForgottenRun, ...]:
-    """Return the new value of `Node.forgotten_runs` for a node that connects and lists `reported` runs.
+    """Return the new value of `Node.forgotten_runs` for a node that connects and reports its database runs.
 
-    A run is added if the recovered managers do not know of it, and its service has a different image.
+    A run records that a database server ran on some data with some image. A `reported` run is added if the
+    recovered managers do not know of it, and its service's current, previous or last good spec has a
+    different image. Runs that the node no longer reports are dropped.
     """
     forgotten = [each for each in node.forgotten_runs if each.run in reported]
     for run in reported if recoveries(view) else ():
@@ -123,9 +128,10 @@ def forgotten_runs(view: View, node: Node, reported: tuple[DatabaseRun, ...]) ->
 
 
 def _is_known(view: View, run: DatabaseRun) -> bool:
-    """Return whether the managers know of a database run, through its task or through an earlier report.
+    """Return whether the managers know of a database run: they have its task, or it was reported before.
 
-    That report may come from a node with another copy, or from the same machine under a former node id.
+    The earlier report may come from a node with another copy, or from the same machine under a former node
+    id. That report does not count if the run is in that node's `forgotten_runs` and has not been overruled.
     """
     return view.get(Task, run.task_id) is not None or any(
         run in holdings(node).runs and all(each.run != run or each.overruled for each in node.forgotten_runs)
@@ -134,7 +140,10 @@ def _is_known(view: View, run: DatabaseRun) -> bool:
 
 
 def allow_any_image(tx: Transaction, source: str, service_name: str = "") -> None:
-    """End the `later-image` holds on a source for the named service, or for all services if none is named."""
+    """Let any image start on a source, even if a later image has used its files.
+
+    This ends the `later-image` holds of the named service, or of all services if none is named.
+    """
 
     def overrule(_: Node, each: ForgottenRun) -> ForgottenRun:
         return replace(each, overruled=True) if service_name in ("", each.run.service_name) else each
@@ -143,10 +152,12 @@ def allow_any_image(tx: Transaction, source: str, service_name: str = "") -> Non
 
 
 def require_image_of_copy(tx: Transaction, source: str, node_id: str | None) -> None:
-    """After a user goes back to a node's copy, base the `later-image` hold on the last image that ran on it.
+    """Record that a user has switched to a node's copy of `source`, so the image check must go by that copy.
 
-    This undoes `allow_any_image` for that copy, and runs on other copies since then no longer count. Pass
-    `node_id=None` for an imported archive, which does not say from which node it was exported.
+    The image check is the `later-image` hold, which keeps an image from the managers' backup off files that a
+    later image has used. The check now uses the last image that ran on the chosen copy, even after
+    `allow_any_image`. Images that have run on other copies so far no longer count. Pass `node_id=None` for an
+    imported archive, whose node of origin is unknown.
     """
 
     def choose(node: Node, each: ForgottenRun) -> ForgottenRun:
@@ -167,10 +178,11 @@ def _change_runs(tx: Transaction, source: str, change: Callable[[Node, Forgotten
 
 
 def tell_copies(tx: Transaction, runs: Iterable[DatabaseRun]) -> None:
-    """Store each database run in the `ReplicatedVolume` that it ran on, unless a later run is stored there.
+    """Record in each `ReplicatedVolume` which database image last ran on it, going by the given `runs`.
 
-    The nodes with copies of the volume learn of the run that way. After a recovery they can then report it,
-    even if the node on which the database ran was lost together with the managers.
+    A later run that is already stored is kept. The nodes with copies of the volume learn of the run from this
+    record. They can then report the run after a recovery, even if the database's node was lost with the
+    managers.
     """
     for run in runs if cluster_format(tx) >= Format.FIFTH else ():
         volume = tx.get(ReplicatedVolume, run.source)

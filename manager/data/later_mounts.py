@@ -1,11 +1,12 @@
-"""After a recovery, keeps a service from starting on a volume or folder that it had stopped using.
+"""After a manager recovery, keeps a service from starting on a volume or folder that it had stopped using.
 
-If a mount was switched to another source after the managers' backup, the restored spec names the old source,
-whose data is out of date. The task then gets a `later-mount` hold.
+Example: the managers are backed up while a service mounts volume `old` at `/data`. The service then switches
+to volume `new`. Restoring the managers brings back the spec with `old`, whose data is out of date. The task
+then gets a `later-mount` hold and does not start.
 
-A *use* says that a service mounted some source at a container path at some time. Marks list the uses, and
-claims say which uses the managers know of. If the managers do not know of the last use of a path, a task may
-mount only that use's source there.
+A *use* records that a service mounted some source at a container path at some time. Nodes report the uses in
+the marks of their copies, and claims record the last use that the managers know of. If a node reports a later
+use of a path, a task may mount only the source of that later use at the path.
 """
 
 import posixpath
@@ -28,7 +29,8 @@ from manager.store import Transaction, View
 class LaterMount(NamedTuple):
     """A mount whose source changed after the managers' backup.
 
-    The restored spec names the `older` data. `use` is the record that the service later mounted `copy` there.
+    `older` is the data that the restored spec names. `copy` is the data that the service later mounted
+    instead, and `use` says when and at which container path.
     """
 
     older: Data
@@ -88,7 +90,7 @@ def _last_use(view: View, service_name: str, path: str) -> tuple[Copy, DataUse] 
 
 
 def _known_until(view: View, use: DataUse) -> int:
-    """Return the time (ns) of the last use that the claims record for the same service and path, or 0."""
+    """Return when (ns) `use`'s service last mounted data at `use.path`, as far as its claims record; or 0."""
     return max((claim.known_uses.get(use.path, 0) for claim in view.claims_of(use.service_name)), default=0)
 
 
@@ -107,9 +109,10 @@ def new_use(view: View, task: Task, data: Data) -> DataUse | None:
 
 
 def note_known(tx: Transaction, use: DataUse, slot: int | None = None) -> None:
-    """Store a use's time in its service's claims, so that the use causes no `later-mount` hold.
+    """Record in a service's claims that the managers know of `use`, a mount of some data at some time.
 
-    With `slot`, only that slot's claims are updated.
+    Only a use that the managers do not know of can keep a task from starting (a `later-mount` hold). With
+    `slot`, only that slot's claims are updated.
     """
     claims = tx.claims_of(use.service_name) if slot is None else tx.claims_of(use.service_name, slot)
     for claim in claims:

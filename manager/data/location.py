@@ -64,9 +64,10 @@ def local_data(view: View, task: Task) -> list[Data]:
 
 
 def _forgotten_image_volumes(view: View, task: Task) -> list[str]:
-    """After a recovery, return the unclaimed volumes named SERVICE.PATH.SLOT that belong to a task's slot.
+    """Return a slot's image-declared volumes that the managers lost track of when restored from a backup.
 
-    They are the image-declared volumes of a service that was first deployed after the managers' backup.
+    A service that was first deployed after the backup has no claims. Its volumes are found by their names,
+    SERVICE.PATH.SLOT, in the nodes' reports. The list is empty if the slot has any claim.
     """
     if not recoveries(view) or view.claims_of(task.service_name, task.slot):
         return []
@@ -99,9 +100,10 @@ def locations(view: View, task: Task) -> list[Location]:
 
 
 def next_locations(view: View, service: Service) -> list[Location]:
-    """Return where the data is that the next task in a service's slot 1 would need.
+    """Return the locations of the data that the next task in a service's slot 1 would need.
 
-    The list is empty for a global service, and if that task could start away from its data (see `is_bound`).
+    The list is empty for a global service, and for a service whose tasks need not run where their data is
+    (see `is_bound`).
     """
     task = first_task(service)
     is_global = service.spec.mode.global_ is not None or service.spec.mode.global_job is not None
@@ -201,10 +203,10 @@ def _has_volume(view: View, node: Node, name: str) -> bool:
 
 
 def _with_newest_copy(view: View, node: Node, source: str) -> Node | None:
-    """Return the node with the newest reported copy of the data that `node` has under `source`.
+    """Return the node that reports the newest copy of the same data as `node`'s copy of `source`.
 
-    Return `node` itself if its copy has no mark, and None if a claim's mark is newer than every reported
-    copy.
+    If `node`'s copy has no mark, it cannot be compared, and `node` itself is returned. Return None if a claim
+    records a newer copy than any node reports.
     """
     mark = holdings(node)[source].mark
     copy = newest_copy(view, source, mark.identity) if mark is not None else None
@@ -227,11 +229,12 @@ def _forgotten_folder(view: View, task: Task, data: Data) -> Location | None:
 
 
 def _presumed_locations(view: View, task: Task, data: list[Data]) -> list[Location]:
-    """Return a location on `task.data_node` for each volume in `data`, although no claim or report shows one.
+    """Return locations on `task.data_node` for the volumes in `data`, as a last-resort guess.
 
-    `task.data_node` is where the slot's earlier tasks ran or a restore wrote the data. That node's report may
-    be late or truncated, so the volumes may well be there. The list is empty if the node was removed, or is
-    drained and up, as it has then had time to report.
+    `task.data_node` is the node on which the slot's earlier tasks ran, or to which a restore wrote the data.
+    That node's report may be late or truncated, so the volumes may well be there. A volume is left out if the
+    copy on that node was abandoned or is claimed by a writer. The list is empty if the node was removed. The
+    list is also empty if the node is drained and up, as the node has then had time to report.
     """
     node = view.get(Node, task.data_node)
     if node is None or (
@@ -252,11 +255,15 @@ def _ruled_out(view: View, data: Data) -> set[str]:
 
 
 def _claims_on_same_data(view: View, task: Task, data: Data, claims: list[DataClaim]) -> Iterator[DataClaim]:
-    """Yield those of the other slots' `claims` that refer to the same data as the task's mount.
+    """Yield those of the other slots' `claims` that refer to the same data as the task's mount `data`.
 
-    A volume name normally refers to one volume in the whole cluster. A host path is a separate folder on each
-    node, so only a claim of the same slot number in the same stack counts. If the service limits its replicas
-    per node, each replica may have its own volume, so the claims of its other replicas do not count.
+    A volume name normally refers to one volume in the whole cluster, so any claim on the name counts. But if
+    the task's service limits its replicas per node, each replica may have its own volume. The claims of the
+    service's other replicas then do not count. With a limit of 1, a task in slot 2 or above also ignores
+    other services' claims that have a different slot number.
+
+    A host path is a separate folder on each node. A claim on a path counts only if it has the task's slot
+    number and stack, and passes `_is_same_folder`.
     """
     placement = task.spec.placement
     apart = placement is not None and placement.max_replicas == 1 and task.slot > 1
@@ -276,8 +283,12 @@ def _claims_on_same_data(view: View, task: Task, data: Data, claims: list[DataCl
 def _is_same_folder(view: View, task: Task, claim: DataClaim) -> bool:
     """Return whether a task's bind mount means the same folder as another service's claim on that path.
 
-    It does if the other service was removed or no longer mounts the path. Otherwise the claim must belong to
-    a stack, and the task must be able to run on the claim's node. If not, each service has its own folder.
+    The folder is the same in either of these cases:
+
+    - The other service was removed or no longer mounts the path, so the task inherits the folder.
+    - The claim belongs to a stack, and the task's spec allows the claim's node.
+
+    In all other cases, each service has its own folder at that path, on its own node.
     """
     node, service = view.get(Node, claim.node_id), view.by_name(Service, claim.service_name)
     if service is None or all(
@@ -302,7 +313,8 @@ def _may_go_without(view: View, task: Task, location: Location) -> bool:
     It may in three cases:
 
     - The data is a volume without files, on a node that accepts no tasks (see `fileless`).
-    - The data's node is down or removed, and the service has a failover delay that no longer makes it wait.
+    - The service has a failover delay, and the data's node was removed, or is down and the slot has stopped
+      waiting for the node.
     - The data is a folder on a node that the task's spec rules out, and the service allows empty volumes.
     """
     service, node = view.get(Service, task.service_id), location.node

@@ -72,9 +72,10 @@ def successor_mark(view: View, source: str, node_id: str, now: int) -> DataMark:
 
 
 def _identity_at(view: View, source: str, node_id: str) -> str:
-    """Return the identity of the data that a node has under a source, by its claim or by its copy's mark.
+    """Return the identity (the id that all copies of the same data share) of a node's data under `source`.
 
-    If neither exists, return the identity that all known marks of the source share, or "" if there is none.
+    The identity comes from the first of these that exists: a claim that points to the node, the mark on the
+    node's copy, or the source's known marks if they all agree. Return "" if none exists.
     """
     for claim in view.claims_on(source):
         if claim.node_id == node_id and claim.mark is not None:

@@ -115,10 +115,10 @@ def is_ready(view: View, task: Task) -> bool:
 
 
 def wait_before_stop(view: View, service: Service, stopping: Collection[str], now: int | None) -> Wait | None:
-    """Return which other member the members in `stopping` must wait for, or None if they may stop now.
+    """Return a `Wait` naming the member that must be ready before those in `stopping` stop; None if none.
 
-    `stopping` has member names such as `db.2`. If `now` is None, the time-limited waits of rule 3 are
-    ignored.
+    A member is one replica of a clustered program such as etcd, and `stopping` has member names such as
+    `db.2`. If `now` is None, the time-limited waits for starting members (see `_brief_wait`) are skipped.
     """
     members = members_of(view, group_services(view, service))
     if not any(member.ready_task for member in members if member.name in stopping):
@@ -157,9 +157,11 @@ def _is_leaving(view: View, member: Member) -> bool:
 
 
 def _is_due_back(view: View, member: Member) -> bool:
-    """Return whether a member is not ready because an update or a move has stopped it.
+    """Return whether a group must wait for this unready member, because an update or a move stopped it.
 
-    The other members then wait until this member is ready again (rule 2).
+    This is rule 2 in the module's docstring. While the service's update is paused, every unready member is
+    waited for, so that the failed version reaches no second member. During an update or a rollback, a member
+    is not waited for if it did not work before, or if it has failed and the update settings accept failures.
     """
     moves = (move for move in view.all(DataMove) if move.phase.excludes_tasks or move.phase.arrived)
     if any(member.slot in move.slots for move in moves):
@@ -195,9 +197,10 @@ def _has_worked(task: Task) -> bool:
 
 
 def _brief_wait(member: Member, now: int) -> Wait | None:
-    """Return a time-limited wait for a member that is starting or has just become ready (rule 3), or None.
+    """Return a time-limited wait for a member that is starting or has just become ready; or None.
 
-    The others wait even for a ready member, because it may still crash. Also, a member without a health check
+    The rest of the group waits before any of them stops (rule 3 in the module's docstring). A member that has
+    just become ready is waited for because it may still crash, and because a member without a health check
     counts as ready before it has joined its group.
     """
     if (task := member.ready_task) is not None:

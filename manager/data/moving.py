@@ -33,9 +33,12 @@ def move_of(view: View, task: Task, located: Sequence[Location]) -> DataMove | N
 def group_location(view: View, task: Task, move: DataMove) -> list[Location]:
     """Return the location of a move's data, for a task that has no local data but must move along with it.
 
-    The list is empty, so the task may run anywhere, if that location's node was removed, or if the move was
-    blocked and has not resumed. A blocked move still yields the location if the task shares a replicated
-    volume with another service in the move.
+    The list has one entry: on the move's source node, or on its target node once the data has arrived. The
+    list is empty, so that the task may run anywhere, in two cases:
+
+    - That node was removed from the cluster.
+    - The move was blocked and has not resumed, and the task shares no replicated volume with another service
+      in the move.
     """
     node = view.get(Node, move.target_id if move.phase.arrived else move.source_id)
     is_stuck = move.halted and not move.phase.under_way and not move.phase.arrived

@@ -43,9 +43,11 @@ def is_current(view: View, claim: DataClaim) -> bool:
 
 
 def holder(view: View, claim: DataClaim) -> Node | None:
-    """Return the node with the newest known copy of a claim's data.
+    """Return the node with the newest known copy of a claim's data, or None.
 
-    Return None if the claim has no node, or that node was removed from the cluster.
+    A node that reports a newer copy than the claim's is preferred. Next comes the claim's own node, under its
+    new id if the machine has rejoined the cluster. Return None if the claim has no node, or if the claim's
+    node was removed and no other node takes its place.
     """
     if later := later_copy(view, claim):
         return later.node
@@ -86,11 +88,15 @@ def was_chosen_again(view: View, claim: DataClaim, node_id: str) -> bool:
 
 
 def _marked_since(view: View, claim: DataClaim) -> Copy | None:
-    """For an unmarked claim from before a recovery, return its volume's newest marked copy, or None.
+    """Return the newest copy of a claim's volume, if the volume got its mark only after the managers' backup.
 
-    This finds a volume that got its mark, and left the claim's node, after the managers' backup. The result
-    is None if the claim's node still reports the volume, if the marked copies have different identities, or
-    if another claim on the volume does not point to the same node.
+    A claim restored from that backup has no mark to compare, yet the volume may since have moved to another
+    node. Return None in any of these cases:
+
+    - The claim is on a folder, or its node was chosen since the last recovery.
+    - The claim's node still reports the volume.
+    - No copy has a mark, or the marks have different identities and so belong to different data.
+    - Another claim on the volume does not point to this claim's node.
     """
     node = view.get(Node, claim.node_id)
     if (
@@ -106,10 +112,10 @@ def _marked_since(view: View, claim: DataClaim) -> Copy | None:
 
 
 def _rejoined(view: View, claim: DataClaim) -> Node | None:
-    """Return the ready node that is the machine of a claim's node under a new id, or None.
+    """Return the new node entry of the claim's machine, if the machine has rejoined under a new id; or None.
 
-    That node must have the claim's hostname or address. It must also report some of the data claimed on the
-    old node, because a reinstalled, empty machine has the same hostname or address too.
+    The new node must be ready, and have the claim's hostname or address. It must also report some of the data
+    claimed on the old node, because a reinstalled, empty machine has the same hostname or address too.
     """
     for node in view.all(Node):
         is_same = claim.hostname == node.display_name or claim.address == node.status.address != ""
@@ -164,9 +170,10 @@ def _has_rejoined(view: View, node: Node) -> bool:
 
 
 def awaited_nodes(view: View, sources: list[str]) -> list[Node]:
-    """Return the nodes that must report after a recovery before a task may start on these sources.
+    """Return the nodes that must report after a manager recovery before a task may start on these sources.
 
-    The list is empty if a copy of every source has been chosen since the recovery.
+    Those nodes may have newer copies. The list is empty if every source has a claim whose node was chosen
+    since the recovery, as such a claim cannot be out of date.
     """
     silent = silent_nodes(view) if sources else []
     if silent and all(any(is_current(view, claim) for claim in view.claims_on(each)) for each in sources):
@@ -194,9 +201,10 @@ def divergence(view: View, source: str, node_id: str) -> Divergence | None:
 
 
 def replaced_copies(view: View, claim: DataClaim) -> list[Copy]:
-    """Return the copies of a claim's data that are older than its mark and that no claim points to.
+    """Return the superseded copies of a claim's data: those with an earlier generation than the claim's mark.
 
-    Only copies on nodes that are up count. Copies that a move is still working on are left out.
+    Only copies on nodes that are up count. A copy is left out if any claim points to it, or if a move is
+    still working on it. The list is empty for a claim that is read-only, unmarked or given up.
     """
     if claim.mark is None or claim.read_only or not claim.node_id:
         return []

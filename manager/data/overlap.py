@@ -18,11 +18,14 @@ from manager.task_versions import same_version
 
 
 def may_overlap(written: ServiceSpec, *, has_clients: bool) -> bool:
-    """Return whether a spec, as the user wrote it, allows a new task to start while the old one finishes.
+    """Return whether a service's new task may start while the old task finishes its work.
 
-    The spec must have a stop grace period above the default, no `stop-first` order, and no mount or node
-    resource that only one task may use. `has_clients` says that others connect to the service. Services in a
-    job mode never overlap.
+    `written` is the spec as the user wrote it, and `has_clients` says whether other services connect to this
+    one. The spec must meet all of these conditions:
+
+    - The stop grace period is above the default.
+    - The service is not in a job mode, and neither its updates nor its rollbacks are `stop-first`.
+    - The service has no mount or node resource that only one task may use.
     """
     template, mode = written.task_template, written.mode
     if not has_long_grace(template) or mode.replicated_job is not None or mode.global_job is not None:
@@ -49,11 +52,14 @@ def needs_node_alone(spec: ServiceSpec) -> bool:
 
 
 def _shares_all_mounts(spec: ServiceSpec, has_clients: bool) -> bool:
-    """Return whether every writable mount of a service is a tmpfs, or is already meant for several writers.
+    """Return whether two tasks of a service may safely use all of its mounts at the same time.
 
-    A mount is meant for that if it is declared as shared, or if several replicas write it. A mount that
-    another service also writes counts only if `has_clients` is False, because a service that others connect
-    to may be a database.
+    Each mount must be one of these:
+
+    - Read-only, or a tmpfs.
+    - Local data that is declared as shared, or that several replicas write already.
+    - Local data that another service writes too, provided that `has_clients` is False. A service that others
+      connect to may be a database.
     """
     partners = () if has_clients else (spec.labels or {}).get(SHARES, "").split("\t")
     with_partner = {each.partition(":")[2] for each in partners}
@@ -69,10 +75,13 @@ def _shares_all_mounts(spec: ServiceSpec, has_clients: bool) -> bool:
 def with_overlap(view: View, spec: ServiceSpec, stored: ServiceSpec, old: Service | None) -> ServiceSpec:
     """Return `spec` with the label that lets a new task start while the old one finishes, if that is safe.
 
-    The label is not added if a running task of the `old` service has data that only one task may write, such
-    as a database. `stored` is `spec` in the form in which it would be stored. If that differs from the old
-    spec in nothing that replaces tasks, the label is added only if the old spec has it. So the label alone
-    never causes a new release.
+    `old` is the existing service, and `stored` is `spec` in the form in which it would be stored.
+
+    - A new service gets the label.
+    - If the update replaces no tasks, the label is added only if `old` has it. So adding the label never
+      causes a new release by itself.
+    - Any other update gets the label, unless a running task has data that only one task may write, such as a
+      database.
     """
     if old is None:
         overlaps = True

@@ -65,9 +65,10 @@ def pinning(view: View, service: Service, *, planned: bool = False) -> Pinning |
 
 
 def _local_data(view: View, service: Service, mounted: list[Data]) -> tuple[list[Data], list[Data]]:
-    """Return the local data that ties a service to a node, and the image-declared volumes that might.
+    """Return (local data that ties a service to a node, image-declared volumes that may come to do so).
 
-    The second list has the volumes that no running task mounts yet, so nobody knows whether they get files.
+    The second list has the volumes that no running task mounts yet, so nobody knows whether they will get
+    files.
     """
     holding = {each.source: each for each in mounted if each.is_local and not _is_of_image(each)}
     unknown = {each.source: each for each in mounted if each.is_local and _is_of_image(each)}

@@ -31,8 +31,9 @@ _WITH_FILES = frozenset(each.name for each in (Verdict.OLDER, Verdict.OTHER, Ver
 class DataRule(NamedTuple):
     """The limits that a task's data puts on where the task may start.
 
-    If `located` is not empty, the task may start only on the node with that data. It may not start on the
-    nodes in `barred`, which is keyed by node id. While there are `holds`, it may not start anywhere.
+    `located` says where the task's data is. If there is any, the task may start only on the node with that
+    data. `barred` is {node id: reason why the task may not start on that node}. `holds` are reasons why the
+    task may not start on any node.
     """
 
     located: tuple[Location, ...] = ()
@@ -53,10 +54,11 @@ class DataRule(NamedTuple):
         return self.holds[0] if self.holds else self.barred.get(node_id)
 
     def hold(self) -> Hold | None:
-        """Return the most pressing hold that keeps the task from starting on any node, or None.
+        """Return the most useful reason why the task may not start on any node, or None if there is none.
 
-        If the node with the task's data is removed or not ready, the result is a `node-lost` hold, unless one
-        of `holds` is more useful to the user. Whether that node has room for the task is not considered.
+        That is normally the first of `holds`. If the node with the task's data is removed or not ready, the
+        result is a `node-lost` hold instead, unless one of `holds` is more useful to the user, such as a
+        choice between diverged copies. Whether the data's node has room for the task is not considered.
         """
         if self.location is None or ((node := self.location.node) and node.status.state is NodeState.READY):
             return next(iter(self.holds), None)

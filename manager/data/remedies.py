@@ -145,8 +145,11 @@ def _for_unfit_node(view: View, task: Task, hold: Hold) -> Iterator[Way]:
 def _for_tied_task(view: View, task: Task, hold: Hold, now: int) -> list[Way]:
     """Return the remedies for a `tied` hold: the task is restricted to certain nodes, and cannot start there.
 
-    The restriction comes from the task's or its sidecars' data, from the sidecars' constraints or bind
-    mounts, or from the nodes that a deployment chose for missing folders (see `new_folders`).
+    The restriction has one of these causes:
+
+    - The task or one of its sidecars has data on a node.
+    - A sidecar has constraints or bind mounts that only some nodes satisfy.
+    - A deployment has chosen the nodes on which to create missing bind-mount folders (see `new_folders`).
     """
     followers = list(follower_tasks(view, task))
     for member in (task, *followers):
@@ -186,8 +189,9 @@ def _for_uncleared_node(view: View, task: Task, node: Node) -> Way:
 def _for_scattered_data(view: View, task: Task, located: Sequence[Location]) -> Way:
     """Return the remedy that brings a task's data, which is on several nodes, to one node.
 
-    The remedy uses `shoal task move` if possible, and otherwise exports and imports the volumes. It then
-    prefers a node with one of the task's bind-mounted folders as the target, as a folder can't be exported.
+    The remedy uses `shoal task move` if possible, and otherwise exports and imports the volumes. A
+    bind-mounted folder can't be exported, so the import goes to a node with one of the task's folders, if the
+    task has any.
     """
     if moves := gathering_moves(view, task, located):
         return Way(f"Move the task's data to one node with {moves}")

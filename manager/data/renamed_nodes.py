@@ -8,9 +8,10 @@ from manager.store import View
 
 
 def former_name(view: View, task: Task, node: Node) -> str:
-    """Return the hostname that a task's constraint requires, if `node` once had it and no node has it now.
+    """Return the former hostname of `node`, if a task's `node.hostname` constraint still requires it; or "".
 
-    Otherwise return "". The evidence is an earlier task with the same constraint that ran on the node.
+    A hostname counts as the node's former one if an earlier task with the same constraint ran on the node,
+    and no node has that hostname now.
     """
     for wanted in _hostnames(task):
         ran = (e for e in view.tasks_of_service(task.service_id) if e.running_at and e.node_id == node.id)

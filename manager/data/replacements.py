@@ -45,9 +45,10 @@ def replacements(
 ) -> list[Way]:
     """Return remedies that replace lost data with a backup or another copy, the most recent first.
 
-    `successor` names the node that is to get the data if the data's own node is gone. `unmounted` says that
-    the data's disk is not mounted, so the restore commands need `--force`. Several lost volumes get one joint
-    remedy for their backups, and one for their newest copies.
+    `successor` is the name of the node to restore the data to, if the data's own node is gone. `unmounted`
+    says that the data's disk is not mounted, so the restore commands need `--force`. If several volumes are
+    lost, there are at most two remedies: one restores all their backups, and the other uses the newest other
+    copy of each.
     """
     copies = [_copies(view, each, successor, now) for each in lost]
     if len(lost) == 1:
@@ -69,7 +70,10 @@ def replacements(
 
 
 def dumping_stack(view: View, volume: str) -> str:
-    """Return the stack of a volume that is excluded from backups and restored from a database dump; or ""."""
+    """Return the name of the stack to restore in order to refill `volume` from a database dump; or "".
+
+    This applies to a volume that backups exclude because they contain a dump of its database instead.
+    """
     for service in (each for each in view.all(Service) if refills(each.spec)):
         mounts = (e.mount for e in data_of_spec(service.id, service.spec) if e.source == volume and e.mount)
         if any(excludes(service.spec, each) for each in mounts):
@@ -78,10 +82,11 @@ def dumping_stack(view: View, volume: str) -> str:
 
 
 def lost_stack(view: View, stack: str, node_id: str) -> list[Location]:
-    """Return a stack's data on a lost node, if the stack has several volumes and all were on that node.
+    """Return the locations of a stack's data on a lost node, if the whole stack should be restored.
 
-    One restore of the whole stack then brings all volumes back. The list is empty if a volume is elsewhere,
-    as that restore would overwrite it, or if there is only one volume, which can be restored by itself.
+    That is so if the stack has several volumes and all were on that node. The list is empty if any volume is
+    elsewhere, because restoring the stack would overwrite that volume. The list is also empty if the stack
+    has only one volume, which can be restored by itself.
     """
     services = view.of_stack(Service, stack) if stack else ()
     claims = (claim for each in services for claim in view.claims_of(each.spec.name))
