@@ -1,4 +1,4 @@
-"""Decides on the leader which step of a restore is next, and which manager is the runner. Pure."""
+"""Decides on the leader which step of a restore is next, and which manager (the *runner*) takes it. Pure."""
 
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
@@ -28,7 +28,7 @@ _FROM_BACKUPS = (StepKind.IMAGE, StepKind.VOLUME, StepKind.EMPTY, StepKind.DUMP)
 
 
 class Phase(StrEnum):
-    """What a restore is doing. The phase is computed from the record and the held services' tasks."""
+    """What a restore is doing. It is computed from the restore's record and the tasks that it has to stop."""
 
     STOPPING = "stopping"
     WRITING = "writing"
@@ -45,10 +45,11 @@ class Phase(StrEnum):
 
 
 class Attempt(msgspec.Struct, frozen=True, kw_only=True):
-    """The runner's report on its attempt to carry out the step at `index` of the record.
+    """A report to the leader on one step of a restore, from the manager that tried the step (the runner).
 
-    `step` is that step as the runner received it, and `leader` is the id of the leader that sent it. `done`,
-    `failed` and `node_id` are the step's new values. `earlier` says whether the volume had files before.
+    `index` is the step's position in the restore's record, and `step` is the step as the runner received it.
+    `leader` is the id of the leader that sent the step. `done`, `failed` and `node_id` are the step's new
+    values. `earlier` says whether the volume had files before the step.
     """
 
     index: int
@@ -61,10 +62,10 @@ class Attempt(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
-    """The runner's request to the leader for the next step. `attempt` reports on the previous step.
+    """A request to the leader for a restore's next step, from the manager that takes the steps (the runner).
 
-    `run` identifies the runner's work on the record. `local` and `namesakes` come from the backup, which the
-    leader cannot read.
+    `attempt` reports on the previous step. `run` is the id under which this runner works on the restore. The
+    runner supplies `local` and `namesakes` because they come from the backup, which the leader cannot read.
     """
 
     run: str
@@ -132,28 +133,34 @@ def advance(view: View, restore: Restore, request: Request, leader: str) -> Orde
 
 
 def is_new(restore: Restore, attempt: Attempt) -> bool:
-    """Return whether an attempt's result has yet to be stored in the record.
+    """Return whether an attempt's result has yet to be stored in the restore's record.
 
-    It has if the stored step still equals `attempt.step`. A runner repeats its report if the answer was lost.
+    That is so if the stored step still equals `attempt.step`, the step before the attempt. The check is
+    needed because a runner repeats its report if the leader's answer was lost.
     """
     return restore.steps[attempt.index : attempt.index + 1] == (attempt.step,)
 
 
 def after_setback(view: View, restore: Restore) -> Restore:
-    """Return the record to continue with after a step has failed or was interrupted.
+    """Return the restore record to continue with after a step has failed or was interrupted.
 
-    An unfinished database upgrade is turned into its abort. Any other record is returned unchanged.
+    For an unfinished database upgrade, that is a new record that aborts the upgrade. Otherwise it is
+    `restore`, unchanged.
     """
     is_unfinished_upgrade = restore.upgrade and not all(step.done for step in restore.steps)
     return undoing(view, restore) if is_unfinished_upgrade else restore
 
 
 def is_due(view: View, node_id: str, *, leads: bool) -> bool:
-    """Return whether the idle manager `node_id` should now continue the restore as its runner.
+    """Return whether the idle manager `node_id` should now start carrying out the restore's remaining steps.
 
-    It should if the record names it as the runner. The leader (`leads`) takes over from a runner that is down
-    or no longer a manager, unless the restore needs a backup repository that is tied to one node. A restore
-    that has stalled, because no step could be taken, continues only once a remaining step's node is up.
+    The manager must be up, and must be one of these:
+
+    - The *runner*: the manager that the restore's record names for this work.
+    - The leader (`leads`), if the runner is down or no longer a manager. The leader does not take over a
+      restore that reads from a backup repository tied to one node.
+
+    If the restore has stalled because no step could be taken, the node of a remaining step must be up too.
     """
     cluster, node = view.cluster(), view.get(Node, node_id)
     if cluster is None or (restore := cluster.restore) is None or not restore.runner:
@@ -171,9 +178,11 @@ def is_due(view: View, node_id: str, *, leads: bool) -> bool:
 
 
 def taken_over(view: View, restore: Restore, node_id: str, run: str) -> Restore:
-    """Return the record with manager `node_id` as its runner, the new id `run`, and no reason to wait.
+    """Return the restore's record as it is once manager `node_id` has taken over carrying out the steps.
 
-    If the record is a database upgrade whose earlier run was interrupted, return the record that aborts it.
+    The record gets `node_id` as its `runner` and the new `run` id, and its reason for stalling (`waits`) is
+    cleared. A database upgrade that was interrupted midway is not continued: the result then aborts the
+    upgrade.
     """
     has_begun = bool(restore.run)
     restore = after_setback(view, restore) if has_begun and not restore.waits else restore
@@ -195,7 +204,10 @@ def _open_steps(restore: Restore) -> Iterator[tuple[int, RestoreStep]]:
 
 
 def _nodes(view: View, state: NodeState) -> dict[str, Json]:
-    """Return the nodes in this state by their names, with the fields that `destinations` reads."""
+    """Return {node name: description} for the nodes in `state`.
+
+    A description has the Engine API's format, but only the fields that the module `destinations` reads.
+    """
     names = names_in(view)
     return {
         names[node.id]: {

@@ -26,10 +26,11 @@ from manager.store.tables import stack_of
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """The plan of an abort or an undo, with the lines and warnings to show to the user.
+    """The plan for aborting an unfinished restore or undoing a finished one, with the text to show the user.
 
-    `restore` is the record that puts things back, or None if nothing can be put back. `id` identifies the
-    finished restore to undo, so that the later request undoes the same restore that was planned.
+    `restore` is the record of a new restore that puts the earlier state back, or None if that is impossible.
+    For an undo, `id` identifies the finished restore, so that the later request to carry out the plan undoes
+    that same restore.
     """
 
     restore: Restore | None
@@ -61,8 +62,8 @@ def undo_plan(view: View, name: str, now: int) -> Plan:
     """Return the plan for undoing a finished restore.
 
     `name` is the restore's ID, a stack's name for that stack's last restore, or "" for the last restore.
-    Raises Conflict, InvalidArgument or NotFound, or FailedPrecondition if the earlier state is no longer
-    available.
+    Raises FailedPrecondition if the state before that restore is no longer available. Also raises Conflict,
+    InvalidArgument and NotFound.
     """
     if (cluster := view.cluster()) is not None and cluster.restore is not None:
         raise Conflict(f"{cluster.restore.title} is not finished: {cluster.restore.next_step}")
@@ -97,10 +98,11 @@ def undo_plan(view: View, name: str, now: int) -> Plan:
 
 
 def _absent_after_undo(view: View, origin: Origin, stacks: Iterable[str]) -> tuple[str, ...]:
-    """Return the names of the affected services that will not exist after the undo, to tell the user.
+    """Return the names of the restore's services that will not exist after the undo, to tell the user.
 
-    These are services that were removed and that the undo does not bring back. Services that the undo itself
-    removes, because they are newer than the restore's origin, are listed only if no service is left at all.
+    Normally these are only the services that are already removed, and that the undo does not bring back. The
+    undo itself removes the services that were created since the restore began. Those are included only if the
+    undo leaves none of the restore's services.
     """
     earlier = {name: each for stack in stacks for name, each in earlier_services(view, stack, origin).items()}
     after = {name: view.by_name(Service, name) for name in origin.services} | earlier
@@ -109,9 +111,11 @@ def _absent_after_undo(view: View, origin: Origin, stacks: Iterable[str]) -> tup
 
 
 def _restore_to_undo(view: View, name: str, now: int) -> FinishedRestore:
-    """Return the finished restore that `name`, an ID or a stack, refers to. Raises an error if none does.
+    """Return the finished restore with the ID `name`, or the last restore of the stack `name`.
 
-    An empty name means the last restore, provided that all undoable restores are of one stack.
+    An empty name means the last restore, and raises InvalidArgument if that is ambiguous because several
+    stacks have restores to undo. Raises NotFound if nothing matches. Raises Conflict if the match is itself
+    an undo and was not named by its ID, so that repeating the command does not undo the undo.
     """
     latest_first = cluster.undoable_restores[::-1] if (cluster := view.cluster()) else ()
     named = [each for each in latest_first if each.id == name]
@@ -160,9 +164,9 @@ def _loaded_dumps(view: View, origin: Origin, names: Iterable[str]) -> Iterator[
 
 
 def _left_in_place(view: View, origin: Origin) -> Iterator[str]:
-    """Yield a line for each volume that has moved to another node since the restore.
+    """Yield a line for the user about each restored volume that has since moved to another node.
 
-    The undo does not overwrite the data on that node, which is kept as a set-aside copy.
+    The undo does not overwrite the data on the new node, but keeps that data there as a set-aside copy.
     """
     places = {(e.volume, e.node_id) for e in origin.writes} | {(e.source, e.node_id) for e in origin.claims}
     for name in sorted({write.volume for write in writes_of(view, origin) if write.node_id}):
@@ -172,9 +176,10 @@ def _left_in_place(view: View, origin: Origin) -> Iterator[str]:
 
 
 def _unreachable_data_warnings(view: View, origin: Origin) -> list[str]:
-    """Return a warning for each service that will wait for its volume again once the restore is taken back.
+    """Return a warning for each service that will be unable to reach its volume after the abort or undo.
 
-    The volume's earlier node is down or removed, or lacked the data already before the restore.
+    The service is tied again to the node that it used before the restore. So it has to wait if that node is
+    down or removed, or already lacked the data before the restore.
     """
     written, warnings = {write.volume for write in origin.writes}, []
     for claim in (each for each in origin.claims if each.source in written and each.node_id):

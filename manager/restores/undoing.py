@@ -1,6 +1,7 @@
-"""Builds the record of an *undoing*: a restore whose steps lead back to another restore's `Origin`. Pure.
+"""Builds the record of an *undoing*: a restore that aborts or undoes another restore. Pure.
 
-Every step holds all affected services, so none starts until all volumes and specs are back. The rest of the
+Its steps lead back to the other restore's `Origin`, the note of the state before that restore. Every step
+keeps all affected services stopped, so none starts until all volumes and specs are back. The rest of the
 managers' state is put back when the last step is done (`way_back.follow`). An undoing has an origin of its
 own, so an undo can be aborted or undone in turn.
 """
@@ -21,10 +22,11 @@ from manager.store import View
 
 
 def undoing(view: View, restore: Restore, now: int = 0) -> Restore:
-    """Return the record that aborts an unfinished restore, and puts back all that it may have changed.
+    """Return a new restore record that aborts the unfinished `restore`, by reverting all that it has changed.
 
-    The copies that the abort sets aside are dated `now`, or by default at the cluster object's last change.
-    Raises FailedPrecondition if the restore has no origin.
+    If `restore` is already an abort, return it unchanged. The abort keeps copies of data that it replaces,
+    and `now` is their date; the default is the time of the cluster object's last change. Raises
+    FailedPrecondition if `restore` has no `origin`, the note of the state before it began.
     """
     if restore.aborts:
         return restore
@@ -40,7 +42,7 @@ def undoing(view: View, restore: Restore, now: int = 0) -> Restore:
 
 
 def why_no_origin(restore: Restore) -> str:
-    """Return a message that explains why a restore has no origin, so that nothing can be put back."""
+    """Return a message that says why a restore did not note the state before it, and can't be reverted."""
     if restore.subject == CLUSTER:
         return "the restore of a whole cluster has no earlier state to go back to"
     return (
@@ -49,10 +51,10 @@ def why_no_origin(restore: Restore) -> str:
 
 
 def record_back_to(view: View, subject: str, origin: Origin, now: int, *, keep: bool) -> Restore:
-    """Return the record of a restore that puts volumes and specs back to how they were at `origin`.
+    """Return the record of a new restore that puts volumes and specs back to the state noted in `origin`.
 
-    The data that it replaces is set aside, unless that data came from a backup and is unchanged. With `keep`,
-    even such data is set aside.
+    The new restore keeps a copy of the data that it replaces. Unless `keep` is set, it keeps no copy of data
+    that came from a backup and has not changed since.
     """
     stacks = restored_stacks(view, origin)
     users = (each for write in origin.writes for each in services_naming(view, write.volume))

@@ -1,4 +1,4 @@
-"""The controller that starts and aborts the restores by which releases upgrade their databases."""
+"""The controller that starts and aborts database upgrades. Each runs as a restore within a release."""
 
 from cluster.objects import Cluster, Deployment, DeploymentStep, Task
 from manager.controller.base import Controller
@@ -27,8 +27,8 @@ class Upgrader(Controller):
     def touched(self, view: View, event: Event) -> set[str]:
         """Return the ids of the releases that must be reconsidered after a store event.
 
-        These are all of `subjects`, and the event's object if it is a release that upgrades a database.
-        Upgrades are rare, so it is not worth checking whether the event concerns them.
+        These are all releases that `subjects` returns, whatever the event: upgrades are too rare to be worth
+        filtering. If the event's object is a release that upgrades a database, that release is included too.
         """
         obj = event.object
         return self.subjects(view) | ({obj.id} if isinstance(obj, Deployment) and obj.upgrades else set())

@@ -1,18 +1,23 @@
 """Runs a database's upgrade to a new major version, as a restore within a release.
 
-The restore's record has two steps, and holds the database for both. The first step writes the volume. Its
-files come not from a backup, but from two temporary servers, which run as one-off tasks. The second step
-waits until the deployer has given the service its new spec. An abort likewise ends by waiting for the old
-spec. So neither version of the server starts on the other version's files.
+The restore has two steps, and *holds* the database (keeps its service stopped) until both are done:
 
-`UpgradeState` tells the deployer how far the record is (`manager.deployments.database_upgrades`):
+1. Write the volume. The files come not from a backup, but from temporary servers of the old and the new
+   version, which run as one-off tasks.
+2. Wait until the deployer has given the service its new spec.
+
+An abort likewise ends by waiting for the old spec. So neither version of the server starts on the other
+version's files.
+
+`UpgradeState` tells the deployer how far the restore is (`manager.deployments.database_upgrades`):
 
     PLANNED → MOVING → MOVED → SERVING
                  ↘       ↓
                  RETURNING → RETURNED
 
-Invariant: Shoal puts the old files back automatically only while the record holds the database. Clients can
-reach a task before it is ready, so the new files may have acknowledged writes from the moment the hold ends.
+Invariant: Shoal puts the old files back automatically only while the restore holds the database. Once the
+hold ends, clients can reach the new server even before its task is ready. Putting the old files back could
+then lose acknowledged writes.
 """
 
 from collections.abc import Iterator
@@ -49,7 +54,10 @@ _INTERRUPTED = "it was aborted, or interrupted by the loss of a node"
 
 
 class Report(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The runner's report on a database upgrade: an `error`, or `notes` on what the new files lack."""
+    """A report from the manager that runs a database upgrade.
+
+    It has an `error`, or `notes` on what was not carried over to the new version's files.
+    """
 
     error: str = ""
     notes: tuple[str, ...] = ()
@@ -195,8 +203,8 @@ class _Decision:
 class SetUpgrade(Change):
     """A change that stores a database upgrade's next state in its deployment step.
 
-    If `record` is given, it replaces the cluster's restore record `before`, and the tasks of the services
-    that its unfinished steps name are stopped.
+    `before` is the cluster's restore record at the time of the decision. `record`, if given, replaces it, and
+    the services that wait for an unfinished step of `record` have their tasks stopped.
     """
 
     release: Deployment
@@ -213,9 +221,10 @@ class SetUpgrade(Change):
         return cluster is None or cluster.restore != self.before or stored != (self.release, self.step)
 
     def apply(self, tx: Transaction) -> None:
-        """Store the upgrade's state and record, and stop the tasks of the services that a new record holds.
+        """Store the upgrade's state. Store `record` too, if given, and stop the services that wait for it.
 
-        If the upgrade is being aborted, also stop its one-off tasks, and fail the step of a running release.
+        If the upgrade is being aborted, stop its temporary database servers, and mark its deployment step as
+        failed unless the release is cancelled or no longer running.
         """
         step, state = replace(self.step, upgrade=self.upgrade), self.upgrade.state
         is_undone = state in (UpgradeState.RETURNING, UpgradeState.RETURNED)
@@ -240,9 +249,10 @@ class SetUpgrade(Change):
             self._excuse_crashes(tx)
 
     def _excuse_crashes(self, tx: Transaction) -> None:
-        """Store each other service's present crash count in its step, so that only later crashes count.
+        """Keep the crashes that the release's other services have had so far from failing the release.
 
-        Those services may have crashed because their database was stopped, which must not fail the release.
+        Those services may have crashed only because their database was stopped. Each one's present crash
+        count is stored in its deployment step, so that only later crashes count.
         """
         for step in tx.steps_of(self.release.id):
             service = tx.get(Service, step.object_id) if step.id != self.step.id else None

@@ -29,10 +29,10 @@ from manager.store.tables import stack_of
 
 
 def wanted_stack(view: View, stack: str, restore: Restore) -> WantedStack | None:
-    """Return the deployment request that gives a stack the specs that it had before the undone restore.
+    """Return the deployment request that gives a stack back the specs that it had before an earlier restore.
 
-    Return None if `restore` is neither an abort nor an undo, or if no release has changed the stack's
-    services since the undone restore began.
+    `restore` is the abort or undo of that earlier restore. Return None if `restore` is an ordinary restore
+    instead, or if no release has changed the stack's services since the earlier restore began.
     """
     if (origin := restore.returns_to) is None or not (earlier := earlier_services(view, stack, origin)):
         return None
@@ -60,12 +60,15 @@ def wanted_stack(view: View, stack: str, restore: Restore) -> WantedStack | None
 
 
 def mark_for(view: View, origin: Origin, name: str, node_id: str, now: int) -> tuple[DataMark | None, bool]:
-    """Return (mark, refused) for the local volume `name`, whose earlier data is put back on node `node_id`.
+    """Return (mark, refused) for the local volume `name`, whose pre-restore data is put back on `node_id`.
 
-    A mark tells the data guard which data a copy is, and how recent. This one is newer than that of the
-    restored data, so that the guard accepts the earlier data again. It is None if no service had a claim on
-    this copy, which then keeps its old mark. `refused` says whether the guard rejected the copy already
-    before the restore.
+    The data guard keeps services from starting on wrong or outdated data. A *mark* tells the guard which data
+    a copy is, and how recent.
+
+    - `mark` is newer than the mark of the restored data, so that the guard accepts the pre-restore data
+      again. It is None if no service was recorded as using this copy before the restore. The copy then keeps
+      its old mark.
+    - `refused` says whether the guard already rejected this copy before the restore.
     """
     claims = [each for each in origin.claims if (each.source, each.node_id) == (name, node_id)]
     if not (marks := [each.mark for each in claims if each.mark is not None]):
@@ -76,11 +79,15 @@ def mark_for(view: View, origin: Origin, name: str, node_id: str, now: int) -> t
 
 
 def follow(tx: Transaction, before: Restore | None, after: Restore | None, now: int) -> None:
-    """Update services and claims when the record of an abort or undo changes from `before` to `after`.
+    """Update the managers' state as an abort or undo progresses from the record `before` to `after`.
 
-    While steps remain, a service that a release has started is stopped if it was stopped before the original
-    restore. After the last step, claims, host names and the jobs' results get their values from before that
-    restore, in the transaction that lets the services start. Records of ordinary restores are ignored.
+    Do nothing if `after` is an ordinary restore. Otherwise, `after` reverts an earlier restore:
+
+    - While steps remain, services that were stopped before the earlier restore are stopped again if a release
+      has started them.
+    - When the last step is done, the claims (which node has a service's data), the replicas' host names and
+      the jobs' results get their values from before the earlier restore. This happens in the same transaction
+      that lets the services start.
     """
     if after is None or (origin := after.returns_to) is None:
         return
@@ -97,10 +104,10 @@ def follow(tx: Transaction, before: Restore | None, after: Restore | None, now: 
 
 
 def directed(view: View, name: str, restore: Restore) -> Iterator[Task]:
-    """Yield the pending tasks of service `name`, changed to run on the node that had their data originally.
+    """Yield updated pending tasks of service `name`, redirected to the node that had their data originally.
 
-    `restore` is an abort or an undo. A task is yielded only if its `data_node` is another node, to which the
-    undone restore had written the data.
+    `restore` is the abort or undo of an earlier restore. If the earlier restore wrote a replica's data to a
+    different node, the replica's task has that node as its `data_node`. Only such tasks are yielded.
     """
     service, origin = view.by_name(Service, name), restore.returns_to
     if service is None or origin is None:
@@ -114,7 +121,10 @@ def directed(view: View, name: str, restore: Restore) -> Iterator[Task]:
 
 
 def _volumes_put_back(view: View, restore: Restore) -> set[str]:
-    """Return the volumes that an undoing has put back on all of their nodes that are still in the cluster."""
+    """Return the names of the volumes that the abort or undo `restore` has put back.
+
+    A volume is left out if its step has failed on a node that is still in the cluster.
+    """
     steps = [step for step in restore.steps if step.copy]
     left = {e.name for e in steps if e.failed and e.copy and view.get(Node, e.copy.node_id)}
     return {step.name for step in steps} - left
@@ -140,10 +150,10 @@ def _host_names_back(tx: Transaction, origin: Origin) -> None:
 
 
 def _jobs_back(tx: Transaction, origin: Origin, now: int) -> None:
-    """Put back the record of which jobs, such as migrations, have been applied to the data.
+    """Reset the record of which jobs, such as migrations, have run on the data to its pre-restore state.
 
-    A job that the restore had run again, and that failed, is run once more on the earlier data. Otherwise its
-    failure would block the services that depend on it.
+    If the restore reran a job and that run failed, run the job once more, now on the pre-restore data.
+    Otherwise the failure would block the services that depend on the job.
     """
     for name, earlier in origin.jobs.items():
         job = tx.by_name(Service, name)

@@ -27,10 +27,10 @@ from manager.store.tables import stack_of
 
 
 class Login(NamedTuple):
-    """A difference between the login stored in a database's restored data and its `service`'s variables.
+    """A mismatch between the credentials in a database's restored data and in its `service`'s variables.
 
-    `slots` are the numbers of the affected replicas. Their data was created with the variables `old`, and
-    `differing` names the variables that have changed since.
+    `old` has the variables that the data was created with, and `differing` names those that have changed
+    since. `slots` are the numbers of the affected replicas.
     """
 
     server: Logins
@@ -53,9 +53,9 @@ class Login(NamedTuple):
     def can_be_set(self) -> bool:
         """Return whether Shoal can change the login in the restored data.
 
-        Shoal does that with a script for each kind of database. If the script runs while the service is
-        stopped (`server.offline`), it can change passwords but not names. Any other script needs the service
-        to run, so the service must be neither stopped nor scaled to zero.
+        Each kind of database has a script for that. A script that works on a stopped server
+        (`server.offline`) can change only passwords, not the user name or the database name. The other
+        scripts need a running server, so the result is False for a service that is stopped or scaled to zero.
         """
         if self.server.offline:
             return not self.renames
@@ -64,10 +64,10 @@ class Login(NamedTuple):
 
 
 def propose_logins(proposal: Proposal, saved: Saved, present: View) -> None:
-    """Add steps to a proposal that set the present passwords in restored databases.
+    """Add steps to a proposal that change the passwords in restored databases to the present ones.
 
-    Also put digests of the backup's other credentials into `proposal.settings`, so that the user can be
-    warned about those that have changed since.
+    Also store digests of the backup's other credentials in `proposal.settings`. The user is later warned
+    about each of those credentials that has changed since the backup.
     """
     restore, logins = proposal.restore, list[Login]()
     if allows(present, RESTORES_INTO):  # an earlier format can't store the step, so the warning stays
@@ -79,9 +79,10 @@ def propose_logins(proposal: Proposal, saved: Saved, present: View) -> None:
 
 
 def login_of(use: Use, old: Mapping[str, str], new: Mapping[str, str], *, from_dump: bool) -> Login | None:
-    """Return how a database's `new` login variables differ from the `old` ones that its data was made with.
+    """Return the mismatch between the `old` login variables of a database's data and the `new` ones.
 
-    Return None if they do not differ, or if Shoal has no way to set this server's login.
+    `use` is the database's mount of that data. `from_dump` says whether the data is restored by loading a
+    dump. Return None if the variables match, or if Shoal has no way to change this server's login.
     """
     server = engine.logins if (engine := server_of(use)) else None
     if server is None or (server.offline and from_dump):  # a server can't stay stopped and load a dump
@@ -107,9 +108,10 @@ def by_service(logins: Iterable[Login | None]) -> dict[str, Login]:
 def restored_uses(
     steps: Sequence[RestoreStep], view: View, services: Iterable[Service]
 ) -> Iterator[tuple[RestoreStep, Use]]:
-    """Yield (step, use) for each writable mount of these services that a restore step fills.
+    """Yield (step, mount) for each writable mount of the `services` whose data one of the `steps` restores.
 
-    A volume is matched by its own name, so it is found even if its service was renamed.
+    A step that writes a volume is matched by the volume's name, so it is found even if the service was
+    renamed. A step that prepares for loading a dump is matched by the service's name.
     """
     volumes = {step.name: step for step in steps if step.kind is StepKind.VOLUME and not step.target}
     dumps = {step.name: step for step in steps if step.kind is StepKind.EMPTY}
@@ -144,10 +146,11 @@ def own_logins(
 
 
 def with_logins(restore: Restore, logins: Collection[Login], services: Collection[Service]) -> Restore:
-    """Return the restore with one added step for each of the `logins`, which sets it in the restored data.
+    """Return the restore with an added step for each of the `logins`. The step changes the database's login.
 
-    Until that step is done, the jobs of the database's stack cannot start, and neither can the stack's other
-    services that the restore stops. The databases' own dependencies are exempt.
+    The step also keeps the database's likely clients from starting until it is done. Those are the jobs of
+    the database's stack, and the stack's services that the restore stops anyway. Services that must run for a
+    login change or for loading a dump are not kept waiting, and neither are their dependencies.
     """
     loaders = [step.name for step in restore.steps if step.kind is StepKind.EMPTY]
     others = not_needed_by([*loaders, *(each.service.spec.name for each in logins)], services)
@@ -190,11 +193,14 @@ def login_lines(restore: Restore) -> Iterator[str]:
 
 
 def settings_to_compare(restore: Restore, saved: View, logins: Sequence[Login]) -> dict[str, dict[str, str]]:
-    """Return {service: {setting: digest}} for the saved secrets and logins that restored data may depend on.
+    """Return {service: {setting: digest}} for the backup's credentials that restored data may depend on.
 
-    The caller compares them with the present ones. The result covers the services that use the data, and the
-    other services in their stacks. Passwords that the `logins` replace are left out, except for a service
-    that is not one of those databases but has restored data too, which may still contain the old password.
+    A setting is a secret or a login variable. The caller compares the digests with the present values, to
+    warn of changes. The result covers the services that use restored data, and the other services of their
+    stacks.
+
+    An old password that one of the `logins` replaces needs no warning, and is left out. It is still included
+    for a service that has restored data but no entry in `logins`, because that data may contain the password.
     """
     services = {each.spec.name: each for each in saved.all(Service)}
     data = [step for step in restore.steps if step.kind in (StepKind.VOLUME, StepKind.EMPTY)]

@@ -23,11 +23,11 @@ from manager.store import View
 
 
 def with_record(part: VolumePart, saved: View) -> VolumePart:
-    """Return a local volume's backup part with `seeded` set: the list of project files copied into it.
+    """Return a backup's entry for a volume, with `seeded` filled in if it is a local volume that lacks it.
 
-    Backups by earlier versions of Shoal lack the list, so it is then derived from the `saved` services.
-    Derived entries are marked as doubtful: if no task started after a service's last change, the volume has
-    older files than the service's spec.
+    `seeded` lists the project files that Shoal had copied into the volume. Backups by earlier versions of
+    Shoal lack the list, so it is derived from the specs of the `saved` services. The derived entries are
+    marked `doubtful`, because the volume has older files than a spec if no task has started with that spec.
     """
     if part.seeded is not None or part.kind != "local":
         return part
@@ -36,7 +36,10 @@ def with_record(part: VolumePart, saved: View) -> VolumePart:
 
 
 def for_stack(part: VolumePart, stack: str) -> str | None:
-    """Return a volume's encoded list of copied project files, with its services renamed for `stack`."""
+    """Return `part.seeded`, the encoded list of project files copied into a volume, adapted to another stack.
+
+    Each entry names a service, whose prefix becomes that of `stack`: "shop_web" may become "test_web".
+    """
     if not part.seeded:
         return part.seeded
     return encoded(
@@ -50,7 +53,8 @@ def for_stack(part: VolumePart, stack: str) -> str | None:
 def overwrite_warnings(part: VolumePart, present: View) -> Iterator[str]:
     """Yield a warning if the `present` services will overwrite files in a volume after it is restored.
 
-    They do if they copy project files into the volume, and their versions differ from those in the backup.
+    A file is overwritten if a service copies it from the project into the volume, and the project's version
+    of the file has changed since the backup.
     """
     restored = decoded(part.seeded or "")
     changed = {

@@ -34,7 +34,10 @@ class Saved:
 
 @dataclass
 class Proposal:
-    """A planned restore, to which the checks add lines, warnings and obstacles. Any obstacle refuses it."""
+    """A planned restore, with the lines and warnings that the user is shown before it starts.
+
+    `obstacles` are reasons to refuse the restore. It can start only if there are none.
+    """
 
     restore: Restore
     lines: list[str] = field(default_factory=list)
@@ -84,9 +87,10 @@ class Proposal:
 
 
 def with_users(plan: Restore, present: Sequence[VolumeSource]) -> Restore:
-    """Return the plan with each volume's step also stopping all services that mount the volume now.
+    """Return the plan, extended to stop every service that now mounts a volume that is to be restored.
 
-    `present` are the volumes that exist now. Services of other stacks are included.
+    The services are added to that volume's step, even if they belong to other stacks. `present` are the
+    volumes that exist now.
     """
 
     def holding(step: RestoreStep) -> RestoreStep:

@@ -1,4 +1,8 @@
-"""The questions that shoald asks its manager. Each `answer` method completes the question's proposal."""
+"""The requests (*questions*) by which shoald has its manager complete the plan of a restore.
+
+Each question carries a partial plan, the `Proposal`. The manager calls the question's `answer` method, which
+adds to that proposal.
+"""
 
 import msgspec
 
@@ -27,20 +31,23 @@ from manager.store.format import check_allows
 
 
 class _Question(msgspec.Struct, frozen=True, tag=True):
-    """The base of all questions: the `proposal` to complete, and the `volumes` that the nodes have now."""
+    """The base of shoald's planning requests to its manager.
+
+    `proposal` is the restore plan to complete, and `volumes` are the volumes that the nodes have now.
+    """
 
     proposal: Proposal
     volumes: list[VolumeSource] = []
 
 
 class VolumeRestore(_Question, frozen=True):
-    """The question for restoring a volume's data, without changing the specs of the services that use it."""
+    """A request to plan the restore of a volume's data, which leaves the specs of its services unchanged."""
 
     def answer(self, saved: Saved, present: View) -> None:
-        """Add the steps that set database logins, and the results of two checks, to the proposal.
+        """Add steps to the proposal that set the present passwords in restored databases, and run two checks.
 
-        The checks are for files that a PostgreSQL server cannot read, and for restored files that the
-        deployed project would overwrite.
+        The checks report to the proposal if a PostgreSQL server could not read the restored files, or if
+        files of the deployed project would overwrite restored files.
         """
         check_own_files(self.proposal, saved, present)
         propose_logins(self.proposal, saved, present)
@@ -48,10 +55,10 @@ class VolumeRestore(_Question, frozen=True):
 
 
 class StackDefinitions(_Question, frozen=True, kw_only=True):
-    """The question that asks only for a stack's saved services and the objects that they need.
+    """A request for only a stack's saved services, and the networks, secrets and configs that they need.
 
-    shoald asks it just before it deploys those services, because the present networks, secrets and configs
-    may have changed since the restore was planned.
+    shoald sends the request just before it deploys those services, because the cluster's networks, secrets
+    and configs may have changed since the restore was planned.
     """
 
     stack: str
@@ -64,7 +71,7 @@ class StackDefinitions(_Question, frozen=True, kw_only=True):
 
 
 class StackRestore(_Question, frozen=True, kw_only=True):
-    """The question for restoring a stack's data and services.
+    """A request to plan the restore of a stack's data and services.
 
     `chosen` is the backup id the user gave, or "".
     """
@@ -73,9 +80,11 @@ class StackRestore(_Question, frozen=True, kw_only=True):
     chosen: str = ""
 
     def answer(self, saved: Saved, present: View) -> None:
-        """Add the stack's definitions and the steps for dumps and logins to the proposal.
+        """Add the stack's saved services to the proposal, and steps that load dumps and set passwords.
 
-        Add an obstacle if two services would write the same data, or if PostgreSQL could not read its files.
+        Add an obstacle (a reason to refuse the restore) if PostgreSQL could not read the restored files. Two
+        services that would write the same data cause an obstacle if either has the data guard, or else a
+        warning.
         """
         proposal, state = self.proposal, saved.states[self.proposal.restore.backup]
         proposal.restore = with_users(proposal.restore, self.volumes)
@@ -95,7 +104,7 @@ class StackRestore(_Question, frozen=True, kw_only=True):
 
 
 class IntoRestore(_Question, frozen=True, kw_only=True):
-    """The question for a restore with `--into`, which copies one stack's data into another stack.
+    """A request to plan a restore with `--into`, which copies one stack's data into another stack.
 
     If the proposal has steps already, the restore is being resumed.
     """
@@ -104,10 +113,10 @@ class IntoRestore(_Question, frozen=True, kw_only=True):
     allow_mismatch: bool = False
 
     def answer(self, saved: Saved, present: View) -> None:
-        """Add the steps that copy the data to the proposal, with their warnings and obstacles.
+        """Complete the proposal with the steps that copy the data, and with any warnings and obstacles.
 
-        Also set `proposal.renamed` to the backups' manifests under the target's names. A resumed restore has
-        its steps already, and they do not change. Raises ShoalError.
+        A resumed restore keeps the steps that it already has. Also set `proposal.renamed` to copies of the
+        backups' manifests that use the target stack's names instead of the source stack's. Raises ShoalError.
         """
         check_allows(present, RESTORES_INTO)
         proposal, restore, backups = self.proposal, self.proposal.restore, list(saved.manifests.values())
@@ -134,7 +143,7 @@ class IntoRestore(_Question, frozen=True, kw_only=True):
 
 
 class RepeatedLoads(_Question, frozen=True):
-    """The question for resuming a restore, which repeats each failed or interrupted load of a dump."""
+    """A request to plan how a resumed restore retries the database dumps that it did not finish loading."""
 
     def answer(self, saved: Saved, present: View) -> None:
         """Add steps that empty the volumes of each unfinished dump, so that the dump is loaded again.

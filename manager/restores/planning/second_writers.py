@@ -11,11 +11,13 @@ from manager.store import View
 
 
 def check_writers(state: View, stack: str, present: Mapping[str, Service], backup: str = "") -> list[str]:
-    """Return a warning for each pair of services that a stack's restore would make write the same data.
+    """Return a warning for each case in which restoring `stack` would give a volume or folder two writers.
 
-    Raises Conflict instead if either service has the data guard, the option that protects a service's data.
-    `state` is the saved state, and `present` has the present services by name. `backup` is the backup id that
-    the user gave, or "".
+    One writer is a service from the backup, and the other has started using the data since the backup. Raises
+    Conflict instead if either service has the data guard, the option that protects a service's data.
+
+    `state` is the managers' state in the backup, and `present` has the present services by name. `backup` is
+    the backup id that the user gave, or "".
     """
     restored = {each.spec.name: each for each in state.all(Service) if stack_in(each.spec.labels) == stack}
     warnings: list[str] = []
@@ -58,11 +60,13 @@ def _written(service: Service) -> list[Data]:
 
 
 def _collide(one: Service, its: Data, other: Service, theirs: Data) -> bool:
-    """Return whether the restored service `one` and the present `other` conflict by writing the same data.
+    """Return whether it is a conflict that the restored service `one` and the present `other` share data.
 
-    `its` and `theirs` are their mounts of that volume or folder. It is no conflict if either service's label
-    lists the data as shared. For services of different stacks, it is also none if the data is a bind-mounted
-    folder, or a volume that one of the stacks declares `external`.
+    `its` and `theirs` are the two services' writable mounts of the same volume or folder. Sharing is allowed
+    if:
+
+    - either service has a label that lists the data as shared; or
+    - the services are in different stacks, and the data is a bind-mounted folder or an `external` volume.
     """
     mounts = (one.spec.labels, its), (other.spec.labels, theirs)
     if any(is_declared(labels, data) for labels, data in mounts):

@@ -141,10 +141,11 @@ def server_of(use: Use) -> Engine | None:
 
 
 def replica_names(names: Mapping[str, str], state: View, host: str) -> Iterator[tuple[str, str]]:
-    """Yield the items of `names`, {replica: container's host name}, with replicas named as the restore does.
+    """Yield the (replica, container hostname) items of `names`, using a node's id in the replica's name.
 
-    A global service's replica is called SERVICE.@HOSTNAME after its node. If the restore refers to a node by
-    its id, given as `host`, the replica on that node becomes SERVICE.@ID. All other items are unchanged.
+    A global service's replica is named after its node, as SERVICE.@HOSTNAME. If `host` is the id of a node in
+    `state`, the replica on that node is yielded as SERVICE.@ID, because the restore refers to that node by
+    id. All other items are unchanged.
     """
     node = state.get(Node, host)
     for replica, name in names.items():

@@ -19,10 +19,10 @@ LAG = SECOND
 
 
 class ChangeFinder:
-    """Finds the changed paths of one volume during a capture.
+    """Finds the paths that change in one volume while it is captured.
 
-    The constructor starts the watch, and syncs the volume's file system. The sync exposes writes through
-    memory mappings: such a write changes the file's ctime only if its page was clean.
+    The constructor starts a fanotify watch, and syncs the volume's file system. The sync makes later writes
+    through memory mappings detectable: such a write changes the file's ctime only if it goes to a clean page.
     """
 
     def __init__(self, tree: Tree, pids: Collection[int], synced_at: int | None) -> None:
@@ -66,15 +66,16 @@ class ChangeFinder:
         return has_just_changed or self.was_in_use(path, status)
 
     def trusted_before(self) -> int:
-        """Return the time in ns before which a file's ctime must lie for its stamp to be reliable now.
+        """Return a cutoff time in ns: a file with an earlier ctime gets a new stamp if it changes again.
 
-        If such a file is copied now and later has the same stamp, the copy is still up to date. A file with a
-        later ctime may receive more data without a change of its stamp.
+        A stamp is a hash of a file's times and size. If such a file is copied now and later has the same
+        stamp, the copy is still up to date. A file with a later ctime may receive more data and keep its
+        stamp.
         """
         return (time.time_ns() if self._watch else self._synced_at) - LAG
 
     def may_hide_writes(self, path: bytes, status: os.stat_result) -> bool:
-        """Return whether a file's content might change while its stamp stays, as with a shared mapping."""
+        """Return whether a file might be written without a change of its times or size, as through `mmap`."""
         if self._watch is not None:
             return self.is_recent(status) and self._in_use.get(path) == Change.CLOSED
         return not self._is_still and status.st_ctime_ns >= self._synced_at - CTIME_LAG
@@ -97,8 +98,8 @@ class ChangeFinder:
     ) -> Changes:
         """Return the paths that have changed since the last call, with the kind of change.
 
-        The first walk's `rows` and the `late` paths are needed only without a watch, to compare them with a
-        new walk.
+        `rows` describe the files as the first walk found them, and `late` are the paths already known to have
+        changed since. Both are used only if there is no fanotify watch, and the folder must be walked again.
         """
         if self._is_still:
             return {}

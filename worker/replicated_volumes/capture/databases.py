@@ -1,8 +1,9 @@
-"""Finds the databases in a volume, and the paths that a database hold *covers*.
+"""Finds the databases in a volume, and their data files that can be read while they change.
 
-Covered files can be read in place while they change, although the copy is then torn. After a restore, the
-database repairs them by replaying its write-ahead log. That log is saved as of the moment, and has every page
-that changed while the files were read.
+During a *hold*, a database keeps all of its write-ahead log. The hold *covers* the database's data files:
+they are read in place while they change, although the copy is then torn. After a restore, the database
+repairs the copy by replaying its log. The log is saved as of the instant that the capture represents, and has
+every page that changed while the files were read.
 """
 
 import os
@@ -22,11 +23,13 @@ _POSTGRES_TABLES = b"base"
 
 
 def database_at(entry: Entry, *, is_unchanged: bool) -> Database | None:
-    """Return the database whose data is at `entry`, or None if there is none that may be in use.
+    """Return the database whose data is at `entry`, or None if `entry` is no database that may be in use.
 
-    `entry` must be PostgreSQL's `base` folder with a `postmaster.pid` beside it, or an SQLite file in WAL
-    mode of at least `MIN_SQLITE_BYTES`. `is_unchanged` means that the file is the same as in the previous
-    backup; an SQLite file then counts only if it has a `-wal` file.
+    Two kinds of entry are recognized:
+
+    - PostgreSQL's `base` folder, with `PG_VERSION` and `postmaster.pid` beside it.
+    - An SQLite file in WAL mode, of at least `MIN_SQLITE_BYTES`. If the file is the same as in the previous
+      backup (`is_unchanged`), it counts only if it has a `-wal` file.
     """
     status = entry.status
     if entry.name == _POSTGRES_TABLES and stat.S_ISDIR(status.st_mode):
@@ -40,23 +43,25 @@ def database_at(entry: Entry, *, is_unchanged: bool) -> Database | None:
 
 
 def needs_hold(database: Database, spare: int) -> bool:
-    """Return whether a database should be read under a database hold instead of being staged.
+    """Return whether a database should be read in place under a hold, instead of from a temporary copy.
 
-    That is so for PostgreSQL, and for an SQLite file that is larger than `QUICKLY_COMPARED` or than half of
-    the stage's `spare` bytes.
+    A hold makes the database keep its write-ahead log. PostgreSQL always needs one. An SQLite file needs one
+    if it is larger than `QUICKLY_COMPARED`, or than half of `spare`, the bytes available for temporary
+    copies.
     """
     return database.kind != "sqlite" or database.size > min(QUICKLY_COMPARED, spare // 2)
 
 
 def covered_path(database: Database) -> bytes:
-    """Return the path that may change while read under a hold: PostgreSQL's `base`, or SQLite's main file."""
+    """Return the path that a database's log can repair: PostgreSQL's `base` folder, or SQLite's main file."""
     return os.path.join(database.path, _POSTGRES_TABLES) if database.kind == "postgres" else database.path
 
 
 class Cover:
-    """Decides which changes to a held database's data files need not be staged, as its log has them.
+    """Decides which changes to a database's data files a capture can ignore, because the log has them.
 
-    Create the object before those files are read.
+    The database must be under a hold, which makes it keep its write-ahead log. Create this object before the
+    data files are read.
     """
 
     def __init__(self, tree: Tree, database: Database) -> None:
@@ -65,9 +70,9 @@ class Cover:
         self._before = self._sqlite_state()
 
     def hides(self, path: bytes, change: Change) -> bool:
-        """Return whether a change to `path` need not be staged, because the held database's log has it.
+        """Return whether the capture can ignore a change to `path`, because the database's log has it too.
 
-        That is so at and below the covered path, unless the covered path itself was replaced.
+        That is so for all changes at and below `covered_path`, except the replacement of that path itself.
         """
         return is_below(path, self.path) and (path != self.path or change != Change.REPLACED)
 

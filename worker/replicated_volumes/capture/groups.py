@@ -32,7 +32,8 @@ def grouped(written: Iterable[Collection[str]], databases: Mapping[str, str]) ->
     """Return groups of volume names, such that all volumes that one container writes are in the same group.
 
     `written` has one set of volume names per container. `databases` has the database engine's name by volume.
-    A group's rank says whether it has a database server's data, an embedded database, or only files.
+    A group's `rank` sets the order of capture: first groups with a database server's data, then those with an
+    embedded database, then those with only files.
     """
     sets: dict[str, frozenset[str]] = {}
     for own in written:

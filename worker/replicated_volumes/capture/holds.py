@@ -79,12 +79,14 @@ def hold(
 
 
 def check_room(folder: Path, database: Database) -> None:
-    """Raise CopyFailed if the disk is too full to let a held database's log grow further. Blocks.
+    """Raise CopyFailed if the disk is too full to let a held database's write-ahead log grow further. Blocks.
 
-    The disk is too full once less than half of its reserve (the space that `disk.spare` leaves free) remains.
-    The log may use the other half, because the stage may have taken all space outside the reserve. For
-    SQLite, the disk is also too full once the log is larger than the free space, because that log does not
-    shrink while the database is open.
+    Shoal normally keeps a reserve free on each disk (see `disk.spare`). The capture's temporary copies may
+    have taken all other space, so the log may use half of that reserve. The disk is too full if its free
+    space is:
+
+    - less than half of the reserve; or
+    - for SQLite, less than the log's size, because that log does not shrink while the database is open.
     """
     status = os.statvfs(folder)
     needed = -disk.spare(folder)

@@ -27,8 +27,9 @@ _IN_MEMORY = 4 << 20
 class Row(msgspec.Struct, array_like=True, omit_defaults=True, gc=False):
     """An index entry: the tar member for `path` has `length` bytes at `offset` in layer number `layer`.
 
-    A row with a `stamp` of 0 is never reused by a later backup. During a capture, a member without content,
-    such as a directory, is kept in `header` instead of in a layer.
+    `stamp` is a hash of the file's times and size, or 0 if later backups must not reuse this member. A member
+    without content, such as a directory, is in no layer until the capture ends. Its bytes are in `header`
+    instead.
     """
 
     path: bytes
@@ -63,8 +64,8 @@ class Layer(msgspec.Struct):
 def worth_keeping(layers: Sequence[Layer]) -> set[int]:
     """Return the numbers of the earlier layers that a new backup may reuse: those with reusable bytes.
 
-    If there are more than `MAX_LAYERS`, return only the `MAX_LAYERS / 2` with the most such bytes, because
-    each further layer slows a restore down.
+    If more than `MAX_LAYERS` layers qualify, return only the `MAX_LAYERS / 2` with the most reusable bytes,
+    because each further layer slows a restore down.
     """
     useful = [each for each in layers if each.reusable]
     if len(useful) > MAX_LAYERS:

@@ -16,11 +16,12 @@ from worker.replicated_volumes.capture.watch import Change, Changes
 class LateFile:
     """A regular file that changed during the capture, and is not yet written to a layer.
 
-    Its hard links share this object. `copy` is its copy on the stage. `trusted_before` and `may_hide_writes`
-    are what the `ChangeFinder` methods of those names returned in the last `round` that examined the file.
+    All hard links of the file share this object. `copy` is the file's temporary copy on the stage. `round` is
+    the number of the last catch-up round that updated this object. `trusted_before` and `may_hide_writes` are
+    what the `ChangeFinder` methods of those names returned then.
 
-    Without a `copy`, the file is read in place after the moment. The result counts as correct only if the
-    stamp is still that of `metadata`, and `may_hide_writes` is false.
+    A file without a `copy` is read from the volume after the containers have resumed. The content read counts
+    as consistent only if the file still has the times and size in `metadata`, and `may_hide_writes` is false.
     """
 
     inode: int
@@ -36,11 +37,11 @@ Member = Row | LateFile
 
 @dataclass(slots=True)
 class _Node:
-    """A node in the tree of late paths.
+    """A node in the tree of the paths that changed during a capture.
 
-    If `is_known`, the path has changed, and `member` (None if deleted) replaces its row from the first walk.
-    Otherwise, the node only leads to its `children`. If `is_whole`, the first walk's rows below the path are
-    all void, and only `children` count.
+    - `is_known`: this path itself has changed. If False, the node exists only as a parent of its `children`.
+    - `member`: the changed path's current state, or None if it was deleted.
+    - `is_whole`: everything that the first walk found below this path is obsolete, and only `children` count.
     """
 
     member: Member | None = None
@@ -50,9 +51,9 @@ class _Node:
 
 
 class LatePaths:
-    """A tree with the current state of each late path.
+    """A tree with the current state of each *late* path, that is, each path that changed during the capture.
 
-    It also has a node for each directory above a late path.
+    The tree also has a node for each directory above a late path.
     """
 
     def __init__(self) -> None:

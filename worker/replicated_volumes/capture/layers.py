@@ -40,9 +40,10 @@ class LayerWriter:
         self._layers = {each.number: Layer(each.number, each.size) for each in self._earlier}
 
     def unchanged(self, path: bytes, inode: int, stamp: int) -> Row | None:
-        """Return a file's row from the previous backup, or None if the file must be read again.
+        """Return a file's row from the previous backup's index, or None if the file must be read again.
 
-        It must be if it is new or changed, or its layer is not reused. Calls must come in walk order.
+        A file must be read again if it is new or changed, or if it is in a layer that this backup does not
+        reuse. Calls must come in walk order.
         """
         row = self._ahead
         while row is not None and row.path != path and order(row.path) < order(path):
@@ -57,9 +58,9 @@ class LayerWriter:
         return row
 
     def outdated(self) -> set[int]:
-        """Return the numbers of the earlier layers that are reused, but for less than half of their bytes.
+        """Return the numbers of the earlier layers of which this backup reuses less than half of the bytes.
 
-        Call this after the walk.
+        Layers without any reused file are left out. Call this after the walk.
         """
         return {each.number for each in self._earlier if 0 < 2 * self._unchanged[each.number] < each.size}
 
@@ -95,9 +96,10 @@ class LayerWriter:
             self._rows.append(row)
 
     def write_index(self) -> tuple[tuple[int, ...], int]:
-        """Write the index, and return which earlier layers it reuses and the current members' total bytes.
+        """Write the index, and return (reused layers, size).
 
-        The layers are given as positions in the previous index's list of layers.
+        The reused layers are given as positions in the previous index's list of layers. The size is the total
+        bytes of the tar members that belong to this backup, in both reused and new layers.
         """
         self._open.add(0, self._open.size)
         reused = tuple(at for at, each in enumerate(self._earlier) if self._layers[each.number].current)

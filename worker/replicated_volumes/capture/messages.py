@@ -23,8 +23,8 @@ class Open(_Command, frozen=True):
 
     With `is_flat`, the output is one archive instead of layers. `scratch` is a folder for temporary files,
     and for staged copies that do not fit on the volume's own disk. `pids` are the processes that may write to
-    the volume. `synced_at` is set only if the folder is a snapshot, which has all changes from before that
-    time.
+    the volume. `synced_at` is None for a live volume. If `folder` is a snapshot, it is a time in ns: all
+    earlier writes are in the snapshot.
     """
 
     folder: bytes
@@ -65,10 +65,11 @@ class SecondPass(_Command, frozen=True):
 
 
 class CatchUp(_Command, frozen=True):
-    """The command to copy the latest changes to the stage.
+    """The command to update the temporary copies (the stage) of the files that have changed.
 
-    Changes to the data files of the `held` databases are skipped. If a database's hold has ended since the
-    previous command, all its data files are staged. `is_frozen` says whether the containers are paused.
+    `held` are the databases that keep their write-ahead logs, so changes to their data files are skipped. If
+    a database was in `held` in the previous command but is not now, all its data files are copied.
+    `is_frozen` says whether the containers are paused.
     """
 
     held: tuple[Database, ...]

@@ -98,10 +98,10 @@ class Reader:
     # --- before the moment --------------------------------------------------------------------------------
 
     def walk(self, earlier_index: Iterable[bytes]) -> Reply:
-        """Write the first layer, and reply with the databases that need a hold.
+        """Write the first layer, and reply with the databases that must keep their logs while they are read.
 
-        The layer omits files that the previous backup has unchanged, files that are changing, and databases'
-        data files.
+        The layer omits files that are unchanged since the previous backup, files that are changing now, and
+        databases' data files.
         """
         self._layers.build_on(earlier_index)
         self._layers.begin()
@@ -137,9 +137,9 @@ class Reader:
         return Reply(databases=tuple(each for each in self._databases if databases.needs_hold(each, spare)))
 
     def _rewrite_files_of(self, layers: Collection[int]) -> None:
-        """Write the unchanged files that are in the earlier `layers` to the new layer, from the volume.
+        """Copy unchanged files from the volume to the new layer, if they are in one of the old `layers`.
 
-        The new backup then does not need those layers, so they can be deleted with their backups.
+        The new backup then does not depend on those layers, so they can be deleted with their backups.
         """
         if not layers:
             return
@@ -151,10 +151,13 @@ class Reader:
                     self._rows.append((self._write_now(entry) if entry and is_unchanged else None) or row)
 
     def second_pass(self, held: Collection[Database], pids: Collection[int]) -> Reply:
-        """Write the second layer: the databases' data files, and changed files that are too much to stage.
+        """Write the second layer: the databases' data files, and changed files too many or large to stage.
 
-        The first `SMALL_PATHS` changed files, up to `SMALL_BYTES`, are left for the stage. So are files that
-        are still changing or have hard links, unless they are data files of a `held` database.
+        To stage a file is to make a temporary copy of it, which `catch_up` does later. The data files of the
+        `held` databases are always written here. Of the other files, these are left for `catch_up`:
+
+        - files that are still changing, or have hard links, and SQLite's log files;
+        - the first `SMALL_PATHS` other changed files outside databases, up to a total of `SMALL_BYTES`.
         """
         self._layers.begin()
         self._covers = [Cover(self._tree, each) for each in held]
@@ -189,9 +192,10 @@ class Reader:
         return Reply()
 
     def catch_up(self, held: Collection[Database], pids: Collection[int], *, is_frozen: bool) -> Reply:
-        """Copy the changes since the last round to the stage.
+        """Update the temporary copies (the stage) of the files that have changed since the last round.
 
-        If the containers are frozen, the stage then matches the moment.
+        If the containers are paused (`is_frozen`), the copies then have the state that the capture will
+        output.
         """
         for cover in [each for each in self._covers if each.database not in held or each.is_broken()]:
             self._covers.remove(cover)
@@ -269,11 +273,11 @@ class Reader:
     def _copied(
         self, path: bytes, file: int, status: os.stat_result, change: Change, *, is_quiet: bool
     ) -> LateFile:
-        """Update the staged copy of the open `file`, and return its `LateFile`.
+        """Update the temporary copy of the open `file` on the stage, and return the file's `LateFile`.
 
         The result's `copy` is None if there was no room. `is_quiet` marks a file that is unlikely to change
-        again. All such files together get only a limited part of the stage, so that renaming a large folder,
-        which makes all its files late, can't fill the stage.
+        again. Quiet files share a limited part of the stage. Otherwise, renaming a large folder could fill
+        the stage, because all files in that folder then count as changed.
         """
         inode = self._tree.inode(status)
         late = self._late_files.get(inode)
@@ -314,7 +318,10 @@ class Reader:
     # --- after the moment ---------------------------------------------------------------------------------
 
     def finish(self, added: Mapping[bytes, bytes], *, is_flat: bool) -> Reply:
-        """Write the last layer: the late files, and all directories and links. Raises `removed.InTheWay`."""
+        """Write the last layer: the files that changed during the capture, and all directories and links.
+
+        `added` has extra files to include, as content by path. With `is_flat`, raises `removed.InTheWay`.
+        """
         self._changes.stop_watching()
         self._layers.begin()
         for path in (*added, removed.NAME):  # a list that was unpacked by hand must never be applied
@@ -354,9 +361,10 @@ class Reader:
         return Reply(reused=reused, size=size)
 
     def _write_late(self, path: bytes, late: LateFile) -> tuple[bool, bool]:
-        """Write a late file to the last layer.
+        """Write a file that changed during the capture to the last layer, and return (written, consistent).
 
-        Return whether it was written, and whether its content is that of the moment.
+        `written` is False if the file has no staged copy, and is gone. `consistent` says whether the written
+        content is known to be what the file had when the containers were paused.
         """
         if late.copy is not None:
             self._layers.write_file(Row(path, late.inode), late.metadata, late.copy.file, late.copy.offset)

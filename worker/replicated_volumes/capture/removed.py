@@ -25,7 +25,7 @@ class InTheWay(Exception):
 
 
 class Outdated:
-    """Collects the paths that a capture wrote to a single archive, and that were gone at the moment."""
+    """Collects the paths that were deleted after a capture had written them to a single archive."""
 
     def __init__(self, second_layer: Set[bytes]) -> None:
         """`second_layer` has the paths of the files that the second pass has written to the archive."""

@@ -110,7 +110,7 @@ class Session:
     async def run(self) -> list[Captured]:
         """Capture all volumes to the output, and return a result for each volume.
 
-        Raises ShoalError or OSError, and WriterStarted if a retry may work.
+        Raises ShoalError or OSError. The ShoalError is a WriterStarted if a new capture may succeed.
         """
         async with self._stack:
             for each in self._live:
@@ -153,9 +153,10 @@ class Session:
             subject.databases = (await self._stream("files", messages.Walk(subject.name), earlier)).databases
 
     async def _read_up_to_the_moment(self) -> None:
-        """Start the database holds, run the second pass, freeze for the last round, and end the holds.
+        """Read the databases and the remaining changes, and pause the containers to copy the last changes.
 
-        The databases are read after the first walk, so that they have to keep their logs only briefly.
+        The databases keep their write-ahead logs (are *held*) throughout this method. Their files are read
+        here and not in the first walk, so that they have to keep their logs only briefly.
         """
         guard = asyncio.create_task(self._watch_free_space())
         try:
@@ -232,11 +233,11 @@ class Session:
         return took
 
     async def _freeze(self, *, skip_freeze: bool) -> None:
-        """Pause the containers while snapshots are taken of disk images, and the last catch-up round runs.
+        """Pause the containers, take snapshots of the disk images, and run the last catch-up round.
 
-        `skip_freeze` is set if that is expected to exceed the time limit for a pause. Then, or if the pause
-        times out, the work is done while the containers run, and volumes without a snapshot are marked as
-        inconsistent. Raises _NotFrozen.
+        The caller sets `skip_freeze` if it expects this work to exceed the time limit for a pause. With
+        `skip_freeze`, or once the pause times out, the work is done while the containers run. The volumes
+        without a snapshot are then marked as inconsistent. Raises _NotFrozen.
         """
         async with AsyncExitStack() as turns:
             self._synced_at, labels = self._clock.now(), {}
@@ -334,10 +335,10 @@ def _note_unheld(subject: Subject, database: Database, error: Exception) -> None
 
 @contextmanager
 def _retried_unless_given_up(subject: Subject, database: Database) -> Iterator[None]:
-    """Turn the failure of a database hold into WriterStarted, so that the capture is retried.
+    """Raise WriterStarted, which makes the capture start over, if a database hold fails in the `with` block.
 
-    A hold fails when its database restarts, which makes the files read so far useless. The failure is ignored
-    if the session has ended the hold on purpose.
+    A hold (which makes a database keep its log) fails when the database restarts. The files read so far are
+    then useless. The failure is ignored if the session has ended the hold on purpose.
     """
     try:
         yield

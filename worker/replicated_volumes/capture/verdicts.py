@@ -16,9 +16,9 @@ _BY_DUMP = (
 
 
 def no_room(last_layer: Reply, unheld: str) -> str:
-    """Return the message for a file that did not fit on the stage and then changed.
+    """Return the message for a file that changed while it was read, as there was no room for a copy of it.
 
-    `unheld` is from `not_held`, or "".
+    `unheld` is a remark on a database's failed online backup (see `not_held`), or "".
     """
     return (
         f"the file {_shown(last_layer.uncopied)} changed while it was read, and there was no room for a copy "
@@ -29,7 +29,7 @@ def no_room(last_layer: Reply, unheld: str) -> str:
 def too_slow(last_round: Reply, unheld: str) -> str:
     """Return the message for a capture whose containers were, or would have been, paused for too long.
 
-    `unheld` is from `not_held`, or "".
+    `unheld` is a remark on a database's failed online backup (see `not_held`), or "".
     """
     return (
         f"its containers would have to be paused for more than {freezer.MAX_FREEZE_SECONDS:.0f} s, because "
@@ -43,9 +43,9 @@ def not_frozen(error: Exception) -> str:
 
 
 def not_held(database: Database, error: Exception) -> str:
-    """Return a remark in parentheses that says why a database hold has failed.
+    """Return a remark in parentheses that says why a database's online backup (its hold) has failed.
 
-    The other functions of this module take it as `unheld`, and insert it into their messages.
+    The other functions of this module take the remark as `unheld`, and insert it into their messages.
     """
     engine = "PostgreSQL" if database.kind == "postgres" else "SQLite"
     return f" ({engine}'s online backup would avoid this, but it has failed: {error})"
@@ -54,8 +54,13 @@ def not_held(database: Database, error: Exception) -> str:
 def near_limit(moment: Reply, last_layer: Reply, paused_seconds: float, unheld: str) -> str:
     """Return a warning if a capture nearly became inconsistent, or else "".
 
-    It nearly did if it used over half of the allowed pause or of the free space, or had no room to stage a
-    file in use. `moment` is the reply to the last catch-up round, and `last_layer` the reply to `Finish`.
+    There is a warning if:
+
+    - the containers were paused for over half of the time limit;
+    - there was no room for a temporary copy of a file in use; or
+    - the temporary copies took over half of the available space.
+
+    `moment` is the reply to the last catch-up round, and `last_layer` the reply to `Finish`.
     """
     if paused_seconds > freezer.MAX_FREEZE_SECONDS / 2:
         return (

@@ -235,7 +235,8 @@ class Watch:
 def _files_of(pid: int) -> Iterator[tuple[bytes, Change]]:
     """Yield (/proc link, kind of change) for each file that a process may write to without reopening it.
 
-    The kind is OPEN for a descriptor that is open for writing, and CLOSED for a shared memory mapping.
+    The kind is OPEN for a descriptor that is open for writing. It is CLOSED for a shared memory mapping,
+    because that kind stands for writes that the file's ctime may not show.
     """
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
         for entry in list(os.scandir(b"/proc/%d/fd" % pid)):
@@ -268,11 +269,15 @@ def _is_readable(descriptor: int) -> bool:
 
 
 def _events_in(data: bytes) -> Iterator[tuple[int, bytes, bytes | None]]:
-    """Parse fanotify events, and yield (mask, directory handle, name) for each.
+    """Parse fanotify events, and yield one or two (mask, handle, name) tuples for each.
 
-    If an event also has the file's own handle, (mask, file handle, b"") follows. An event without a
-    directory, which is a change of the link count, yields (mask, file handle, None). Raises OSError if events
-    were lost.
+    The tuples have three forms:
+
+    - (mask, directory handle, name): the event concerns `name` in that directory.
+    - (mask, file handle, b""): follows the first form if the event also has the file's own handle.
+    - (mask, file handle, None): the event has no directory, which means that the file's link count changed.
+
+    Raises OSError if events were lost.
     """
     start = 0
     while start < len(data):
