@@ -1,6 +1,7 @@
-"""Updates `Ancestry`, the managers' record of which backups they have made, and whether their data is stale.
+"""Updates `Ancestry`, the managers' record of the backups that they have made. Pure.
 
-Pure.
+The record also says whether the cluster's data is *stale*: superseded by a backup that other managers, such
+as those of a restored copy of the cluster, have made under the same cluster id.
 """
 
 from msgspec.structs import replace
@@ -23,9 +24,12 @@ def with_run(ancestry: Ancestry, run: str) -> Ancestry:
 def compared(ancestry: Ancestry, found: Comparison, new_line: str, now: int) -> Ancestry:
     """Return `ancestry` updated with `found`, which says whether the repository has other managers' backups.
 
-    The cluster starts a new history with the id `new_line` if its data turns out to be stale, or if a restore
-    has replaced all its data with that of the other managers' backup. `found` is ignored if the generation
-    has changed since the comparison.
+    The history of the cluster's data gets the new id `new_line` in two cases:
+
+    - The other managers' backup has just turned out to take precedence, so this cluster's data is stale.
+    - All data in the other managers' backup has now been restored to this cluster.
+
+    `found` is ignored if it is for another `generation`, because a user has settled the conflict since.
     """
     if found.generation != ancestry.generation:  # a person has settled the matter since
         return ancestry
@@ -40,11 +44,11 @@ def compared(ancestry: Ancestry, found: Comparison, new_line: str, now: int) -> 
 
 
 def in_next_generation(ancestry: Ancestry, now: int, new_line: str = "") -> Ancestry:
-    """Return `ancestry` with a new generation, so that this cluster's data takes precedence over all backups.
+    """Return `ancestry` with a higher `generation`, so that this cluster's data supersedes all backups.
 
-    After a restore, pass an id for the new history of the data as `new_line`. The generation is a number that
-    is at least the time `now`, because restored managers do not know of the generations that began after
-    their backup.
+    The new generation is at least the timestamp `now`. Adding 1 would not be enough, because restored
+    managers do not know of the generations that began after their backup. After a restore, pass `new_line`, a
+    new id for the history of the cluster's data.
     """
     latest = max(ancestry.generation, ancestry.rival.latest if ancestry.rival else 0)
     return Ancestry(

@@ -179,9 +179,9 @@ def read_backup(read: Callable[[int], bytes], secret: str) -> Contents:
 def _key(scrypt: Scrypt, secret: str, key_id: str | None) -> bytes:
     """Return the key with the id `key_id`, derived from `secret` or from a variant of it.
 
-    The variants are `secret` without surrounding whitespace, and `secret` after a byte order mark. Versions
-    of Shoal differ in whether they removed those from a passphrase. If `key_id` is None or no variant
-    matches, return the key of the unchanged secret.
+    The variants are `secret` without surrounding whitespace, and `secret` with a byte order mark prepended.
+    They are tried because versions of Shoal differ in whether they strip those characters from a passphrase.
+    If `key_id` is None or no variant matches, return the key of the unchanged secret.
     """
     key = scrypt.key(secret)
     if key_id in (None, sealing.key_id(key)):

@@ -1,6 +1,6 @@
-"""Stops the services whose data a restore replaces, and then directs them to the restored data. Pure.
+"""Stops services while a restore replaces their data, and then moves them to the restored data. Pure.
 
-Both their tasks and their claims, which record the node that has a replica's data, are updated.
+Moving a service updates its tasks and its *data claims*. A claim records which node has a replica's data.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -35,8 +35,9 @@ def _placed(task: Task) -> bool:
 def stopped(view: View, name: str, restore: Restore) -> Iterator[Task]:
     """Yield the tasks of the service `name`, updated so that they stop for the restore.
 
-    The tasks' replacements wait until the data is restored. A task is left running while tasks of other
-    services that the restore stops (`restore.held`) still depend on it. A later call stops it.
+    The tasks' replacements wait until the data is restored. The services that the restore stops
+    (`restore.held`) stop in dependency order: a task is skipped while an unfinished task of those services
+    depends on it. A later call stops the skipped task.
     """
     tasks, because = _tasks(view, name), f"{restore.subject} is restored from backup {restore.backup}"
     because = because if restore.backup else f"{restore.title} is under way"
@@ -88,10 +89,10 @@ def directed(view: View, name: str, restore: Restore) -> Iterator[Task]:
 
 
 def follow_claims(tx: Transaction, before: Restore | None, after: Restore | None) -> None:
-    """Point the data claims at the nodes that have just received restored volumes.
+    """Update the records of where replicas' data is (data claims) for the volumes that were just restored.
 
-    `before` and `after` are two successive states of the restore. Only steps that have a node in `after`, but
-    had none in `before`, are considered.
+    `before` and `after` are two successive states of the restore. A volume was just restored if its step has
+    a `node_id` in `after`, but had none in `before`. The volume's claims are pointed at that node.
     """
     if after is None:
         return
@@ -116,10 +117,13 @@ def follow_claims(tx: Transaction, before: Restore | None, after: Restore | None
 
 
 def restored_mark(view: View, name: str, node_id: str, origin: str, now: int) -> DataMark | None:
-    """Return the mark that will identify the copy of volume `name` that a restore is about to write.
+    """Return the mark for the copy of volume `name` that a restore is about to write on node `node_id`.
 
-    Return None if the data guard does not track the volume. `origin` is the node from which the backup read
-    the volume. It selects the right copy if several replicas each had a volume of that name.
+    A mark is the label by which the managers recognize a replica's data. Return None if no restore is in
+    progress, the node does not support marks, or the managers do not track the volume as a replica's data.
+
+    `origin` is the node from which the backup read the volume. If several nodes each had a volume of that
+    name, `origin` tells which of those volumes is being restored.
     """
     restore = cluster.restore if (cluster := view.cluster()) else None
     if restore is None or not holdings(view.get(Node, node_id)).keeps_marks:
@@ -168,8 +172,8 @@ def follow_host_names(tx: Transaction, before: Restore | None, after: Restore | 
 def _restored_names(view: View, step: RestoreStep) -> Iterator[tuple[str, str]]:
     """Yield (replica, container host name) for the replicas that use a restored volume.
 
-    A global service's replica is identified by its node, so its entry is moved to the node that received the
-    volume.
+    A global service's replica is named after its node. So the replica on the volume's former node is yielded
+    under the name of the node that received the volume, and the service's other replicas are omitted.
     """
     node = view.get(Node, step.node_id)
     for replica, name in step.host_names.items():
@@ -210,7 +214,7 @@ def _point_claim_at(tx: Transaction, claim: DataClaim, node: Node) -> None:
 
 
 def homes(view: View, by_id: Collection[str] = ()) -> dict[str, str]:
-    """Return the name of the node that has each replica's local volumes, by "SERVICE.SLOT".
+    """Return {"SERVICE.SLOT": name of the node that has this replica's local volumes}.
 
     Nodes in `by_id` are named by id instead of by hostname (`names_in`).
     """

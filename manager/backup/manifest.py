@@ -1,8 +1,9 @@
 """Defines the manifest, which lists the parts of a backup.
 
-`shoal.backup.manifest` stores it in the repository. Times are Unix time in ns. A parameter `backups` begins
-with the backup that was chosen for a restore. Earlier backups follow, newest first, and supply the parts that
-the chosen one failed to store.
+`shoal.backup.manifest` stores the manifest in the repository. Times are Unix time in ns.
+
+Where a function takes `backups`, the first is the backup that was chosen for a restore. Earlier backups
+follow, newest first, and supply the parts that the chosen backup failed to store.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -33,11 +34,11 @@ class Stored(msgspec.Struct, frozen=True):
 
 
 class Layers(msgspec.Struct, frozen=True):
-    """The tar `archives` in which a large volume is stored, oldest first.
+    """The tar `archives` in which a large volume is stored incrementally, oldest first.
 
-    Some of them may be reused from earlier backups, and contain files that have since changed or been
-    deleted. `size` is the size in bytes of the single archive that a restore assembles from the current
-    files.
+    An archive that is reused from an earlier backup may contain files that have since changed or been
+    deleted. A restore assembles one archive that has only the current files, and `size` is the size of that
+    assembled archive in bytes.
     """
 
     archives: tuple[Stored, ...]
@@ -158,10 +159,11 @@ P = TypeVar("P", bound=_Part)
 
 
 def stand_in(missing: Missing, parts: Iterable[P]) -> P | None:
-    """Return the one of an earlier backup's `parts` that can replace the failed part `missing`, or None.
+    """Return the part of an earlier backup that can replace `missing`, a part that a backup failed to store.
 
-    For a local volume, the copy that the same replicas used is preferred, on whatever node. Next comes the
-    same node's copy.
+    `parts` are the earlier backup's parts. Return None if none fits. For a local volume, the first choice is
+    a volume of the same name that one of the same replicas used, on any node. The second choice is the volume
+    of that name on the same node.
     """
     volume = missing.key.split(" ")[:2]
     copies = [each for each in parts if each.key.split(" ")[:2] == volume]
@@ -171,12 +173,16 @@ def stand_in(missing: Missing, parts: Iterable[P]) -> P | None:
 
 
 class Origin(msgspec.Struct, frozen=True):
-    """Says which history of the cluster's data a backup belongs to: its `line` and `generation`.
+    """Says which history of the cluster's data a backup belongs to.
 
-    See `Ancestry` for those two. `number` is the backup's position among all that its managers have started.
-    `stale` means that the managers knew that another history took precedence over theirs. `previous` is the
-    id of their preceding full backup, and `node` is the hostname of the manager that stored this backup. If
-    the generation began with the restore of other managers' backup, `adopted` is that backup's id.
+    The history branches if a cluster is rolled back or duplicated.
+
+    - `line` is the id of the branch. The branch with the highest `generation` takes precedence (`Ancestry`).
+    - `stale` means that the managers already knew that another branch took precedence over theirs.
+    - `number` is the backup's position among all backups that its managers have started.
+    - `previous` is the id of those managers' preceding full backup.
+    - `node` is the hostname of the manager that stored this backup.
+    - `adopted` is the id of another branch's backup, if restoring that backup began this generation.
     """
 
     line: str = ""
@@ -246,8 +252,8 @@ def volume_key(kind: str, name: str, node: str) -> str:
 class SavedVolume(NamedTuple):
     """A volume to restore: `part` comes from the backup with the id `backup`.
 
-    That is an earlier backup if the one chosen for the restore failed to store the volume. `host` is the node
-    that had the volume at the time of the chosen backup.
+    `backup` is normally the backup chosen for the restore, or an earlier one if the chosen backup failed to
+    store the volume. `host` is the node that had the volume at the time of the chosen backup.
     """
 
     backup: str

@@ -43,10 +43,10 @@ def on_new_machines(contents: Contents, restore: Restore, now: int) -> Contents:
 
 
 def _is_excluded(view: View, claim: DataClaim, loaders: set[str]) -> bool:
-    """Return whether a claim's service excludes the volume from backups, and so may start without its data.
+    """Return whether the volume in `claim` is excluded from backups, so its service may start without it.
 
-    For a service with a dump command, the result is False unless it is in `loaders`: the services that must
-    start with an empty volume to load a dump.
+    A service with a dump command must still wait for its data, so the result for it is False. The exception
+    is the `loaders`: the services that must start with an empty volume, in order to load their dump.
     """
     service = view.by_name(Service, claim.service_name)
     if (

@@ -60,9 +60,10 @@ def recovery_of(view: View, service: Service, now: int) -> Recovery:
 
 
 def ways_for(view: View, service: Service, now: int) -> tuple[str, ...]:
-    """Return what the user can do to start a restored service that the data guard keeps from starting.
+    """Return the user's options for starting a restored service that is blocked because of its data.
 
-    Return () if the data guard is not what keeps the service waiting.
+    Shoal does not start a replica without the data that the replica used before. Return () if the service is
+    not blocked, or is blocked for another reason, such as a missing image.
     """
     recovery = recovery_of(view, service, now)
     is_held = recovery.phase is Phase.BLOCKED and not recovery.lacks_image

@@ -49,9 +49,9 @@ class Definitions(msgspec.Struct, frozen=True, kw_only=True):
 class Rehearsal(msgspec.Struct, frozen=True, kw_only=True):
     """A request to simulate `restore`.
 
-    Each step that restores a local volume must have the id of the node that would get the volume. `settings`
-    has the digests of the credentials in the backup (`settings_of`), by name, for each service that may
-    depend on the restored data.
+    In each step that restores a local volume, the caller must set the id of the node that would get the
+    volume. `settings` maps the name of each service that may depend on the restored data to the digests of
+    the service's credentials in the backup (`settings_of`).
     """
 
     restore: Restore
@@ -90,9 +90,9 @@ class Findings(msgspec.Struct, kw_only=True):
 
 
 def with_objects(view: View, definitions: Definitions, now: int) -> tuple[View, list[str]]:
-    """Return the state with the networks, secrets, configs and images that a stack's restore creates.
+    """Add the networks, secrets, configs and images that a stack's restore creates to a copy of the state.
 
-    Also return an error message for each of those objects that cannot be created.
+    Return (the new state, an error message for each object that cannot be created).
     """
     writes: dict[str, Callable[[Transaction], object]] = {}
     for id, network in definitions.networks.items():
@@ -175,10 +175,11 @@ def may_be_login(variable: str) -> bool:
 
 
 def settings_of(view: View, service: Service, passwords: Collection[str] = ()) -> dict[str, str]:
-    """Return a SHA-256 digest of each of a service's secrets, and of each variable that `may_be_login`.
+    """Return SHA-256 digests of a service's secrets, and of its variables that look like credentials.
 
-    The keys are "secret NAME" and "variable NAME". Values that are one of the `passwords`, or contain one in
-    a URL, are omitted.
+    The keys are "secret FILE", with the secret's file name in the container, and "variable NAME".
+    `may_be_login` selects the variables. A value is omitted if it equals one of the `passwords`, or has one
+    of them as a URL's password.
     """
 
     def has_password(value: bytes) -> bool:

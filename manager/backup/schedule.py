@@ -57,12 +57,12 @@ def next_time(backups: Backups, kind: str) -> int:
 def _partial_failures(backups: Backups, last: BackupRun) -> int:
     """Return how many attempts count against the retry limit of `last`, a backup that ended with warnings.
 
-    This is the larger of two counts: the backups stored since the now failing parts were last saved, and the
-    backups stored since the last scheduled time. It is at least 1 and at most `last.failures`.
+    The result is the larger of two counts, but at least 1 and at most `last.failures`:
 
-    So a part that has only just begun to fail, as when its node restarts, gets its retries even if earlier
-    runs were interrupted, or another part fails every night. The second count limits the retries for one
-    scheduled backup.
+    - The backups stored since the parts that now fail were last saved. So a part that has only just begun to
+      fail, as when its node restarts, gets its retries even if earlier runs were interrupted, or another part
+      fails every night.
+    - The backups stored since the last scheduled time. This count limits the retries of one scheduled backup.
     """
     if not backups.dates:
         return last.failures
@@ -74,7 +74,10 @@ def _partial_failures(backups: Backups, last: BackupRun) -> int:
 
 
 def asking(backups: Backups, run: BackupRun) -> Backups:
-    """Return `backups` with `run`, a full backup or a check, queued, unless one of that kind already is."""
+    """Return `backups` with `run`, a full backup or a check, added to the queue.
+
+    The queue stays unchanged if it already has a run of the same kind.
+    """
     return backups if asked_run(backups, run.kind) else replace(backups, asked=(*backups.asked, run))
 
 
@@ -104,13 +107,15 @@ def can_run(view: View, node_id: str) -> bool:
 
 
 def claimed(view: View, backups: Backups, node_id: str, leads: bool, new_id: str, now: int) -> Backups:
-    """Return `backups` with the run that is due, if any, assigned to the idle manager `node_id`.
+    """Return `backups` with the run that is due, if any, assigned to `node_id`, a manager that asks for work.
 
     Only the manager named in the settings gets runs, or the leader if none is named. `leads` says whether
     `node_id` is the leader, and `new_id` becomes the id of a scheduled run.
 
-    An active run of `node_id` is ended as interrupted beforehand, because a manager that asks for work runs
-    nothing. The leader also ends the run of a node that is down or no longer a manager.
+    First, the run that is recorded as active is ended as interrupted in two cases:
+
+    - The run belongs to `node_id`. A manager asks for work only when it is idle.
+    - `node_id` is the leader, and the run's node is down or no longer a manager.
     """
     running, pinned = backups.running, backups.settings.node_id
     if running is not None and (running.node_id == node_id or (leads and not can_run(view, running.node_id))):
@@ -221,9 +226,9 @@ def _restore_point_ended(backups: Backups, run: BackupRun, result: RunResult, no
 def cancelled(view: View, backups: Backups, now: int) -> Backups:
     """Return `backups` with the queue emptied, and the active run marked as cancelled.
 
-    Normally the run stays active until its manager has stopped it. It is ended immediately if this is its
-    second cancellation, if its manager is down, or if the cluster's format cannot store the mark. The next
-    backup then deletes what that run has stored.
+    Normally the run stays active until its manager has stopped it. The run is ended immediately if it was
+    already cancelled once, if its manager is down, or if the cluster's state format is too old to store the
+    `cancelled` flag. In those cases the next backup deletes the data that the cancelled run has stored.
     """
     backups = replace(backups, asked=())
     if (running := backups.running) is None:
@@ -251,8 +256,8 @@ def _interrupted(backups: Backups, why: str, now: int) -> Backups:
 def is_last_date_doubtful(backups: Backups, now: int) -> bool:
     """Return whether the clock may have been wrong at the last backup run.
 
-    That is so if the run's date lies in the future, or before that of an earlier backup. The original date is
-    judged, even if `started_at` has been corrected since.
+    The result is True if the run's date is in the future, or is before the date of a backup that was made
+    earlier. The date that the run originally got is used, even if `started_at` has been corrected since.
     """
     if (run := backups.last_backup) is None:
         return False

@@ -10,11 +10,13 @@ Terms:
   repository and reach volumes. The leader tells the runner which step is next. A *run* is the id of one
   runner's work on the record.
 - The *final check* is a deployment that checks whether the services work after the last step.
-- The *origin* is the record's note of the state before the restore, and of what the restore has changed.
-- Replaced data is *set aside*: its node keeps it as a copy, labelled with the origin's *stamp*.
-- An *undoing* is a restore that leads back to another restore's origin. It is an *abort* if that restore is
-  unfinished, and an *undo* if it has finished.
-- A database *upgrade* to a new major version runs as a restore within a *release*, a stack's deployment.
+- The *origin* is the record's undo log: the state before the restore, and what the restore has changed.
+- Replaced data is *set aside*: its node keeps it as a copy, labelled with the origin's *stamp*, which encodes
+  the time at which the restore began.
+- An *undoing* is a restore that reverts an earlier restore. It is an *abort* if the earlier restore is
+  unfinished, and an *undo* if the earlier restore has finished.
+- A *release* is a stack's deployment. A database *upgrade* to a new major version runs as a restore within a
+  release.
 
 Invariants:
 

@@ -1,8 +1,10 @@
 """Decides which present node gets the data that a node had at the backup. Pure.
 
-`hosts` is the user's choice of nodes, as in `Restore.hosts`: it maps old node names to new ones, and its key
-"" stands for all other nodes that are not up. `up` has the nodes that are up, by name, in the API's JSON
-form.
+Common parameters:
+
+- `hosts` is the user's choice of nodes, {old node name: new node name}, as in `Restore.hosts`. `hosts[""]` is
+  the default for every old node that has no entry and is not up.
+- `up` has the nodes that are up, as {name: the API's JSON of the node}, or only their names.
 """
 
 import shlex
@@ -39,10 +41,11 @@ def with_ids(up: Mapping[str, Json]) -> dict[str, Json]:
 
 
 def with_successors(restore: Restore, former: Mapping[str, str], up: Mapping[str, Json]) -> Restore:
-    """Return the restore with `hosts` also mapping each `former` node to an `up` node of the same hostname.
+    """Return the restore with the backup's nodes mapped to present nodes that have the same hostname.
 
-    `former` is {node id: hostname} for nodes of the backup. Each `up` node replaces at most one of them. A
-    former node for which the user has chosen another node keeps that choice.
+    `former` is {node id: hostname} for nodes of the backup. Each match is added to `restore.hosts` as {former
+    node's id: id of a node in `up`}. A node in `up` replaces at most one former node. If the user has already
+    chosen a replacement for a former node, the user's choice stays.
     """
     nodes, hosts = (
         with_ids(up),
@@ -64,7 +67,10 @@ def node_flags(hosts: Mapping[str, str]) -> list[str]:
 
 
 def with_choice(refusal: ShoalError, hosts: Mapping[str, str]) -> ShoalError:
-    """Return the refusal, extended to suggest the user's command again with `hosts` as its `--node` flags."""
+    """Add a hint to the error `refusal`, and return the error.
+
+    The hint suggests running the command again with the `--node OLD=NEW` flags for `hosts`, {OLD: NEW}.
+    """
     flags = node_flags(hosts)
     refusal.unless(" ".join(flags)).overrides = tuple(flags)
     return refusal
@@ -100,10 +106,11 @@ def check_apart(local: Iterable[RestoreStep], hosts: Mapping[str, str], up: Mapp
 
 
 def _separate_nodes(placed: Sequence[tuple[RestoreStep, str]], up: Collection[str]) -> dict[str, str]:
-    """Return a choice of nodes, {old node: new node}, by which no two volumes of one name share a node.
+    """Return {old node: new node}, chosen so that no node gets two volumes of the same name.
 
-    `placed` pairs each step with the node that it has written to or would write to. The result covers the
-    steps that are not done. An old node for which no node in `up` is free is mapped to itself.
+    `placed` pairs each step with the node that the step has written to or would write to. The result covers
+    the steps that are not done. An old node is mapped to itself if every node in `up` would cause a name
+    clash.
     """
     taken = {(step.target or step.name, there) for step, there in placed if step.done}
     wishes = {step.host: there for step, there in placed if not step.done}

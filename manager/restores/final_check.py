@@ -183,10 +183,11 @@ class Planner:
 
 
 def with_routes(view: View, release: Deployment) -> Deployment:
-    """Return the `release` that deploys a restore's services, with `routes` set so that it checks them.
+    """Return the deployment `release` with `routes` set, if it deploys the services of a restore.
 
-    `routes` says which services' HTTP routes must work, as in a final check. A release that is not part of a
-    restore is returned unchanged.
+    `routes` says, by service id, whether the service's HTTP route must work for the deployment to succeed
+    (`_route_before`). Any other deployment is returned unchanged, and so is every deployment in a cluster
+    without an HTTP proxy.
     """
     if not release.policy.is_restore or is_final_check(release.stack) or not proxies(view):
         return release
@@ -204,9 +205,9 @@ def last_check(view: View) -> Deployment | None:
 def _route_before(view: View, service: Service, *, needs_data: bool) -> RouteState:
     """Return WORKING if a service's HTTP route is required to work after the restore, and FAILING if not.
 
-    It is required if it worked in the last good release that checked it. A route that failed even then may
-    never answer the probe, whatever the data. Without such a release, it is required if the service needs the
-    restored data (`needs_data`).
+    The route is required to work if it worked in the last successful deployment that checked it. A route that
+    failed even then may never answer the probe, whatever the data. If no successful deployment has checked
+    the route, `needs_data` decides: the route is required to work if the service needs the restored data.
     """
     judged = (each for each in history(view, stack_of(service)) if service.id in each.routes)
     last = next((each for each in judged if each.status is DeploymentStatus.DEPLOYED), None)

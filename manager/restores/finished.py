@@ -23,9 +23,11 @@ MAX_KNOWN = 50
 
 
 def remembered(view: View, cluster: Cluster, now: int) -> tuple[FinishedRestore, ...]:
-    """Return the new value of `Cluster.finished_restores` for when the present restore ends.
+    """Return the list of ended restores (`Cluster.finished_restores`) with the ending restore added.
 
-    The present restore is added. Earlier restores of the same data can then no longer be undone.
+    The ending restore is `cluster.restore`. If it has overwritten the changes of an earlier restore
+    (`outdates`), the earlier restore can no longer be undone. An earlier restore that cannot be undone stays
+    listed only while a copy of the data that it replaced still exists.
     """
     if (restore := cluster.restore) is None or not allows(view, UNDOING):
         return cluster.finished_restores

@@ -1,6 +1,7 @@
-"""Maintains a restore's `Origin`: the state before the restore, and what the restore has changed. Pure.
+"""Maintains a restore's undo log, `Origin`: the state before the restore, and what was changed. Pure.
 
-The leader notes each change there before the change is made, so that an abort or an undo can revert it.
+The leader records each change in the origin before the change is made, so that an abort or an undo can revert
+the change.
 """
 
 from collections.abc import Collection
@@ -31,7 +32,7 @@ WRITES = (StepKind.VOLUME, StepKind.PUT_BACK)
 
 
 def origin_of(view: View, restore: Restore, now: int) -> Origin:
-    """Return the origin for a restore that begins now: the present state of all that it will change."""
+    """Return the undo log (`Origin`) for a restore that begins now, with the present state of its targets."""
     names = sorted({name for step in restore.steps for name in step.services})
     services = list(filter(None, (view.by_name(Service, name) for name in names)))
     volumes = {step.target or step.name for step in restore.steps if step.kind in WRITES}
@@ -61,9 +62,11 @@ def origin_of(view: View, restore: Restore, now: int) -> Origin:
 
 
 def _is_refused(view: View, claim: DataClaim) -> bool:
-    """Return whether the data guard refuses to start a task on the node where `claim` expects its data.
+    """Return whether a replica may not start because its node has other data than `claim` has recorded.
 
-    It does if the data on that node has no mark, or is marked as other data or as an older copy.
+    The claim and the data on the node each have a *mark*, a label that identifies the data and its version.
+    The result is True if the node's mark is missing, belongs to other data, or is older than the claim's
+    mark. The result is always False if the claim has no mark, or its data has not been used yet.
     """
     held = holdings(view.get(Node, claim.node_id))[claim.source]
     if claim.mark is None or not claim.used:
@@ -74,9 +77,11 @@ def _is_refused(view: View, claim: DataClaim) -> bool:
 
 
 def with_origin(view: View, before: Restore | None, after: Restore, now: int) -> Restore:
-    """Return the record `after` with an origin added, if it has none and the restore can be undone.
+    """Return the restore `after` with an undo log (`Origin`) added, unless it already has one.
 
-    `before` is the stored record. A restore that replaces a failed restore inherits that restore's origin.
+    `before` is the restore that is stored now, or None. If `after` replaces a failed restore `before`, it
+    inherits the undo log of `before`, so that an undo reverts both. No undo log is added if a whole cluster
+    is restored, if the cluster's state format is too old, or if `before` was itself an abort or an undo.
     """
     if after.origin is not None or after.subject == CLUSTER or not allows(view, UNDOING):
         return after
@@ -86,9 +91,9 @@ def with_origin(view: View, before: Restore | None, after: Restore, now: int) ->
 
 
 def before_step(restore: Restore, index: int, node_id: str) -> Restore:
-    """Return the record with the step at `index` noted in its origin, to be stored before the step is taken.
+    """Return the restore with the step at `index` recorded in its undo log (`origin`).
 
-    That way, even a half-finished step can be undone.
+    Store the result before taking the step, so that even a half-finished step can be undone.
     """
     step = restore.steps[index]
     if (origin := restore.origin) is None:
@@ -105,9 +110,10 @@ def before_step(restore: Restore, index: int, node_id: str) -> Restore:
 
 
 def after_step(restore: Restore, step: RestoreStep, earlier: Earlier) -> Restore:
-    """Return the record with `earlier` noted in its origin: whether the step's volume had files before.
+    """Return the restore with a finished write to a volume recorded in its undo log (`origin`).
 
-    The record is unchanged unless `step` writes a volume and is done.
+    `earlier` says whether the volume had files before the write. The restore is returned unchanged unless
+    `step` writes a volume and is done.
     """
     if restore.origin is None or step.kind not in WRITES or not step.done:
         return restore
@@ -125,9 +131,9 @@ def after_step(restore: Restore, step: RestoreStep, earlier: Earlier) -> Restore
 def outdates(later: Origin, earlier: Origin) -> bool:
     """Return whether the `later` restore makes it impossible to undo the `earlier` restore.
 
-    It does if both changed the same volume or stack, with one exception: the earlier one changed a stack's
-    services, and the later one only wrote volumes that the earlier one wrote too. Undoing the earlier one
-    then reverts both.
+    The result is True if both restores changed the same volume or stack. The exception is when `earlier`
+    changed a stack's services, and `later` did nothing but rewrite volumes that `earlier` had written.
+    Undoing `earlier` then reverts both restores.
     """
     is_covered = all(any(_is_same(each, write) for each in earlier.writes) for write in later.writes)
     if earlier.stacks and not later.stacks and is_covered:

@@ -30,9 +30,11 @@ _Period = Callable[[date], int]
 def retained(backups: Sequence[Entry], settings: BackupSettings) -> set[str]:
     """Return the ids of the backups to keep. `backups` are those of one cluster, oldest stored first.
 
-    Pinned backups are always kept. A *gap* is a period in which scheduled backups are missing, and may really
-    be a jump of the clock. So the backups that the policy kept before a gap stay until the backups after the
-    gap span `GRACE`. A gap does not count towards the age of a restore point.
+    These are the pinned backups and those that the retention policy keeps. Two more rules apply to a *gap*, a
+    period in which scheduled backups are missing, because a gap may really be a jump of the clock:
+
+    - The backups that the policy kept before a gap stay until the backups after the gap span `GRACE`.
+    - A gap does not count towards the age of a restore point (one stack's backup from before a deployment).
     """
     schedule = schedule_of(settings, BACKUP)
     ids = _kept_by_either_clock(backups, settings.keep, schedule.zone)
@@ -58,9 +60,9 @@ def retained(backups: Sequence[Entry], settings: BackupSettings) -> set[str]:
 def _kept_by_either_clock(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:
     """Return the ids of the backups that the policy `keep` retains, allowing for a clock that was set back.
 
-    `backups` are in the order in which they were stored. Full backups that are dated later than the last one
-    stored form a group of their own. The policy applies to that group and to the rest separately, because it
-    is unknown whose dates are wrong.
+    `backups` are in the order in which they were stored. After the clock is set back, some older full backups
+    have later dates than the most recently stored one. It is unknown which dates are wrong, so the policy is
+    applied twice: to those later-dated backups, and to all the others.
     """
     last = next((each.time for each in reversed(backups) if not each.stack), 0)
     ahead, whole, points, reached = [], [], [], 0
@@ -80,9 +82,11 @@ def _kept_by_either_clock(backups: Sequence[Entry], keep: Retention, zone: tzinf
 def kept(backups: Sequence[Entry], keep: Retention, zone: tzinfo) -> set[str]:
     """Return the ids of the backups of one cluster that the policy `keep` retains, trusting their dates.
 
-    Only days, weeks and months that have a backup count, so nothing expires while backups fail. An incomplete
-    backup or a restore point never makes a complete backup expire. For each part that failed in the newest
-    backup, the newest backup with that part is kept, and so is a later restore point with that part.
+    Days, weeks and months without a backup are not counted, so nothing expires while backups fail. Neither an
+    incomplete backup nor a restore point (a backup of one stack) makes a complete backup expire.
+
+    If the newest full backup failed to store a part, such as a volume, the newest full backup that has the
+    part is kept. If restore points have a still newer copy of the part, the newest of them is kept too.
     """
     newest_first = sorted(
         (each for each in backups if not each.stack), key=lambda each: each.time, reverse=True
@@ -137,8 +141,8 @@ def _series(backups: Sequence[Entry]) -> tuple[Sequence[Entry], ...]:
 def _kept_for_periods(newest_first: Sequence[Entry], count: int, period: _Period, zone: tzinfo) -> set[str]:
     """Return the id of the last backup in each of the newest `count` periods that have a backup.
 
-    A period is a day, week or month. An older period's last backup is included too if it is fewer than
-    `count` periods old once the gaps between backups, which may be clock jumps, are subtracted.
+    A period is a day, week or month. A gap in the backups may really be a jump of the clock. So a period
+    beyond those `count` is included too if its age, not counting gaps, is less than `count` periods.
     """
 
     def period_at(time: int) -> int:
@@ -161,8 +165,9 @@ def expired(
 ) -> list[Snapshot]:
     """Return the cluster's restic snapshots to delete: those of all backups whose ids are not in `keep`.
 
-    That includes what interrupted backups have left, but no volume layer that one of the kept `backups`
-    reuses. Manifests come first, so that no backup is ever listed without its parts.
+    The leftovers of interrupted backups are included. A snapshot is spared if one of the kept `backups`
+    reuses it as a layer of a large volume. Manifests come first in the result, so that no backup is ever
+    listed after its parts were deleted.
     """
     own = (each for each in snapshots if tag_of(each, "cluster") == cluster_id)
     needed = {id[:8] for each in backups if each.id in keep for part in each.parts for id in part.layers}

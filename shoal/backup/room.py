@@ -35,10 +35,11 @@ class Stuck(ResticError):
 
 
 async def keep_reserve(store: BackupStore, released: int = 0) -> None:
-    """Create the reserve file of a repository in a folder, or grow it to its full size.
+    """Create or grow the reserve file, which holds back disk space in a repository folder for emergencies.
 
-    Nothing is done for other stores. If the free space is less than twice what the file lacks, the file grows
-    only to `released` bytes, which is its size before it was deleted to make room.
+    Nothing is done if the store is not a folder. The file grows to its full size only if that takes at most
+    half of the free space. Otherwise it grows to `released` bytes: the size that the file had before the
+    caller deleted it to make room.
     """
     if store.is_folder:
         try:
@@ -87,11 +88,13 @@ async def with_room(
     *,
     damaged: bool = False,
 ) -> T:
-    """Return the result of `back_up`. If it raises Full, call it once more, provided that backups can expire.
+    """Run `back_up` and return its result. If the repository is full, retry once.
 
-    They can't if the repository is `damaged`, or the settings keep all backups. The retry may succeed because
-    a failing `back_up` deletes the expired backups. Raises Full with advice for the user; `has_pins` tells
-    whether that advice can suggest unpinning backups.
+    The retry may succeed because a failing `back_up` deletes the expired backups. So there is no retry if
+    backups never expire: the repository is `damaged`, or the settings keep all backups.
+
+    If the last attempt finds the repository full, raises Full with advice for the user. `has_pins` returns
+    whether there are pinned backups, which the advice can suggest unpinning.
     """
     expires = not (damaged or settings.keeps_all)
     if expires:

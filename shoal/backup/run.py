@@ -58,8 +58,8 @@ class Run:
     `damaged` means that a check has found damage in the repository. No backup expires then, because the new
     backup may be damaged too: restic does not upload data again that the repository seems to have.
 
-    With a `stack`, the run stores a restore point of that stack. A deployment is waiting for it, so after
-    storing it the run deletes no expired backups.
+    With a `stack`, the run backs up only that stack, as a *restore point* before a deployment. The deployment
+    is waiting, so a run that has stored the restore point skips the deletion of expired backups.
     """
 
     id: str
@@ -130,10 +130,11 @@ class Run:
         return result
 
     async def _compare(self, run: str) -> tuple[Origin | None, list[Snapshot] | None]:
-        """Look for foreign backups in the repository, and report them to the managers.
+        """Look for backups that other managers made under this cluster's id, and report them to our managers.
 
-        Return the `Origin` (line and generation) to write into the manifest of the run with the id `run`, and
-        the repository's snapshots. Both are None without a `comparer`.
+        Return (origin, snapshots). The origin says which history of the cluster's data the backup with the id
+        `run` belongs to, and goes into its manifest. The snapshots are the repository's restic snapshots.
+        Both are None without a `comparer`.
         """
         if self.comparer is None:
             return None, None

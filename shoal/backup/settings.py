@@ -177,7 +177,8 @@ def changed(old: BackupSettings, wanted: SetupRequest, node_id: str) -> BackupSe
 async def _can_take_over_folder(proxy: Manager, settings: BackupSettings, data_root: Path) -> bool:
     """Return whether this manager may use the repository folder that was set up on another node.
 
-    That node must no longer be a manager, and this manager must have the same repository at the same path.
+    The result is True if the other node is no longer a manager, and this manager has the same repository at
+    the same path.
     """
     nodes = await proxy.call("GET", "/nodes")
     if any(node["ID"] == settings.node_id and node.get("ManagerStatus") for node in nodes):
@@ -194,7 +195,7 @@ async def _check_folder_is_here(
 ) -> None:
     """Raise FailedPrecondition if the repository is in a folder on a node other than this one, `node_id`.
 
-    The exception is a folder that has moved to this manager (`_can_take_over_folder`).
+    Nothing is raised if the folder has since moved to this manager (`_can_take_over_folder`).
     """
     if settings.node_id not in ("", node_id) and not await _can_take_over_folder(proxy, settings, data_root):
         node = (await proxy.call("GET", "/shoal/backup"))["Node"]

@@ -49,9 +49,10 @@ _Part = VolumePart | ImagePart | DumpPart
 
 @dataclass
 class Destination:
-    """The repository and the functions with which a capture stores its volumes' archives and indexes.
+    """The repository and helper functions that are passed to a `Capture`.
 
-    As it works, the capture sets `culprit` to a volume's name. If the capture fails, that volume is blamed.
+    A `Capture` is a function that stores several volumes in one call, as archives and file indexes. It sets
+    `culprit` to the name of the volume that it is working on, so that a failure is attributed to that volume.
     """
 
     repository: Repository
@@ -144,7 +145,7 @@ class _Progress:
     dumping: Counter[str] = field(default_factory=Counter)
 
     def remaining(self, sources: Sequence[Source]) -> list[Source]:
-        """Forget the results for the `outdated` stacks, and return the sources that have no result yet."""
+        """Forget the stored and failed parts of the `outdated` stacks, and return the untried `sources`."""
         for key in [key for key, part in self.parts.items() if part.stack in self.outdated]:
             del self.parts[key], self.unsaved[key]
         self.failed = [each for each in self.failed if each.stack not in self.outdated]
@@ -171,8 +172,10 @@ class Storing:
         """Store all parts, and return the manifest, which the caller must still store. Raises ShoalError.
 
         If a stack is deployed meanwhile, the saved state would name images that do not fit the saved data.
-        The state and that stack's parts are then stored again. Large volumes reuse layers of earlier backups
-        of the same `line`.
+        The state and that stack's parts are then stored again, up to `ATTEMPTS` times in all.
+
+        `line` identifies this cluster's history of backups, as opposed to that of a clone of the cluster.
+        Large volumes reuse archives (layers) only from earlier backups of the same line.
         """
         earlier = EarlierParts(self.opened, self.cluster_id, is_damaged=self.is_damaged, line=line)
         done = _Progress()
@@ -255,10 +258,11 @@ class Storing:
         return self.control.begin(part, self.now(), number, total)
 
     async def _save(self, source: Source, dumping: Counter[str]) -> list[Missing]:
-        """If a Redis server uses the volume, make it write its in-memory data to disk.
+        """If a Redis server uses the volume, make the server write its in-memory data to disk.
 
-        Return [], or if that fails, one entry for the manifest's left-out data. The volume is stored in
-        either case. The time counts towards the stack's dump timeout, in `dumping`.
+        Return [] on success, or if there is nothing to do. On failure, return one entry for the manifest that
+        reports the in-memory data as left out; the caller still stores the volume. The time spent is added to
+        the stack's total in `dumping`, which the dump timeout limits.
         """
         if source.save is None:
             return []
@@ -330,9 +334,9 @@ def _missing(source: Source, error: Exception) -> Missing:
 
 
 async def _deployed_meanwhile(inventory: Inventory) -> set[str]:
-    """Return the inventory's stacks that got other service names or images since the state was saved.
+    """Return the inventory's stacks whose service names or images have changed since the state was saved.
 
-    Return an empty set if that can't be found out.
+    Return an empty set if the changes can't be determined.
     """
     with contextlib.suppress(ShoalError):  # the backup is worth keeping without the answer
         if inventory.released is not None:
@@ -352,10 +356,10 @@ def _batches(sources: Sequence[Source]) -> list[list[Source]]:
 
 
 async def _after_move(contents: Contents, batch: list[Source], listed: set[str]) -> list[Source]:
-    """Return `batch`, with a new source for each volume that has moved to another node during the backup.
+    """Return `batch`, with each volume that has moved to another node replaced by its source on that node.
 
-    A volume has moved if a fresh inventory has a new source with the same name and a common replica slot. A
-    source is new if its key is not in `listed`.
+    Moves are found in a fresh inventory. A source there replaces a volume of `batch` if both have the same
+    name and share a replica slot, and the source's key is not among the already known keys, `listed`.
     """
     if not any(isinstance(each.part, VolumePart) and each.part.slots for each in batch):
         return batch

@@ -43,10 +43,10 @@ async def change_passphrase(
 
 
 async def set_pinned(proxy: Manager, node_id: str, data_root: Path, backup_id: str, *, pinned: bool) -> str:
-    """Pin or unpin a backup. Raises ShoalError.
+    """Pin a backup, so that it never expires, or unpin it. Raises ShoalError.
 
-    Return the id of the run that is in progress, or "". That run may have decided to delete the backup before
-    the pin existed.
+    Return the id of the backup or check that is running now, or "". A running backup may still delete the
+    pinned backup, if it chose the expired backups before the pin existed.
     """
     store = (await _record(proxy)).settings.store
     repository = (await open_own(proxy, node_id, data_root)).repository

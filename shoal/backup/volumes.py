@@ -176,8 +176,9 @@ async def _for_local_copy(node: ThisNode, there: Located, target: VolumeTarget, 
     """Return `order`, a request to write a local volume, with details from the managers. Raises ShoalError.
 
     The order gets the *mark* for the new data: the label by which the managers recognize a replica's data
-    (`manager.data`). If the volume is restored under a new name, and a service defines driver options for
-    that name, the order gets those options. Raises Conflict if their `device` overlaps the original's.
+    (`manager.data`). If the volume is restored under a new name, and a service defines driver options for the
+    new name, the order gets those options too. Raises Conflict if the `device` path in those options overlaps
+    the original volume's device on the same node.
     """
     try:
         known = await calls.COPY_MARKS(

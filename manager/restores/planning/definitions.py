@@ -61,9 +61,9 @@ def _match_objects(
 ) -> tuple[dict[str, str], list[Network | Secret | Config]]:
     """Match a stack's saved networks, secrets and configs with the present ones by name.
 
-    Return {saved id: present id} where the ids differ, and the saved objects that no longer exist. Those must
-    be created apart from the stack's deployment, as they may be another stack's, or older versions of a
-    secret.
+    Return ({saved id: present id} for the matches whose ids differ, the saved objects without a match). The
+    stack's deployment cannot be left to create the unmatched objects, because they may belong to another
+    stack, or be older versions of a secret.
     """
     services = services_of(state, stack)
     used = {id for each in services for id in references(each.spec.task_template, each.spec.networks or ())}
@@ -110,10 +110,11 @@ def _wanted_stack(state: View, stack: str, present: View, ids: Mapping[str, str]
 def _wanted_service(service: Service, present: Service | None, ids: Mapping[str, str]) -> WantedService:
     """Return a saved service in the form in which the restore deploys it.
 
-    A service that was saved with an unconfirmed update, such as a canary, gets its `last_good` spec, unless
-    it is unchanged since the backup. `depends_on` is empty, because no service can start during the restore,
-    so the deployment must not wait for one. The dependencies in the spec's labels still order the later
-    start.
+    If the service is unchanged since the backup, it keeps its spec. Otherwise it gets the saved spec, or the
+    saved `last_good` spec if the backup was made during an unconfirmed update, such as a canary.
+
+    `depends_on` is empty, because no service can start during the restore, so the deployment must not wait
+    for one. The dependencies in the spec's labels still order the later start.
     """
     if present and (present.spec.name, present.version) == (service.spec.name, service.version):
         return WantedService(spec=service.spec, depends_on="")

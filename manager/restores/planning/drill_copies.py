@@ -1,4 +1,8 @@
-"""Keeps set-aside copies from piling up when data is repeatedly restored into a non-production stack."""
+"""Keeps old copies of volumes from piling up when a user repeats a drill.
+
+A *drill* is a restore with `--into`, which copies one stack's backup into another, non-production stack. Like
+every restore, a drill keeps the data that it replaces as a *set-aside copy*.
+"""
 
 from msgspec.structs import replace
 
@@ -9,10 +13,12 @@ from manager.store import View
 
 
 def propose_discards(proposal: Proposal, present: View) -> None:
-    """Add steps that delete the copies which the previous drill into the same stack set aside.
+    """Add steps that delete the old volume data that the previous restore with `--into` has kept.
 
-    A copy is deleted only if its data came from a still earlier drill. The first drill set aside the stack's
-    own data, which exists nowhere else and therefore stays.
+    `proposal` is for a *drill*: a restore with `--into` a non-production stack. Each drill keeps a copy of
+    the data that it replaces. With repeated drills into one stack, drill 3 deletes the copies made by drill
+    2, and so on, but only for the volumes that it writes again. The copies made by drill 1 stay, because they
+    have the stack's own data, which exists nowhere else.
     """
     restore, cluster = proposal.restore, present.cluster()
     volumes = {step.target or step.name for step in restore.steps if step.kind is StepKind.VOLUME}

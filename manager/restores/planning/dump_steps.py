@@ -26,9 +26,10 @@ class NotLoaded(Exception):
 def dump_steps(backups: Sequence[Manifest], state: View, stack: str | None) -> Iterator[RestoreStep]:
     """Yield the restore steps that load the dumps of a stack, or of all services if `stack` is None.
 
-    `backups` has the chosen backup first, and then earlier ones. A service that can load its dump is held
-    until its volumes have been checked for being empty. Its clients in the stack are held until the dump is
-    loaded, so that they write nothing that the dump would overwrite.
+    `backups` has the chosen backup first, and then earlier ones. A database service that loads its dump stays
+    stopped until a step has checked that its volumes are empty. The stack's other services, except such
+    databases and their dependencies, stay stopped until the dump is loaded, so that they write nothing that
+    the dump would overwrite.
     """
     services = [each for each in state.all(Service) if stack in (None, stack_of(each))]
     loaders = {each.spec.name for each in services if refills(each.spec)}
@@ -79,10 +80,10 @@ def volumes_to_fill(spec: Json) -> list[str]:
 
 
 def saved_volumes(name: str, backup: Manifest, state: View, earlier: Sequence[Manifest] = ()) -> list[str]:
-    """Return the volumes that contain the database of service `name`, or [] unless the backup has them all.
+    """Return the names of the volumes with the database of service `name`, if the backup has all of them.
 
-    If it has them all, the service's dump need not be loaded. A volume that `backup` failed to save counts as
-    present if one of the `earlier` backups has it.
+    Return [] if a volume is missing. A non-empty result means that the service's dump need not be loaded. A
+    volume that `backup` failed to save is not missing if one of the `earlier` backups has it.
     """
     saved, lost = {part.name for part in backup.volumes}, set[str]()
     for missing in backup.failed:

@@ -1,6 +1,6 @@
 """Tells the user which dumps a restore loads, and adds the steps that empty the volumes for them.
 
-Emptying a volume sets its present data aside.
+Emptying a volume does not delete its present data. The node keeps the data as a *set-aside copy*.
 """
 
 from collections.abc import Sequence
@@ -102,7 +102,10 @@ def with_load_repeated(
 
 
 def _check_replaceable(volume: VolumeSource, service: Service, present: View) -> None:
-    """Raise NotLoaded unless a present volume may be set aside, to load the dump of the saved `service`."""
+    """Raise NotLoaded unless `volume` may be replaced by an empty one, to load the dump of `service`.
+
+    `volume` exists in the cluster now, and `service` is the service as it was saved in the backup.
+    """
     stack, now = stack_of(service), present.by_name(Service, service.spec.name)
     own = {each.spec.name for each in present.of_stack(Service, stack)} | {service.spec.name}
     mounts = (each for each in service.spec.task_template.mounts if each.source == volume.name)
@@ -134,8 +137,8 @@ def _emptying_steps(
 ) -> list[RestoreStep]:
     """Return the steps that replace the volumes `copies` with empty ones, for loading a dump.
 
-    A local volume on a node that is not up gets no step. The later step that deploys the stack gives that
-    volume up, so that the service does not wait for the node.
+    A local volume on a node that is not up gets no step. Instead, the later step that deploys the stack lets
+    the service start without that volume's data, so that the service does not wait for the node.
     """
     ready = (each for each in present.all(Node) if each.status.state is NodeState.READY)
     up = {name for each in ready for name in (each.description.hostname, each.id)}

@@ -1,8 +1,11 @@
-"""Encodes and decodes the request in which shoald sends a question to its manager, and the manager's answer.
+"""Encodes and decodes shoald's request to its manager to complete a restore's plan, and the response.
+
+The request has a `Question`, which contains the unfinished plan (`Proposal`). The response is the completed
+plan.
 
 A request has one section for the question and one for each backup's saved state. A section is a sequence of
 length-prefixed pieces, and ends with an empty piece. So no single call has to decode a whole state, which
-would hold the GIL and stall the event loop. The answer is the completed proposal.
+would hold the GIL and stall the event loop.
 """
 
 import io

@@ -37,9 +37,11 @@ class Mismatch(NamedTuple):
 
 
 def mismatch(wrote: Use, saved: View, reads: Use, present: View) -> Mismatch | None:
-    """Compare the PostgreSQL version that `wrote` a backup's files with the version that `reads` them next.
+    """Return the difference in PostgreSQL's major version between a backup's files and their next server.
 
-    Return None if the major versions are equal or unknown, or if either service is not PostgreSQL.
+    `wrote` is the volume mount of the service that wrote the files, in the backup's state `saved`. `reads` is
+    the mount of the service that will get the files, in the state `present`. Return None if the versions are
+    equal or unknown, if either service is not PostgreSQL, or if `reads` is a read-only mount.
     """
     engines = profile(saved, wrote.service).engine, profile(present, reads.service).engine
     if engines != (POSTGRES, POSTGRES) or server_of(wrote) is not POSTGRES or not reads.data.written:
@@ -108,9 +110,10 @@ def _remedies(
 
 
 def mismatches_of_copies(mapping: DataMapping) -> Iterator[tuple[Copy, Mismatch]]:
-    """For a restore with `--into`, yield each volume whose PostgreSQL version differs from the target's.
+    """For a restore with `--into`, yield the volumes whose PostgreSQL version differs from the target's.
 
-    If the target is sure to be unable to read the files (`is_certain`), the mismatch's text includes advice.
+    Each item is (the planned copy of the volume, the mismatch). If the target certainly cannot read the files
+    (`is_certain`), the mismatch's text includes advice.
     """
     source, target = mapping.source, mapping.target
     for copy in (each for each in mapping.copies if isinstance(each.part, VolumePart)):

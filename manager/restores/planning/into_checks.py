@@ -89,10 +89,11 @@ def _production_target(source: StackData, target: StackData) -> Iterator[str]:
 
 
 def _shared_data(mapping: DataMapping, present: Sequence[VolumeSource]) -> Iterator[str]:
-    """Yield an obstacle for each volume or folder of the target that overlaps another stack's data.
+    """Yield a reason to refuse the restore for each harmful overlap of the target's data with other stacks'.
 
-    An overlap with the source stack is an obstacle if the restore or a service of the target writes there. An
-    overlap with a third stack is one only if the restore would replace data that this stack writes.
+    Two volumes or folders overlap if they have the same name, or one's path contains the other's. An overlap
+    with the source stack is harmful if the restore or a service of the target writes there. An overlap with a
+    third stack is harmful only if the restore would replace data that the third stack writes.
     """
     view, target = mapping.target.view, mapping.target
     others = [use for e in view.all(Service) if stack_of(e) != target.stack for use in uses_of(view, e, "")]
@@ -163,10 +164,11 @@ def _unloadable_dumps(mapping: DataMapping) -> Iterator[str]:
 
 
 def _names_in_dumps(mapping: DataMapping) -> Iterator[tuple[str, bool]]:
-    """For each automatic MySQL dump whose user or database name differs from the target's, yield a message.
+    """Yield (message, is_fatal) for each MySQL dump whose user or database name differs from the target's.
 
-    Each message comes with whether the load is sure to fail. The dump has the names of its database and of
-    the owners of views and routines in SQL text, which Shoal cannot rewrite.
+    Only the dumps that Shoal makes automatically are checked. `is_fatal` means that loading the dump is sure
+    to fail. The names matter because the dump's SQL text names its database and the owners of views and
+    routines, and Shoal cannot rewrite that text.
     """
 
     def setting(variables: dict[str, str], name: str) -> str:
@@ -252,8 +254,9 @@ def _unsettable_logins(mapping: DataMapping) -> Iterator[str]:
 def _other_secrets(mapping: DataMapping) -> Iterator[str]:
     """Yield a warning for each target service whose secrets differ from those of its source service.
 
-    Only the user knows whether the copied data depends on those secrets. A database password is left out if
-    the restore sets it in the copied data, or if loading the dump leaves the target's own password in place.
+    Only the user knows whether the copied data depends on those secrets. A database password causes no
+    warning if the target's own password will work after the restore: either the restore sets that password in
+    the copied data, or loading the dump does not change passwords.
     """
     source, target = mapping.source, mapping.target
     old_services = {each.target.service.spec.name: each.source.service for each in mapping.copies}

@@ -110,10 +110,11 @@ class DataMapping:
         return list(dict.fromkeys([*kept, *unused]))
 
     def host_name(self, copy: Copy) -> str:
-        """Return the source container's host name if the copied volume is RabbitMQ's, and otherwise "".
+        """Return the host name that the target's container needs in order to use the copied data, or "".
 
-        RabbitMQ stores its data under its host name, so the target must take that name. Other programs keep
-        their own host names, because a host name is also a DNS name on the service's networks.
+        Only RabbitMQ needs one, unless its data comes from a dump: RabbitMQ stores its files under its host
+        name, so the target must take the source container's host name. Other programs keep their own host
+        names, because a host name is also a DNS name on the service's networks.
         """
         if server_of(copy.target) is not RABBITMQ or isinstance(copy.part, DumpPart):
             return ""
@@ -135,7 +136,7 @@ class DataMapping:
         return next(iter(at_place or named), None)
 
     def _is_only_borrowed(self, use: Use) -> bool:
-        """Return whether a volume is the source stack's own, which the target only mounts read-only."""
+        """Return whether a volume belongs to the source stack, and the target only mounts it read-only."""
         is_written = any(each.name == use.name and each.data.written for each in self.target.uses)
         return self.in_one_cluster and not is_written and any(e.name == use.name for e in self.source.uses)
 

@@ -47,9 +47,10 @@ async def propose_cluster(
     asked: ClusterRequest,
     options: RestoreRequest,
 ) -> Proposal:
-    """Return the proposal for restoring a cluster, after the checks that are possible without a manager.
+    """Return the plan for restoring a cluster, with the summary, warnings and reasons to refuse (`Proposal`).
 
-    Conflicts between services are not looked for, because the original cluster had accepted those services.
+    Only the checks that need no manager are made. Conflicts between services are not looked for, because the
+    original cluster had accepted those services.
     """
     proposal = Proposal(replace(plan, steps=()) if asked.state_only else plan)
     proposal.lines.append(f"+ the cluster, with {many(state.count(Service), 'service')}")
@@ -113,12 +114,13 @@ def starting_state(
 ) -> Contents:
     """Return the state with which the restored manager starts, given the backup's state `contents`.
 
-    With a `plan`, the former nodes are removed, and the plan becomes the unfinished restore. Without one, the
-    nodes stay members and keep their data.
+    With a `plan`, the former nodes are removed, and the plan is stored as the restore in progress. Without a
+    plan, the nodes stay members and keep their data. In both cases:
 
-    The saved state shows this very backup as still running, so it is marked as ended. The repository's
-    current `passphrase` replaces the saved one. The generation of the cluster's backups is raised to
-    `latest`, the highest in the repository, so that its next backups are not stale.
+    - `backup` is marked as ended, because the state was saved while `backup` was still running.
+    - `passphrase`, the repository's current passphrase, replaces the saved one.
+    - The cluster's generation is raised to `latest`, the highest generation in the repository. Backups of a
+      higher generation take precedence, so the cluster's next backups would otherwise count as stale.
     """
     cluster, record = contents.cluster, contents.cluster.backups
     has_room, ancestry = allows(contents.view, BACKUP_ANCESTRY), cluster.ancestry
@@ -138,9 +140,9 @@ def starting_state(
 
 
 def constraint_warnings(services: Iterable[Service], renamed: Mapping[str, str]) -> Iterator[str]:
-    """Yield a warning for each constraint `node.hostname==OLD` whose node `--node OLD=NEW` replaces.
+    """Yield a warning for each placement constraint `node.hostname==OLD` that names a replaced node.
 
-    `renamed` is {OLD: NEW}.
+    `renamed` is {OLD: NEW}, from the user's `--node OLD=NEW` flags.
     """
     former = {f"node.hostname=={old}".lower(): new for old, new in renamed.items() if old != new}
     for service in services:
@@ -157,7 +159,8 @@ def constraint_warnings(services: Iterable[Service], renamed: Mapping[str, str])
 def has_survived(step: RestoreStep, intact: Sequence[VolumeSource]) -> bool:
     """Return whether the volume that a step would restore still exists among the `intact` volumes.
 
-    It must have the same name, and be on the same node or be used by one of the same replica slots.
+    An intact volume matches if it has the step's volume name, and also either the step's node or one of the
+    step's replica slots.
     """
     slots = {slot_name(each.service_name, each.slot) for each in step.claims}
     copies = (each for each in intact if each.name == step.name)
@@ -169,9 +172,9 @@ def has_survived(step: RestoreStep, intact: Sequence[VolumeSource]) -> bool:
 def is_on_this_machine(step: RestoreStep, held: Collection[str], state: View) -> bool:
     """Return whether this machine already had the volume that a step would restore.
 
-    `held` has the names of the machine's volumes before the restore. Local volumes on different nodes may
-    share a name. So the result is false if the step is for another node's volume, and the backup's `state`
-    shows that this machine had its own volume of that name.
+    `held` has the names of the machine's volumes before the restore. A matching name is enough, because the
+    volume may have moved here since the backup. The exception is a name that the backup's `state` shows on
+    this machine while the step is for another node: then the two nodes had different volumes of one name.
     """
     own = [each for each in state.all(Node) if each.description.hostname == os.uname().nodename]
     was_here = any(step.host in (each.id, each.description.hostname) for each in own)
@@ -182,8 +185,8 @@ def is_on_this_machine(step: RestoreStep, held: Collection[str], state: View) ->
 def former_hostnames(restore: Restore, state: View, by_id: Collection[str] = ()) -> set[str]:
     """Return the names of all nodes in the backup's `state`, and of the nodes that the steps' data is from.
 
-    The latter may be known only to earlier backups. A name is a hostname, or the node's id if the hostname is
-    ambiguous or the id is in `by_id`.
+    A step's node may be missing from `state` if the step reads an earlier backup. A name is a hostname, or
+    the node's id if the hostname is ambiguous or the id is in `by_id`.
     """
     names = set(names_in(state, by_id).values())
     return names.union(step.host for step in restore.steps) - {""}
