@@ -1,7 +1,8 @@
-"""Interprets the arguments of `--drop-input`, by which a user allows a missing input's values to be lost.
+"""Interprets `--drop-input`, which lets a deployment lose the values of a missing file or variable.
 
-An argument names a whole input, or one of its variables or files. The form `NAME@SERVICE,…` is narrower: the
-listed services may lose the values that cannot be kept, and everything that can be kept stays.
+An argument names a whole input, such as an env file or a folder, or one of its variables or files. The form
+`NAME@SERVICE,…` is narrower: it applies only to the listed services, and only to values that cannot be copied
+from the deployed spec.
 """
 
 from collections.abc import Collection, Iterable
@@ -20,9 +21,9 @@ def _services_in(argument: str, given: Input) -> list[str]:
 
 
 def path_in_checkout(bind: Input, key: str) -> str:
-    """Return the path in the checkout of a bind-mounted file, whose path in the container is `key`.
+    """Return the path in the project of the bind-mounted file whose container path is `key`.
 
-    `--drop-input` accepts this path as an argument.
+    For the mount `conf:/etc/app`, `/etc/app/a.ini` gives `conf/a.ini`. `--drop-input` accepts such a path.
     """
     return (bind.name + key.removeprefix(bind.target)).removeprefix("./")
 

@@ -62,9 +62,10 @@ def _by_input(findings: Sequence[Finding], *outcomes: Outcome) -> list[list[Find
 
 
 def _by_argument(group: Sequence[Finding]) -> dict[str, list[Finding]]:
-    """Group one input's findings by the `--drop-input` argument to suggest for them.
+    """Return {suggested `--drop-input` argument: findings} for the findings about one input.
 
-    A bind mount with few affected files gets an argument for each file. Otherwise the input's name is used.
+    The argument is normally the input's name. If only a few files of a bind mount are affected, each file
+    gets an argument of its own.
     """
     given = group[0].input
     by_file: dict[str, list[Finding]] = {}
@@ -79,8 +80,8 @@ def verdict_of(
 ) -> InputVerdict:
     """Return the notes and warnings for the findings that do not refuse the deployment.
 
-    `kept_objects` names the secrets and configs with the deployed content of bind-mounted files that this
-    checkout lacks. `unmatched` are the arguments of `--drop-input` that name no input; each gets a warning.
+    `kept_objects` names the deployed secrets and configs that stand in for bind-mounted files missing on the
+    client. `unmatched` are the arguments of `--drop-input` that name no input; each gets a warning.
     """
     noted = _by_input(findings, Outcome.KEPT, Outcome.DEFAULTED, Outcome.UNDONE, Outcome.WITHHELD)
     ignored = [

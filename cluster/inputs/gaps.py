@@ -42,7 +42,8 @@ def plain(text: str) -> str:
 def texts_of(spec: ServiceSpec) -> dict[str, str]:
     """Return {Compose key: text} for a spec's text fields, written as in a Compose file.
 
-    Each text is normalised by `plain` and enclosed in `EDGE`, so that gaps can be searched for in it.
+    Each text is normalised by `plain` and enclosed in `EDGE` markers. It is then ready to be searched for the
+    traces of unset variables, such as `app:@db` for `app:${PASSWORD}@db`.
     """
     container, labels = container_of(spec), spec.labels or {}
     ports = (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()
@@ -65,9 +66,10 @@ def texts_of(spec: ServiceSpec) -> dict[str, str]:
 
 
 def _pairs(pairs: Iterable[tuple[object, object]]) -> str:
-    """Join (source, target) pairs of ports or mounts into one text, as `source:target` and as `source` alone.
+    """Join the (source, target) pairs of ports or mounts into one text, with each pair written in two forms.
 
-    These are the forms of Compose's short and long syntax, so a gap is found whichever the Compose file uses.
+    The forms are `source:target`, as in Compose's short syntax, and `source` alone, as in the long syntax. So
+    an unset variable is detected with either syntax.
     """
     return EDGE.join(f"{source}:{target}{EDGE}{source}" for source, target in pairs)
 
@@ -75,16 +77,17 @@ def _pairs(pairs: Iterable[tuple[object, object]]) -> str:
 def new_gaps(gaps: Iterable[Gap], old: str, new: str) -> list[Gap]:
     """Return the gaps that occur more often in the `new` text than in the `old`.
 
-    Such a gap is a sign that its variable is unset.
+    A gap is the text that results if a variable is unset, such as `app:@db` for `app:${PASSWORD}@db`. So a
+    new occurrence suggests that the variable is now unset.
     """
     return [gap for gap in gaps if new.count(gap.text) > old.count(gap.text)]
 
 
 def shrinks_unexplained(gaps: Iterable[Gap], old: str, new: str) -> bool:
-    """Return whether `new` is `old` with parts deleted, and no gap's surrounding text occurs in `old`.
+    """Return whether `new` is `old` with parts deleted, and `gaps` cannot locate the variable in `old`.
 
-    The gaps then describe an earlier version of the text, and no longer tell where the variable is. So a
-    deleted part may be the variable's value.
+    A gap locates a variable by the literal text before and after it. If no gap's text is found in `old`, the
+    gaps were recorded for another version of the field. Any deleted part may then be the variable's value.
     """
     if old == new or any(gap.after in old.partition(gap.before)[2] for gap in gaps):
         return False
@@ -93,17 +96,20 @@ def shrinks_unexplained(gaps: Iterable[Gap], old: str, new: str) -> bool:
 
 
 def differs_only_at(gaps: Iterable[Gap], old: str, new: str) -> bool:
-    """Return whether `new` is `old` with only the variables of `gaps` unset, as `app:` is for `app:1.2`."""
+    """Return whether `new` differs from `old` only in that the variables located by `gaps` are unset.
+
+    For `app:${TAG}`, the old text `app:1.2` and the new text `app:` give True.
+    """
     places = (f"(?<={re.escape(g.before)}){re.escape(g.default)}(?={re.escape(g.after)})" for g in gaps)
     literals = (re.sub(r"[*?[]", r"[\g<0>]", each) for each in re.split("|".join(places), new))
     return fnmatchcase(old, "*".join(literals))
 
 
 def shows_value(gaps: Sequence[Gap], old: str, new: str) -> bool:
-    """Return whether the `new` text shows that a variable is still set.
+    """Return whether a field's `new` text shows that a variable is still set.
 
-    It does if it contains the value that the variable had in `old`, or a new value at the variable's
-    position.
+    The text must contain the value that the variable had in `old`, or a new value at the variable's position.
+    `gaps` give that position, by the literal text before and after the variable.
     """
     former = _values_in_gaps(gaps, old)
     # A gap's surrounding text may occur several times. A match that contains another match is too wide.
@@ -120,7 +126,10 @@ def _spaced(text: str) -> str:
 
 
 def _values_in_gaps(gaps: Iterable[Gap], text: str) -> set[str]:
-    """Return the values that a text has at the positions of these gaps, except empty values and defaults."""
+    """Return the values that a variable has in `text`, except empty values and the variable's default.
+
+    Each gap locates the variable by the literal text before and after it.
+    """
     found: set[str] = set()
     for gap in gaps:
         for before in islice(re.finditer(re.escape(gap.before), text), _MAX_PLACES):

@@ -28,7 +28,10 @@ def text_hash(text: str) -> str:
 
 
 def is_untracked(source: str) -> bool:
-    """Return whether a source exists in only one checkout, and so is neither Git nor the cluster."""
+    """Return whether a value's `source` is private to one checkout: its shell or an untracked file.
+
+    The other sources, Git and the cluster (`shoal env`), are shared by all checkouts.
+    """
     return source != CLUSTER and source.rpartition("@")[2] != GIT
 
 
@@ -65,18 +68,18 @@ class History:
         return self.records.get(service, ServiceInputs())
 
     def explains(self, service: str) -> bool:
-        """Return whether a service's present spec matches one that was deployed with a report of its inputs.
+        """Return whether the recorded inputs still describe a service's current spec.
 
-        The image, variables, command, secrets and configs are compared. They differ if a client that reports
-        no inputs, such as `docker`, has changed them since. For a removed service, return whether it has a
-        record.
+        They do if the spec's image, variables, command, secrets and configs match a spec that was deployed
+        with a report of its inputs. A client that sends no such report, such as `docker`, may have changed
+        the service since. For a removed service, return whether it has a record.
         """
         if service not in self.running:
             return service in self.records
         return _fingerprint(self.running[service]) in self._of(service).fingerprints
 
     def variable_sources(self, name: str) -> set[str]:
-        """Return all sources from which any of the stack's services is recorded to have got this variable."""
+        """Return this variable's recorded sources, such as the cluster or a shell, over all services."""
         uses = self._by_name.get((InputKind.VARIABLE, name), ())
         return {source for had in uses for sources in had.feeds.values() for source in sources}
 
@@ -95,15 +98,18 @@ class History:
         return bool(sources) and not (given.optional and CLUSTER in sources)
 
     def own(self, service: str, given: Input) -> Input | None:
-        """Return the service's record of the input with the same kind, name and target, or None."""
+        """Return the service's own record of the input `given`, or None. Kind, name and target must match."""
         return next((had for had in self._of(service).inputs if _identity(had) == _identity(given)), None)
 
     def of_file(self, service: str, given: Input, reported: Sequence[Input]) -> Input | None:
-        """Return the record to compare a file or folder input with, or None if the input is new to the stack.
+        """Return the earlier record of the file or folder `given`, or None if it is new to the stack.
 
-        The service's own record of `given` is preferred. Next come the merged records of the inputs that the
-        service had at the same target and no longer reports, as after a file was renamed. Last comes any
-        record of the same file in the stack. `reported` are the service's inputs in this deployment.
+        The first of these that exists is returned:
+
+        1. The service's own record of `given`.
+        2. The merged records of the files that `given` replaces, as after a rename. Those files had the same
+           target in this service, and are not in `reported`, the service's inputs in this deployment.
+        3. Any other record of the same file in the stack.
         """
         if own := self.own(service, given):
             return own
@@ -145,9 +151,10 @@ class History:
 
 
 def _at_target(had: Input, target: str) -> Input:
-    """Return a file or folder's record as if it had been mounted at the container path `target`.
+    """Return the record `had` of a bind mount, rewritten as if the mount's container path were `target`.
 
-    The record's keys are container paths, and are changed to lie under `target`. Deleted keys are left out.
+    The record's keys, which are the container paths of the mount's files, are moved under `target`. Deleted
+    files are left out.
     """
     moved = {key: target + key.removeprefix(had.target) for key in had.feeds if key not in had.deleted}
     return replace(had, feeds={new: had.feeds[old] for old, new in moved.items()}, deleted=())

@@ -1,10 +1,12 @@
-"""Decides what a deployment does about each missing input.
+"""Decides what a deployment does about each file or variable that is missing on the client.
 
-A key was deleted only if the client can read a source that the key came from. Otherwise the key is missing.
+Such an input supplies *keys*: fields, environment variables or files of a service. A key that is no longer
+supplied counts as deleted only if the client can read a place that the key came from, such as Git. Otherwise
+the key is just missing on this client, and these rules apply:
 
-1. The keys of a missing file are kept if the service has them, or had them when it was removed.
-2. Keys that cannot be kept stop the deployment, unless the service already runs without them, as after a
-   rollback.
+1. The keys of a missing file keep their deployed values. A removed service's last spec can supply them too.
+2. A key without a deployed value stops the deployment, unless the service already runs without the key, as
+   after a rollback.
 3. A missing variable or override file stops the deployment if the service would change. Such values are mixed
    with the Compose file's own text, so they cannot be kept separately.
 """
@@ -66,7 +68,7 @@ _Steps = Mapping[str, StepReport]
 
 
 class Judgement:
-    """Checks one deployment's inputs against the stack's history.
+    """Compares the files and variables that a deployment uses with those of the stack's earlier deployments.
 
     Call `keep` for each service before the deployment is planned, and `conclude` with the plan. `has_object`
     tells whether the stack has the object `secret:NAME` or `config:NAME`.
@@ -82,7 +84,7 @@ class Judgement:
         """The inputs to record for each service once it is deployed, including the keys that were kept."""
 
     def keep(self, spec: ServiceSpec) -> ServiceSpec:
-        """Return the wanted `spec`, with the deployed values added for the files that this checkout lacks.
+        """Return `spec`, with the values of files that the client lacks copied from the deployed spec.
 
         This covers env files, bind-mounted files, and the files behind secrets and configs.
         """
@@ -100,8 +102,8 @@ class Judgement:
     def conclude(self, steps: Iterable[StepReport]) -> tuple[InputVerdict, list[Refusal]]:
         """Check the inputs against the plan's `steps`, and return (notes and warnings, refusals).
 
-        Variables, override files and build files are checked only here. `keep` cannot supply their deployed
-        values, so a missing one matters if the plan changes a key that it feeds.
+        Variables, override files and build files are checked only here, because `keep` cannot copy their
+        deployed values. A missing one matters if the plan changes a field that depends on it.
         """
         by_object = {f"{step.kind}:{step.name}": step for step in steps}
         for service in self._wanted:
@@ -146,9 +148,11 @@ class Judgement:
         self._findings.append(Finding(outcome, given, service, list(keys)))
 
     def _record(self, service: str, given: Input, had: Input | None, absent: Iterable[str] = ()) -> None:
-        """Add an input to `records`, with each key's sources in this checkout and in other checkouts.
+        """Add the input `given` to `records`, with the sources of each of its keys.
 
-        `had` is the input's earlier record. The `absent` keys are recorded too, with their earlier sources.
+        A source is where a value came from, such as Git or one checkout's untracked file. `had` is the
+        input's earlier record, and its sources that this client cannot read are carried over. `absent` are
+        keys that `given` no longer supplies. They are recorded too, with their earlier sources.
         """
         earlier = had.feeds if had else {}
         feeds = {key: earlier.get(key, ()) for key in absent}
@@ -165,11 +169,13 @@ class Judgement:
     def _keys_to_keep(
         self, service: str, given: Input, had: Input, absent: Collection[str], keepable: Collection[str]
     ) -> list[str]:
-        """Return those of the `absent` keys whose deployed values are to be copied into the wanted spec.
+        """Return the `absent` keys whose deployed values must be copied into the new spec.
 
-        `absent` are the keys that the input `given` no longer supplies, `had` is its earlier record, and
-        `keepable` are the keys that have a deployed value. Keys that were deleted on purpose are not
-        returned. Also add the findings about the input, and its new record.
+        A key is a variable of an env file, or a file of a bind mount. `absent` are the keys that the input
+        `given` no longer supplies, and `keepable` are the keys that have a deployed value. Keys that were
+        deleted on purpose are not returned. `had` is the input's earlier record.
+
+        As a side effect, add the findings about the input, and add its new record to `records`.
         """
         lacking = [key for key in sorted(absent) if _is_lacking(given, key, had.feeds.get(key, ()))]
         kept = [key for key in lacking if key in keepable]
@@ -193,9 +199,10 @@ class Judgement:
         return kept
 
     def _runs_without(self, service: str, given: Input, keys: Collection[str]) -> bool:
-        """Return whether a service was last deployed with this input, but its spec has no file at `keys`.
+        """Return whether a service already lacks all files in `keys`, although it still uses their input.
 
-        `keys` are container paths. This happens after a rollback to a release that lacked those files.
+        `keys` are container paths that the input `given` once supplied. A service lacks them after a
+        rollback to a release that did not have those files.
         """
         own = self._history.own(service, given)
         if service not in self._last or own is None or own.unused:
@@ -231,9 +238,10 @@ class Judgement:
         return specs.with_variables(spec, running, self._keys_to_keep(spec.name, given, had, absent, present))
 
     def _without_placeholders(self, spec: ServiceSpec, given: Input, had: Input) -> tuple[ServiceSpec, Input]:
-        """Remove an env file's empty variables that would erase values deployed from another checkout.
+        """Return `spec` and the env file `given` without empty variables that would erase deployed values.
 
-        Such `NAME=` lines are typical of a copied example file. Return the spec and the input without them.
+        Such `NAME=` lines are typical of a copied example file. A variable is removed only if its value was
+        deployed from a source that this client cannot read, such as another checkout's untracked file.
         """
         if last := self._last.get(spec.name):
             had_value = {
@@ -261,7 +269,7 @@ class Judgement:
     def _without_former_secrets(
         self, spec: ServiceSpec, given: Input, already_plain: Collection[str]
     ) -> tuple[ServiceSpec, Input]:
-        """Return the spec and the env file input without the `shoal env` values ever used for secrets.
+        """Return `spec` and the env file `given` without the `shoal env` values that were ever in a secret.
 
         As environment variables, those values could be read by any user with the viewer role. The names in
         `already_plain` are not removed, because the service has had them as environment variables before.
@@ -278,11 +286,13 @@ class Judgement:
         return specs.without_variables(spec, withheld), replace(given, feeds=feeds)
 
     def _check_env_file_age(self, spec: ServiceSpec, given: Input, had: Input) -> tuple[Input, Input]:
-        """Add a warning if an env file changes values and is older than the copy that was last deployed.
+        """Warn if the env file `given` changes values although it is older than the last deployed copy.
 
-        Return `given` and its earlier record `had`, both updated. `given` gets the newest modification time
-        of any copy that changed values. After a warning, `had` no longer lists the older copy's variables as
-        deleted.
+        Return updated copies of (`given`, `had`), where `had` is the file's earlier record:
+
+        - `given.modified` becomes the newest modification time of any copy that has changed values.
+        - After a warning, `had.deleted` no longer lists the variables that the old copy brings back. So a
+          checkout that had deleted those variables deletes them again with its next deployment.
         """
         old = specs.environment_of(self._last.get(spec.name, ServiceSpec()))
         new = specs.environment_of(spec)
@@ -330,10 +340,10 @@ class Judgement:
         return specs.with_file_modes(spec, [*own, *self._last.values()], given.target, given.feeds)
 
     def _check_age(self, service: str, given: Input, steps: _Steps) -> None:
-        """Warn if the source file of a secret or config is older than the deployed one, and record its time.
+        """Warn if the plan updates a secret or config from a file older than the last deployed copy.
 
-        The file's modification time is compared with that of the copy that was last deployed. The history has
-        no hash to compare instead, because a hash could reveal a secret's content.
+        Modification times are compared, because a stored hash could reveal a secret's content. Also add the
+        file to `records`, with its time if its content is deployed.
         """
         had = self._history.own(service, given)
         if had and not self._plan_changes(service, given.target, steps, also_new=True):
@@ -384,9 +394,12 @@ class Judgement:
     def _check_files_read(self, service: str, given: Input, steps: _Steps) -> None:
         """Add findings for the override files, or Git-ignored build files, that were read before but not now.
 
-        Nothing is added unless the plan changes the service, or for build files its image. An override file
-        that this checkout lacks stops the deployment. An override file that was removed on purpose, or a
-        build file that this checkout lacks, causes a warning.
+        - An override file that this checkout lacks stops the deployment.
+        - An override file that was removed on purpose causes a warning.
+        - A build file that this checkout lacks causes a warning.
+
+        An override file counts only if the plan changes the service, and a build file only if the plan
+        changes the image.
         """
         is_build = given.kind is InputKind.BUILD
         had, key = self._recorded(service, given), "image" if is_build else EVERYTHING
@@ -405,9 +418,9 @@ class Judgement:
             self._record(service, given, had)
 
     def _plan_changes(self, service: str, key: str, steps: _Steps, *, also_new: bool) -> bool:
-        """Return whether the plan changes a key's value.
+        """Return whether the plan's `steps` change `key`: a Compose field of `service`, a secret or a config.
 
-        With `also_new`, setting a first value counts too.
+        With `also_new`, setting a first value counts as a change too.
         """
         if key.startswith(("secret:", "config:")):
             action = steps[key].action if key in steps else "keep"
@@ -439,7 +452,11 @@ def without_bytecode(given: Input, keys: list[str]) -> list[str]:
 
 
 def _is_lacking(given: Input, key: str, sources: Sequence[str]) -> bool:
-    """Return whether a key that an input no longer supplies is just missing in this checkout, not deleted."""
+    """Return True if `key` is just missing on this client, and False if it was deleted on purpose.
+
+    `key` is a variable or file that the input `given` no longer supplies. `sources` are the places that it
+    came from, such as Git. In general, it was deleted if the client can read one of those places.
+    """
     readable = set(given.readable) - ({GIT} if key in given.unavailable else set())
     if given.kind is InputKind.BIND and not given.optional:  # the Compose file names this very file
         return True

@@ -1,4 +1,4 @@
-"""Reads the values that inputs gave a deployed service spec, and copies them into the wanted spec."""
+"""Reads variables, files and fields from a deployed service spec, and copies them into a new spec."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
@@ -102,8 +102,9 @@ def with_file_modes(
 ) -> ServiceSpec:
     """Return `spec` with the file mode and owner of one secret or config taken from the `running` specs.
 
-    A client derives both from the local file, so it cannot know them if that file is missing. `payload` is
-    `secret:NAME` or `config:NAME`. Only its references at the container paths `targets` change.
+    A client derives mode and owner from the local file, so it cannot know them if that file is missing.
+    `payload` names the object, as `secret:NAME` or `config:NAME`. The object may be mounted several times;
+    only the mounts at the container paths `targets` change.
     """
     references = (each for other in running for each in files_of(other).values())
     deployed = [each.file for each in references if each.file and object_of(each) == payload]
@@ -133,11 +134,12 @@ def with_file_modes(
 def with_bound_files(
     spec: ServiceSpec, running: ServiceSpec, kept: Mapping[str, Reference], target: str, binds: Sequence[str]
 ) -> ServiceSpec:
-    """Return `spec` with the `kept` files added to the bind mount at `target`, as if the checkout had them.
+    """Return `spec` with the `kept` files added to the bind mount at `target`, as if the client had them.
 
-    `kept` maps the container paths of files that the checkout lacks to their references in `running`. `binds`
-    are the targets of all bind mounts, in the Compose file's order. Lists are ordered as a complete checkout
-    would order them, because a different order would restart the tasks.
+    Shoal deploys bind-mounted project files as secrets and configs. `kept` maps the container path of each
+    missing file to its secret or config in the deployed spec `running`. `binds` are the targets of all bind
+    mounts, in the Compose file's order. The spec's lists get the order that a client with all files would
+    produce, because a different order would restart the tasks.
     """
     container = container_of(spec)
     secrets = [replace(each, secret_id="") for each in kept.values() if isinstance(each, SecretReference)]
@@ -161,10 +163,11 @@ def with_bound_files(
 
 
 def _mounts_for(spec: ServiceSpec, running: ServiceSpec, kept: Collection[str], target: str) -> list[Mount]:
-    """Return the spec's mounts, with the folder at `target` mounted as if the checkout had the `kept` files.
+    """Return the spec's mounts, corrected for the `kept` files that the client's folder at `target` lacks.
 
-    A bind-mounted project folder becomes a volume or tmpfs mount that depends on the folder's files. For a
-    volume, the options and the read-only flag are corrected. Otherwise the mounts for empty subfolders are.
+    Shoal deploys a bind-mounted project folder as a volume or a tmpfs, whose settings depend on the files in
+    the folder. For a volume, this corrects the options and the read-only flag. For a tmpfs, it corrects the
+    extra mounts that stand for empty subfolders.
     """
     mounts = list(spec.task_template.mounts)
     new, old = mount_at(spec, target), mount_at(running, target)

@@ -11,7 +11,7 @@ from cluster.spec import ServiceSpec
 
 
 class Returning(NamedTuple):
-    """What a deployment would set back to the content of an earlier release.
+    """The parts of a stack that a deployment would set back to the content of an earlier release.
 
     `objects` are the affected secrets and configs, and `keys` are the affected Compose keys of each service.
     """
@@ -20,9 +20,10 @@ class Returning(NamedTuple):
     keys: Mapping[str, Collection[str]] = {}
 
     def fed_by(self, given: Input, wanted: ServiceSpec) -> list[str]:
-        """Return those of these `keys` and `objects` whose content comes from an untracked file of `given`.
+        """Return the reverted keys and objects that the input `given` fills from a file not tracked by Git.
 
-        `wanted` is the spec being deployed for the service that has this input.
+        The candidates are `self.keys` and `self.objects`. For a bind mount, the files' container paths are
+        returned. `wanted` is the new spec of the service that uses `given`.
         """
         if given.kind is InputKind.CONTENT:
             is_local = given.modified or any(map(_has_untracked_file, given.feeds.values()))
@@ -36,7 +37,10 @@ class Returning(NamedTuple):
 
 
 def returning_keys(wanted: ServiceSpec, last: ServiceSpec, earlier: Sequence[ServiceSpec]) -> set[str]:
-    """Return the Compose keys whose value differs in `wanted` from `last`, but equals an `earlier` spec's."""
+    """Return the Compose keys of the text fields that `wanted` sets back to an earlier value.
+
+    Such a field differs from the one in the `last` spec, and equals the one in any of the `earlier` specs.
+    """
     changed = texts_of(wanted).items() - texts_of(last).items()
     return {key for spec in earlier if changed for key, _ in changed & texts_of(spec).items()}
 

@@ -1,7 +1,7 @@
-"""Keeps a service from losing variables' values when it is deployed by a client that reports no inputs.
+"""Keeps a service from losing values when a client such as `docker stack deploy` has a variable unset.
 
-Such clients include `docker stack deploy`. The stack's history says which fields each variable fed. Comparing
-those fields in the former and the new spec shows whether a variable was unset on the client.
+Such a client does not report which variables it has used. But the stack's history says which fields each
+variable has filled. Comparing those fields in the former and the new spec shows whether a variable was unset.
 """
 
 import re
@@ -30,7 +30,7 @@ from cluster.values.stack_label import ALLOW_UNSET_LABEL
 class _Loss(NamedTuple):
     """A field `key` that loses the value of `variable`.
 
-    `gaps` gives the variable's positions in the field's text. Without gaps, the whole field is affected.
+    `gaps` locate the variable within the field's text. If `gaps` is empty, the whole field is affected.
     """
 
     variable: str
@@ -48,12 +48,14 @@ def with_unset_kept(
     runs: bool,
     suspected: Sequence[_Loss] = (),
 ) -> tuple[ServiceSpec, list[str]]:
-    """Return `spec` with the `former` values of fields whose variables seem unset, and a list of warnings.
+    """Return (spec, warnings), where fields whose variables seem unset have their `former` values again.
 
-    `inputs` are the service's recorded inputs, and `kept_values` names the variables stored with `shoal env`.
-    `runs` says whether the service still exists with the former spec. `suspected` are further fields to treat
-    as lost. Raises InvalidArgument if a former value cannot be copied: the field has other changes too, or
-    the service does not exist any more.
+    `inputs` are the variables and files that the service is recorded to use. `kept_values` names the
+    variables stored with `shoal env`. `runs` says whether the service still exists with the former spec.
+    `suspected` are further fields whose variables are to be treated as unset.
+
+    Raises InvalidArgument if a former value cannot be copied, as when the field has other changes too, or the
+    service does not exist any more.
     """
     if allowed := given_up(spec):
         labels = {name: value for name, value in (spec.labels or {}).items() if name != ALLOW_UNSET_LABEL}
@@ -90,10 +92,10 @@ def given_up(spec: ServiceSpec) -> list[str]:
 def doubt_warnings(
     spec: ServiceSpec, former: ServiceSpec, inputs: Sequence[Input], allowed: Collection[str]
 ) -> list[str]:
-    """Return one warning if fields that variables have fed lose part of their former content, or else [].
+    """Return one warning if fields that were filled from variables lose part of their content, or else [].
 
-    Such a change is not refused, because a variable's new value can look the same as an unset variable next
-    to edited text. The variables in `allowed` are ignored.
+    A variable may be unset, but the user may also have changed its value or edited the field. These cases can
+    look the same, so the change is not refused. The variables in `allowed` are ignored.
     """
     if not (doubts := _doubts(spec, former, inputs, allowed)):
         return []

@@ -149,11 +149,11 @@ def _subnets(spec: NetworkSpec) -> list[str]:
 def _steps_for_omitted(
     steps: Sequence[DeploymentStep], later: Sequence[DeploymentStep]
 ) -> list[DeploymentStep]:
-    """Return substitute steps for the services, secrets and configs that the target release has no step for.
+    """Return extra steps that revert the services, secrets and configs missing from the target release.
 
-    A release may list only some objects, but a rollback reverts the whole stack. Each substitute describes
-    its object as it was before a later release first changed it. `steps` are the target release's steps, and
-    `later` are those of later releases, newest first.
+    The target release may list only some objects, but a rollback reverts the whole stack. Each extra step
+    describes its object as it was before a later release first changed the object. `steps` belong to the
+    target release, and `later` are the steps of later releases, newest first.
     """
     first = {(step.object_kind, step.name): step for step in later if step.changed and step.since}
     for step in steps:
@@ -196,10 +196,10 @@ def _has_lasting_mode(step: DeploymentStep) -> bool:
 
 
 def _deploys_lasting_service(step: DeploymentStep) -> bool:
-    """Return whether a step deploys a service that a rollback to the step's release should deploy again.
+    """Return whether a step deploys a long-running service, and so is repeated by a rollback to its release.
 
-    That excludes removals, steps that are never undone (such as those of jobs), and steps that only give new
-    secrets or configs to a service outside the deployment.
+    The result is False for a removal, for a step that is never undone (such as a job's), and for a step that
+    only gives new secrets or configs to a service outside the deployment.
     """
     return (
         step.object_kind is StepKind.SERVICE and bool(step.service) and not step.one_way and not step.follows

@@ -117,7 +117,10 @@ def _with_defaults_and_restarts(
     old: Service | None,
     answered: Collection[str],
 ) -> ServiceSpec:
-    """Add the stack's defaults to a spec, and raise its `force_update` if its tasks must be restarted."""
+    """Return `spec` with Shoal's safe defaults if the stack uses them, and with any needed restart.
+
+    A restart is requested by incrementing `force_update`.
+    """
     spec = restarts.continued(spec, old.spec if old else None)
     overlaps = False
     if context.deployment.safe:
@@ -136,10 +139,10 @@ def _with_defaults_and_restarts(
 def draft_record(
     tx: Transaction, context: Context, member: Member, old: Service, released: DeploymentStep | None
 ) -> DeploymentStep:
-    """Return a step that changes nothing, but records the spec of a service that a partial deployment skips.
+    """Return a step that only records the current spec of `old`, a service that the deployment skips.
 
-    A later rollback to this release uses the recorded spec. `released` is the last step that wrote the
-    service.
+    A deployment of only some services needs such steps, so that a later rollback to its release covers the
+    whole stack. `released` is the last step that wrote the service.
     """
     targets = (each.target for each in old.spec.task_template.networks or ())
     return replace(
@@ -165,7 +168,7 @@ def draft_follower(tx: Transaction, context: Context, old: Service, spec: Servic
 def draft_removal(tx: Transaction, context: Context, old: Service, *, replaced: bool) -> DeploymentStep:
     """Return the step that removes a service.
 
-    `replaced` means that a later step recreates it in another mode.
+    `replaced` means that a later step recreates the service in another mode, for example as a job.
     """
     if replaced:
         _check_lost_run(tx, old)
@@ -230,10 +233,10 @@ def _is_same(one: ServiceSpec, other: ServiceSpec) -> bool:
 
 
 def keeps_form(tx: Transaction, member: Member, old: Service) -> bool:
-    """Return whether a migration that is stored as an ordinary service stays one, and does not become a job.
+    """Return whether a migration that was deployed as an ordinary service should not be converted to a job.
 
-    Docker or an older Shoal may have deployed the migration as an ordinary service. Converting that service
-    would run the migration again, so it is left as it is unless its spec has changed or its run has failed.
+    Docker or an older Shoal may have deployed the migration that way. Converting the service would run the
+    migration again, so the service is left alone unless its spec has changed or its run has failed.
     """
     written = member.wanted.written
     if written is None or written == member.wanted.spec or mode_word(written) != mode_word(old.spec):
@@ -254,7 +257,7 @@ def _form(tx: Transaction, member: Member, old: Service | None) -> ServiceSpec:
 def _restarted(
     view: View, context: Context, member: Member, spec: ServiceSpec, old: Service | None
 ) -> ServiceSpec:
-    """Return the spec, with `force_update` raised if the service must run again even without other changes.
+    """Return the spec, with `force_update` incremented if the service must restart even without changes.
 
     Reasons include a request to recreate the service, a failed migration, ended tasks and a changed
     dependency.
@@ -288,10 +291,11 @@ def _restarted(
 
 
 def _needs_write(context: Context, step: DeploymentStep, old: Service) -> bool:
-    """Return whether a service must be written although its spec is unchanged.
+    """Return whether a service must be written to the store although its spec is unchanged.
 
-    That is so if the deployment brings a new registry login, newly gives `--allow-empty-volumes`, or must
-    reset the status that a paused or rolled-back update has left on the service.
+    A write is needed to store a new registry login, to store a newly given `--allow-empty-volumes`, or to
+    reset the status of a paused or rolled-back update. The result is always False for a restore, because the
+    backup's login is older than the stored one.
     """
     deployment, status = context.deployment, old.update_status
     if deployment.policy.is_restore:  # its login is older than the stored one

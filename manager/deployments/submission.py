@@ -115,10 +115,15 @@ async def plan(
 ) -> Planned:
     """Plan a deployment without storing it, pausing regularly so that the manager can do other work.
 
-    For a rollback, `restores` is the number of the target release, and `earlier` has its steps. The callbacks
-    ask the nodes: `find_vacant` which data paths are empty, `find_host_paths` which bind-mounted paths exist,
-    and `find_postgres` what PostgreSQL data they have. Raises ShoalError if the request cannot be planned at
-    all. Other reasons to refuse it are part of the result.
+    For a rollback, `restores` is the number of the target release, and `earlier` has that release's steps.
+    Three callbacks query the nodes:
+
+    - `find_vacant` returns the data paths that are empty;
+    - `find_host_paths` reports which bind-mounted paths exist;
+    - `find_postgres` reports the PostgreSQL data on each node.
+
+    Raises ShoalError if the request cannot be planned at all. Other reasons to refuse the request are part of
+    the result.
     """
     check_allows(view, DEPLOYMENTS)
     if wanted.backup or wanted.upgrade_database:
@@ -198,7 +203,10 @@ def _planned(
     checked_paths: frozenset[str],
     vacant: frozenset[DataPath] = frozenset(),
 ) -> Planned:
-    """Build the result from a finished planner, adding data-loss checks, warnings and the restore point."""
+    """Build a `Planned` from a finished planner, adding data-loss checks, warnings and the restore point.
+
+    The restore point is a backup of the stack's data, to be taken just before the release.
+    """
     stack, policy = deployment.stack, deployment.policy
     present, last = services_of(view, stack), newest(view, stack)
     written = [
@@ -251,7 +259,7 @@ def _planned(
 
 
 def _obstacles(view: View, stack: str, wanted: WantedStack) -> Iterator[Refusal]:
-    """Yield a refusal if the request adds an expiry to an existing stack or its volumes.
+    """Yield refusals if the request would make an existing stack or its volumes expire (be removed later).
 
     There is no refusal if the user has confirmed the expiry with `--allow-expiry`.
     """
@@ -266,11 +274,12 @@ def _obstacles(view: View, stack: str, wanted: WantedStack) -> Iterator[Refusal]
 def _with_first_versions(
     steps: Sequence[DeploymentStep], earlier: Sequence[DeploymentStep]
 ) -> list[DeploymentStep]:
-    """Return `steps`, changed so that undoing a removal recreates the service as it was before `earlier`.
+    """Return `steps`, with each removal changed so that its undo also reverts the `earlier` steps.
 
-    `earlier` are the steps of the unfinished releases that this deployment supersedes, and that its automatic
-    rollback also undoes. They cannot revert a removed service themselves, because it is recreated with a new
-    id. If one of them created the service, the removal is never undone.
+    `earlier` are the steps of the unfinished releases that this deployment supersedes. An automatic rollback
+    undoes both lists. But undoing a removal recreates the service under a new id, which the `earlier` steps
+    do not know. So the removal itself stores the service's version from before the `earlier` steps. If an
+    `earlier` step created the service, the removal is never undone.
     """
     first = {step.object_id: step.before for step in earlier if step.changed and step.since}
     return [
@@ -316,10 +325,11 @@ def _crash_warning(view: View, releases: Sequence[Deployment]) -> list[str]:
 
 
 def _repeated(view: View, releases: Sequence[Deployment], steps: Sequence[DeploymentStep]) -> int:
-    """Return the number of the current good release if the steps merely repeat that release, or else 0.
+    """Return the number of the release in effect if `steps` deploy nothing new, or else 0.
 
-    The steps repeat a release if they only restart services, supply registry logins, write services that stay
-    stopped, or deploy the same specs again after a failed release.
+    The release in effect must have the status DEPLOYED. If it is itself a repeat, the original's number is
+    returned. Steps deploy nothing new if they only restart services, supply registry logins, write services
+    that stay stopped, or deploy the same specs again after a failed release.
     """
     last = in_force(releases)
     changing = [step for step in steps if step.changed and step.object_kind is not StepKind.IMAGE]
@@ -341,9 +351,9 @@ def _repeated(view: View, releases: Sequence[Deployment], steps: Sequence[Deploy
 
 
 def _starts_new_version(view: View, step: DeploymentStep) -> bool:
-    """Return whether a step starts a stopped service whose last deployed spec has never been started.
+    """Return whether a step starts a stopped service whose current spec has never run.
 
-    That is so if the last step that changed the service left it stopped (`no_start`).
+    A spec has never run if it was deployed without starting the service (`no_start`).
     """
     if step.before is None or not step.before.stopped:
         return False
@@ -361,10 +371,10 @@ def _request_digest(wanted: WantedStack) -> str:
 
 
 def _without_platforms(spec: ServiceSpec) -> ServiceSpec:
-    """Return the spec without its placement platforms, so that they do not affect the request's digest.
+    """Return the spec without its placement platforms, for the hash that detects duplicate requests.
 
-    Two otherwise identical requests can differ in this field: the platforms follow from the image, and a
-    client copies them from the stored service, which the first request may have written in the meantime.
+    A request and its duplicate can differ in this field. The platforms follow from the image, and a client
+    copies them from the stored service. The first request may have written that service in the meantime.
     """
     placement = replace(spec.task_template.placement or Placement(), platforms=None)
     return replace(spec, task_template=replace(spec.task_template, placement=placement))
@@ -373,7 +383,8 @@ def _without_platforms(spec: ServiceSpec) -> ServiceSpec:
 def known(view: View, stack: str, wanted: WantedStack) -> Deployment | None:
     """Return the existing deployment that this request duplicates, or None.
 
-    That is a deployment with the same request id, or a running deployment of an identical request.
+    A deployment matches if it has the same request id. It also matches if its request was identical, it is
+    still running, and it is neither cancelled nor a restore.
     """
     for each in view.deployments_of(stack):
         running = each.status is DeploymentStatus.RUNNING and not each.cancelled_by
@@ -387,8 +398,12 @@ def known(view: View, stack: str, wanted: WantedStack) -> Deployment | None:
 def check_free(view: View, stack: str, wanted: WantedStack) -> None:
     """Raise Conflict if a deployment of the stack cannot start now.
 
-    The causes are another active deployment, a removal or restore in progress, a service that is initialising
-    its data, or a change to the stack since the plan was made.
+    The possible causes are:
+
+    - the stack is being removed, or has an active deployment that cannot be superseded;
+    - a service is initialising or upgrading its data;
+    - the stack has changed since the plan was made;
+    - the request deploys a backup while a restore is being aborted or undone, and is not part of that undo.
     """
     removal = view.get(StackRemoval, stack)
     if removal is not None and removal.phase is not RemovalPhase.ENDED:
@@ -419,8 +434,11 @@ def check_free(view: View, stack: str, wanted: WantedStack) -> None:
 def is_in_the_way(last: Deployment, *, supersede: bool) -> bool:
     """Return whether `last`, a stack's newest deployment, prevents a new deployment from starting.
 
-    An active deployment does so unless the new one can supersede it. For that, `last` must be RUNNING and
-    have no automatic rollback. In addition, `supersede` must be set, or `last` must be a restore.
+    An active `last` does, unless all of these hold:
+
+    - `last` has the status RUNNING;
+    - `last` would not roll back automatically on failure;
+    - the new deployment asks to `supersede` it, or `last` is a restore.
     """
     can_be_superseded = last.status is DeploymentStatus.RUNNING and not last.policy.rolls_back
     return last.status.active and not (can_be_superseded and (supersede or last.policy.gives_way))
@@ -442,10 +460,10 @@ def check(planned: Planned) -> None:
 
 
 def unchanged(planned: Planned, now: int) -> Deployment | None:
-    """Return the stack's newest release if the plan adds nothing to it, or None if a new release is needed.
+    """Return the stack's newest release if the plan changes nothing, or None if a new release is needed.
 
-    A plan adds nothing if it has no writes, and either the newest release is good and all services are ready,
-    or that release is still waiting for its canary.
+    The plan must have no writes. In addition, either the newest release has the status DEPLOYED and all
+    services are ready, or the newest release waits only for a canary to be promoted or aborted.
     """
     last, view = newest(planned.before, planned.deployment.stack), planned.before
     if last is None or any(step.state is not StepState.APPLIED for step in planned.steps):
@@ -505,10 +523,10 @@ def _begin(deployment: Deployment, wanted: WantedStack, now: int, tx: Transactio
 
 
 async def renew(store: Store, planned: Planned, wanted: WantedStack, now: int) -> None:
-    """Store what a deployment request says about its stack, when it changes no object and creates no release.
+    """Update a stack's metadata for a request that changes no object, and so creates no release.
 
-    That includes the stack's expiry, its Git commit, and the deployment's inputs (`Planned.inputs`). Raises
-    Conflict or Unavailable.
+    The metadata includes the time at which the stack expires, its Git commit, and the names of the files and
+    variables that its Compose files use (`Planned.inputs`). Raises Conflict or Unavailable.
     """
 
     def write(tx: Transaction) -> None:
@@ -581,11 +599,11 @@ def start(deployment: Deployment, tx: Transaction) -> None:
 
 
 def cancel(tx: Transaction, stack: str, number: int, by: str) -> Deployment:
-    """Mark release `number` as cancelled by the user `by`, so that the controller ends it, and return it.
+    """Mark release `number` as cancelled by the user `by`, and return it. The controller then ends it.
 
-    A release that is already rolling back is returned unmarked, unless it waits for a task that upgrades its
-    data, or an error in a controller holds it up (`Deployment.fault`). Raises NotFound, or Conflict if the
-    deployment has already ended.
+    A release that is already rolling back is not marked, with two exceptions: a task is still upgrading a
+    service's data, or a controller's error blocks the release (`Deployment.fault`). Raises NotFound, or
+    Conflict if the release has already ended.
     """
     deployment = next((each for each in tx.deployments_of(stack) if each.number == number), None)
     if deployment is None:

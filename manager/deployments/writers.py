@@ -1,8 +1,8 @@
 """Finds services that write to the same volume or host folder. Pure.
 
-Services in the same Compose file are assumed to share data on purpose. They get the label `SHARES`, so that
-the data guard lets them run at the same time. Sharing with a service that is not in the Compose files causes
-a warning or a refusal.
+Shoal's *data guard* normally keeps two services from writing the same data at the same time. Services in the
+same Compose file are assumed to share data on purpose, so they get the label `SHARES`, which exempts them.
+Sharing with a service that is not in the Compose files causes a warning or a refusal.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -26,11 +26,12 @@ from manager.store import View
 def with_shares(
     services: Sequence[WantedService], spared: Sequence[ServiceSpec], *, safe: bool
 ) -> list[WantedService]:
-    """Return the services, with the label `SHARES` on each that writes the same data as another in the file.
+    """Return `services`, with the label `SHARES` on those that write the same data as another in the file.
 
-    The label lets the data guard run such services at the same time. `spared` are services that are in the
-    file but are not being deployed. Jobs that run once get no label, because a changed label would run them
-    again.
+    Without the label, Shoal's data guard would keep such services from running at the same time. `spared` are
+    the Compose file's services that are not being deployed. Jobs that run once get no label, because a
+    changed label would run them again. No labels are added unless the stack uses the `safe` defaults, which
+    include the guard, or some service turns the guard on.
     """
     specs = {spec.name: spec for spec in (*spared, *(each.spec for each in services))}
     if not safe and not any(is_guarded(spec.labels) for spec in specs.values()):
@@ -63,11 +64,11 @@ def with_shares(
 def second_writers(
     view: View, written: Iterable[tuple[Service | None, Service | None]], left_out: Iterable[Service]
 ) -> Iterator[tuple[str, str, bool]]:
-    """Yield each service that would start writing to data which a running `left_out` service also writes.
+    """Yield (name, message, guarded) for each service that would newly write a `left_out` service's data.
 
-    `left_out` are the stack's services that are not in the Compose files. `written` has a pair for each
-    deployed service: the service before and after the deployment. Each result is the service's name, a
-    message for the user, and whether either service has the data guard.
+    `left_out` are the stack's services that are not in the Compose files; only running ones count. `written`
+    has a (before, after) pair for each deployed service. `guarded` says whether either of the two writers has
+    the data guard, Shoal's protection against concurrent writers.
     """
     running = {
         source: old

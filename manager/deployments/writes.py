@@ -1,7 +1,7 @@
 """Defines the changes to the store that the deployments' controller plans and then writes.
 
-A change is skipped if its `overtaken` returns True. A step's write and the step's new state are one
-transaction.
+A change is skipped if the store has changed since the planning (its method `overtaken` returns True). A
+step's change to its object and the step's own new state are written in one transaction.
 """
 
 from dataclasses import dataclass
@@ -45,9 +45,9 @@ class Write(Change):
     def overtaken(self, tx: Transaction) -> bool:
         """Return whether to skip this write because the deployment or step has changed since it was planned.
 
-        The write is also skipped if `tx` has already written the step's object, or a service with which the
-        step exchanges host names or ports (`partners`). That gives every write to an object its own
-        permission check and audit record.
+        The write is also skipped if `tx` has already written the step's object, so that every write to an
+        object gets its own permission check and audit record. The same goes for the step's `partners`: the
+        services with which the step's service exchanges host names or ports.
         """
         ids = {self.step.object_id, *self.step.partners}
         written = any((each := new or old) is not None and each.id in ids for old, new in tx.written())
@@ -86,7 +86,7 @@ class Write(Change):
 class Fail(Change):
     """A change that stores why a step has failed.
 
-    The step becomes FAILED, or STUCK if it failed after being undone.
+    The step becomes FAILED. If the step had been undone, so that the undo is what failed, it becomes STUCK.
     """
 
     step: DeploymentStep

@@ -12,10 +12,12 @@ Terms:
   policy* decides which old backups *expire*, and are deleted.
 - A *capture* reads volumes as of one moment. A large volume is stored as several tar archives, its *layers*,
   which later backups reuse for unchanged files.
-- If a cluster is rolled back or duplicated, several histories of its data share one cluster id. The backups
-  of one history are a *line*. The line with the highest *generation* takes precedence, and the backups of the
-  other lines are *stale*. A *foreign* backup is missing from the managers' *record* of their own backups. The
-  *rival* is the foreign backup that is reported to the user.
+- If a cluster's machines are cloned or reverted to VM snapshots, several histories of its data share one
+  cluster id. The backups of one history are a *line*.
+- A line's *generation* is the time at which a user last chose its data, by a restore or with `shoal backup
+  accept`. The line with the highest generation takes precedence. The other lines' backups are *stale*.
+- The managers keep a *record* of their own backups. A backup that is missing from the record is *foreign*.
+  One foreign backup, the *rival*, is reported to the user.
 
 Invariant: a backup exists only once its manifest is stored, and the manifest is stored after all parts. So a
 run may be interrupted at any step without harm to the backups that are kept.

@@ -1,9 +1,12 @@
-"""Detects backups that another set of managers has made under this cluster's id, and ranks them.
+"""Detects backups that another copy of this cluster has made, and decides whose backups take precedence.
 
 After a rollback to a VM snapshot, or when an old server returns, two histories of the data share one cluster
-id. The backups of one history form a *line*. The line with the higher generation takes precedence. If the
-generations are equal, managers that find backups which they have no record of lose to the line of those
-backups. The losing managers keep making backups, but those backups are *stale*.
+id. The backups of one history form a *line*. A line's *generation* is the time at which a user last chose its
+data, by a restore or with `shoal backup accept`.
+
+The line with the higher generation wins. With equal generations, managers lose if they find backups that they
+do not remember making. The losing managers keep making backups, but those backups are *stale*: a restore does
+not choose them by default.
 """
 
 import asyncio
@@ -52,11 +55,13 @@ Call = Callable[[str, str, object], Awaitable[object]]
 
 
 class Lines:
-    """Classifies one cluster's backups: which are foreign, which are stale, and which line each belongs to.
+    """Classifies one cluster's backups, in case several copies of the cluster write to one repository.
 
-    `record` is the managers' record of their own backups, and a backup that it does not account for is
-    foreign. Without a record, staleness is decided only from the tags in the repository. The same applies if
-    the cluster's backups are `paused`, as after a restore: that cluster may be a test that runs beside the
+    The backups of one copy form a *line*. A backup is *stale* if another line takes precedence over its line.
+    A backup is *foreign* if it is unknown to `record`, the managers' record of their own backups.
+
+    Staleness is decided from the repository's tags alone if there is no `record`, or if backups are `paused`.
+    Backups are paused, for example, in a restored cluster. That cluster may be a test that runs beside the
     original, and must not make the original's backups look stale.
     """
 
@@ -91,10 +96,10 @@ class Lines:
         return origin.line == record.line and origin.number <= record.count - len(record.runs)
 
     def _find_stale(self, record: Ancestry | None) -> set[str]:
-        """Return the ids of the stale backups: those of a history of the data that has lost to another one.
+        """Return the ids of the stale backups: those of a copy of the cluster that has lost to another copy.
 
-        If a user lets a stale line take precedence, which gives it a new generation, the backups that it made
-        earlier stop being stale too.
+        A user can choose a losing copy's data after all, which gives that copy a new generation. All of its
+        earlier backups then stop being stale.
         """
         stale = set()
         # A backup's rank is the highest generation that its line has reached since.
@@ -120,8 +125,9 @@ class Lines:
     def _stale_after_adoption(self, adopted: str, generation: int) -> set[str]:
         """Return the ids of the backups that became stale when the cluster restored the backup `adopted`.
 
-        `adopted` was made by other managers, and its restore began `generation`. The result has the older
-        generations' backups that were stored after `adopted`, and before `generation` began.
+        Another copy of the cluster made `adopted`. The restore started a new generation, and `generation` is
+        its start time. The result has the backups of older generations that were stored between `adopted` and
+        that time.
         """
         between = range(order_of(self.manifests[adopted]) + 1, generation)
         earlier = (id for id, origin in self.origins.items() if origin.generation < generation)
@@ -132,10 +138,9 @@ class Lines:
         return [id for id, each in reversed(self.manifests.items()) if MANIFEST_TAG in (each.tags or ())]
 
     def rival(self) -> str:
-        """Return the id of one backup that other managers made under the cluster's id, or "" if none.
+        """Return the id of a backup that another copy of the cluster has made, to show to the user, or "".
 
-        This is the backup to report. A backup that is not stale is preferred, then a full backup, then the
-        newest.
+        Of several such backups, one that is not stale is preferred, then a full backup, then the newest.
         """
         foreign = [id for id in (*self.full_backups(), *reversed(self.manifests)) if id in self.foreign]
         return min(foreign, key=lambda id: id in self.stale, default="")
@@ -143,8 +148,11 @@ class Lines:
     def alternatives(self, chosen: str) -> list[str]:
         """Return the ids of full backups from other histories that may have data which backup `chosen` lacks.
 
-        For each other line, this is its newest stale full backup that is foreign or was stored after
-        `chosen`. If `chosen` is itself stale, the newest full backup that is not stale comes first.
+        A backup qualifies if it is stale, and either other managers made it or it was stored after `chosen`.
+        Only the newest such backup of each history (line) is returned.
+
+        If `chosen` is itself stale, its own history is skipped, and the list starts with the newest full
+        backup that is not stale.
         """
         if chosen not in self.manifests:
             return []
@@ -160,8 +168,9 @@ class Lines:
     def stale_points(self, chosen: str) -> list[str]:
         """Return the ids of the stale restore points that may have data which backup `chosen` lacks.
 
-        The newest comes first. Restore points from before their line's last full backup are omitted, because
-        `alternatives` covers that backup.
+        A restore point is a backup of one stack. It is stale if it belongs to a history of the data that has
+        lost to another. A restore point is omitted if its history has a later full backup, because
+        `alternatives` covers full backups. The newest comes first.
         """
         if chosen not in self.manifests:
             return []
@@ -179,9 +188,9 @@ class Lines:
 
     @property
     def latest(self) -> int:
-        """Return the highest order number (`order_of`) or generation of any backup, or 0 without backups.
+        """Return the number that a new generation must exceed, or 0 if there are no backups.
 
-        A new generation must be higher than this number.
+        This is the highest generation or sort key (`order_of`) of any backup. Both are times in ns.
         """
         generations = (each.generation for each in self.origins.values())
         return max([0, *generations, *map(order_of, self.manifests.values())])
@@ -196,12 +205,14 @@ class Lines:
         return next((id for id in own if id not in self.stale), "")  # a restore has replaced the stale data
 
     def for_retention(self, backups: Sequence[Entry]) -> tuple[list[Entry], set[str]]:
-        """Return the backups to which the retention policy applies, and the ids of those never to delete.
+        """Return (backups to which the retention policy applies, ids of backups that must not be deleted).
 
-        Backups that other managers made, or may still be storing, are never deleted. If this cluster's data
-        is stale, the policy applies only to its own line. Otherwise, a stale backup that is no longer foreign
-        is returned as if it were a restore point: it does not count among the full backups to keep, and
-        expires when a restore point would.
+        Backups that other managers made, or may still be storing, must not be deleted. The rest depends on
+        which copy of the cluster takes precedence:
+
+        - If another copy does, the policy applies only to the backups of this copy's own history (line).
+        - If this copy does, the remaining stale backups are returned as if they were restore points. They do
+          not count among the full backups to keep, and expire when a restore point would.
         """
         if (record := self._record) is None:
             return list(backups), set()
@@ -227,7 +238,7 @@ class Lines:
 async def read_ancestry(call: Call) -> Ancestry | None:
     """Fetch the managers' record of their own backups. Raises ShoalError.
 
-    Return None if the managers keep no such record, because their upgrade is not finalized yet.
+    Return None if the managers keep no such record yet, because an upgrade of Shoal is not finalized.
     """
     try:
         return msgspec.convert(await call("GET", RECORD, None), Ancestry | None)
@@ -255,7 +266,7 @@ async def lines_by_cluster(node: ThisNode, snapshots: Sequence[Snapshot]) -> dic
 
 @dataclass(frozen=True)
 class Comparer:
-    """Finds the backups that other managers made under this cluster's id, and tells its own managers.
+    """Finds backups made by another copy of this cluster, and reports them to this cluster's managers.
 
     All methods raise ShoalError.
     """
@@ -270,12 +281,14 @@ class Comparer:
         return Lines(snapshots, self.cluster_id, await read_ancestry(self.call))
 
     async def compare(self, snapshots: Sequence[Snapshot] | None, run: str = "") -> Origin | None:
-        """Tell the managers whether the repository has backups that other managers made under the cluster id.
+        """Tell the managers whether `snapshots` include backups made by another copy of this cluster.
 
-        `run` is the id of a backup that is starting, if any, which the managers add to their record. Return
-        the `Origin` for that backup's manifest, or None if the managers keep no record of their backups. Pass
-        None as `snapshots` if the repository could not be listed: the managers then keep the result of the
-        previous comparison.
+        Pass None as `snapshots` if the repository could not be listed. The managers then keep the result of
+        the previous comparison. If a backup is starting, pass its id as `run`, and the managers record it as
+        one of their own.
+
+        Return the `Origin` to put in that backup's manifest, which says what history of the data the backup
+        belongs to. Return None if the managers keep no record of their backups.
         """
         if (record := await read_ancestry(self.call)) is None:
             return None
@@ -288,11 +301,16 @@ class Comparer:
         return replace(origin, node=self.hostname, adopted=record.adopted)
 
     async def note_restore(self, restore: Restore) -> Ancestry | None:
-        """Tell the managers that other managers' backup was restored, and return their updated record.
+        """Tell the managers if `restore` has restored a backup made by another copy of this cluster.
 
-        Once all stacks and volumes of the reported backup (`Lines.rival`) are restored, the cluster's data is
-        no longer stale. Return None, and report nothing, if the restored backup is not foreign, the restore
-        only made a copy or skipped some data, or the managers keep no record of their backups.
+        Return the managers' updated record of their backups. The cluster's data stops being stale once every
+        stack and volume in the other copy's backup (`Lines.rival`) has been restored.
+
+        Report nothing, and return None, in any of these cases:
+
+        - the managers already know the restored backup, as when they made it themselves;
+        - the restore wrote to another stack or volume than the original, or skipped some data;
+        - the managers keep no record of their backups.
         """
         is_copy = restore.source or any(step.target for step in restore.steps)
         if is_copy or any(step.brings_data and step.is_given_up for step in restore.steps):
@@ -327,10 +345,11 @@ class Comparer:
 
 
 async def note_listing(node: ThisNode, opened: Opened, snapshots: Sequence[Snapshot]) -> None:
-    """Tell the managers if `snapshots`, just listed from `opened`, include backups by other managers.
+    """Tell the managers if `snapshots` include backups made by another copy of this cluster.
 
-    The managers then show the problem to the user. Nothing is done unless `opened` is the cluster's
-    configured repository and backups are not paused. A failure is only logged.
+    The managers then show the problem to the user. `opened` is the repository from which `snapshots` were
+    just listed. Nothing is done if it is not the cluster's configured repository, or if backups are paused. A
+    failure is only logged.
     """
     if (membership := node.membership()) is None:
         return

@@ -81,11 +81,12 @@ class ClusterContents:
     async def _with_captures(
         self, volumes: Sequence[tuple[VolumeSource, Source]], *, with_layers: bool
     ) -> list[Source]:
-        """Return the volumes' `Source` objects, each with its `capture` set, and the database volumes first.
+        """Return the volumes' `Source` objects, set up to read related volumes together, databases first.
 
-        `with_layers` is False until an upgrade of Shoal is finalized, because older versions can't read
-        layers. The sources are then returned unchanged, so that each volume is read separately, as one
-        archive.
+        Each source gets a `capture`, which reads a group of volumes as of one moment and stores them in
+        reusable layers. Older versions of Shoal cannot read layers, so `with_layers` is False until an
+        upgrade is finalized. The sources are then returned unchanged, and each volume is read separately, as
+        one archive.
         """
         if not with_layers:
             return [source for _, source in volumes]

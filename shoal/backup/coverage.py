@@ -29,9 +29,9 @@ Nodes never list such volumes, even if a service mounts one by name.
 
 
 def volumes_of(survey: Survey, held: Mapping[str, Held]) -> list[VolumeSource]:
-    """Merge the managers' survey with the nodes' answers, and return all named volumes of the cluster.
+    """Return all named volumes of the cluster, merging what the managers expect with what the nodes have.
 
-    `held` has the answer of each node that responded, by node id.
+    `survey` lists the volumes that the managers expect. `held` has each responding node's answer, by node id.
     """
     volumes = [each for each in survey.volumes if each.driver == DRIVER or not each.node_id]
     for host in survey.hosts:
@@ -69,10 +69,10 @@ def volumes_of(survey: Survey, held: Mapping[str, Held]) -> list[VolumeSource]:
 
 
 def _without_repeats(volumes: Sequence[VolumeSource], answering: Collection[str]) -> list[VolumeSource]:
-    """Return the volumes without the duplicates among the left-out volumes of unreachable nodes.
+    """Return `volumes` without duplicates, which arise when a new node takes over a down node's hostname.
 
-    A duplicate has the same driver, name and hostname as another volume. That happens when a new node
-    replaces a down node under the same hostname. `answering` has the ids of the reachable nodes.
+    Duplicates have the same driver, name and hostname. An entry is dropped only if the backup leaves its
+    volume out and its node is unreachable. `answering` has the ids of the reachable nodes.
     """
     kept = [each for each in volumes if not each.left_out or each.node_id in answering]
     left_out = {(each.driver, each.name, each.hostname): each for each in volumes}

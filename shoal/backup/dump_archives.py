@@ -56,7 +56,7 @@ def mongodb_collections(file: IO[bytes]) -> dict[str, list[str]]:
 def walk_postgres_archive(file: IO[bytes]) -> bool:
     """Check that an archive in `pg_dump`'s custom format is complete. Raises EOFError if it is truncated.
 
-    Return False, without checking, if the archive's version is unknown.
+    Return True if the archive was checked, and False if it could not be because its version is unknown.
     """
     file.seek(len(POSTGRES_MAGIC))
     major, version, _, number_bytes, offset_bytes, layout = _exactly(file, 6)

@@ -56,8 +56,9 @@ async def read_dump(
 ) -> AsyncGenerator[bytes, None]:
     """Run a command in a task, and yield its standard output. `target` identifies a task or its service.
 
-    Raises ShoalError unless all output has arrived and the exit code is 0. The managers accept only the dump
-    or load command in the service's labels, unless `own` says that `command` is a script built into Shoal.
+    Set `own` if `command` is a script built into Shoal. Without `own`, the managers accept only the dump or
+    load command in the service's labels. Raises ShoalError unless all output has arrived and the exit code
+    is 0.
     """
     request = TunnelRequest("exec", target, wait=True, command=command, dump=not own)
     async with aclosing(tunnel_output(proxy, request, stdin)) as pieces:

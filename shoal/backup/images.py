@@ -40,9 +40,12 @@ def inventory_of(
 ) -> Inventory:
     """Sort the services' images into those to store, those reported as failed, and those left out.
 
-    A cluster image that no available node has counts as failed, or as left out if only a rollback needs it.
-    Any other image is never stored, and is listed as left out unless it has a digest or `is_pulled` says that
-    its tag comes from a registry. `services` and `images` are the API's lists of services and cluster images.
+    Only cluster images, which Shoal keeps on the nodes instead of in a registry, are stored. If no available
+    node has such an image, it counts as failed, or as left out if only a rollback needs it.
+
+    Any other image is reported as left out if it may exist in no registry: its name has no digest, and
+    `is_pulled` returns False for it. `services` and `images` are the API's lists of services and cluster
+    images.
     """
     names = {name for service in services for name in _names(service["Spec"])}
     served = {*map(pinned, names), *(image["Reference"] for image in images if image["Services"])}

@@ -1,6 +1,7 @@
 """Finds the layers that a volume's new backup can reuse, and joins a volume's layers into one archive.
 
-`worker.replicated_volumes.capture` writes the layers.
+A large volume is stored as several tar archives, its *layers*. `worker.replicated_volumes.capture` writes
+them.
 """
 
 import asyncio
@@ -24,9 +25,10 @@ class EarlierParts:
     """Finds a volume's previous backup, whose layers the new backup can reuse for unchanged files."""
 
     def __init__(self, opened: Opened, cluster_id: str, *, is_damaged: bool, line: str = "") -> None:
-        """Only backups of the given `line` are reused, because another history of the data has other files.
+        """Prepare to search the cluster's backups in the repository `opened`.
 
-        `is_damaged` says that the repository is damaged. No backup is reused then.
+        `line` names this cluster's history of the data. Backups of other lines, as made by a clone of the
+        cluster, have other files and are not reused. If the repository `is_damaged`, no backup is reused.
         """
         self._line = line
         self._opened, self._cluster_id, self._is_damaged = opened, cluster_id, is_damaged
@@ -35,9 +37,9 @@ class EarlierParts:
         self._known: dict[str, VolumePart | None] = {}
 
     async def of(self, key: str) -> VolumePart | None:
-        """Return the newest backed-up part with this key whose layers all still exist.
+        """Return the newest reusable backup of the volume identified by `key`, or None.
 
-        Return None if no part can be reused.
+        A volume's backup is reusable if it is stored in layers, and all those layers still exist.
         """
         if self._is_damaged:
             return None

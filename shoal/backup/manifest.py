@@ -58,17 +58,18 @@ def is_manifest(snapshot: Snapshot) -> bool:
 def order_of(snapshot: Snapshot) -> int:
     """Return a sort key that puts manifests in the order of storing, even if a clock was wrong.
 
-    The key is the backup's time in ns, raised if necessary above the keys of all earlier manifests. Versions
-    up to 0.3.0 stored no key, so the snapshot's time is used for their backups.
+    The key is the backup's time in ns, increased if necessary to exceed the keys of all earlier manifests.
+    Versions up to 0.3.0 stored no key, so the snapshot's time is used for their backups.
     """
     tag = tag_of(snapshot, "order")
     return int(tag) if tag.isdecimal() else int(snapshot.time.timestamp() * SECOND)
 
 
 def origin_of(snapshot: Snapshot) -> Origin:
-    """Return a backup's line, generation and sequence number, as its manifest's tags give them.
+    """Return which history of the cluster's data a backup belongs to, as its manifest's tags give it.
 
-    Return an empty Origin if the snapshot lacks those tags.
+    The result has the history's name (`line`) and `generation`, and the backup's sequence `number`. Return an
+    empty Origin if the snapshot lacks those tags.
     """
     generation, number = (tag_of(snapshot, name) for name in ("generation", "number"))
     if not (generation.isdecimal() and number.isdecimal()):
@@ -80,18 +81,20 @@ def origin_of(snapshot: Snapshot) -> Origin:
 def skipped_before(snapshot: Snapshot) -> int:
     """Return the total ns by which the clock may have jumped, up to the backup with this manifest.
 
-    This is the sum of `_gap` over the cluster's backups: a backup that is far behind its schedule can't be
-    told from a jump of the clock.
+    A backup that is far behind its schedule looks the same as a forward jump of the clock, so each such delay
+    is counted. A backward jump counts as negative. The result is the sum of `_gap` over the cluster's
+    backups.
     """
     tag = tag_of(snapshot, "skipped")
     return int(tag) if tag.removeprefix("-").isdecimal() else 0
 
 
 def _gap(previous: Snapshot, time: int, following: Callable[[int], int]) -> int:
-    """Return how many ns after its scheduled time a backup was made, or 0 for a delay within `MAX_GAP`.
+    """Return how many ns late a backup made at `time` is, or 0 if the delay is at most `MAX_GAP`.
 
-    The backup was made at `time`. `following` returns the next scheduled time after a given time. The result
-    is negative if the clock went back since the `previous` backup.
+    The backup was due at the first scheduled time after the `previous` backup. `following` returns the next
+    scheduled time after a given time. If the clock went back since `previous`, return the negative time
+    between the two backups.
     """
     before = int(previous.time.timestamp()) * SECOND
     if is_future(before, time):

@@ -1,6 +1,7 @@
-"""Warns when a rollback would start a version of an application on data that lacks its migration. Pure.
+"""Warns when a rollback would run an application on data that lacks the application's migration. Pure.
 
-This happens if a restore has brought back data from before the migration, because a rollback runs no jobs.
+A restore can bring back data from before a migration job ran. A rollback runs no jobs, so it does not repeat
+the migration.
 """
 
 from collections.abc import Iterator
@@ -17,7 +18,10 @@ from manager.store import View
 
 
 def undone_job_warnings(view: View, release: Deployment) -> Iterator[str]:
-    """Yield a warning for each job in the rollback's target `release` whose work a restore has undone."""
+    """Yield a warning for each job of `release` whose changes to the data were lost in a later restore.
+
+    `release` is the release to which a rollback returns.
+    """
     for step in view.steps_of(release.id):
         if step.service and runs_once(step.service) and _lacks_work(view, release, step.service):
             yield (
@@ -28,10 +32,10 @@ def undone_job_warnings(view: View, release: Deployment) -> Iterator[str]:
 
 
 def _lacks_work(view: View, release: Deployment, job: ServiceSpec) -> bool:
-    """Return whether a restore since `release` has removed the changes that its job `job` made to the data.
+    """Return whether the data lacks the changes that `job` made in `release`, because of a later restore.
 
-    The result is False if a later version of the job was successfully deployed after that restore, because
-    that version is assumed to make the same changes again.
+    A newer version of the job is assumed to make the same changes again. So the changes count as present if
+    such a version was successfully deployed after the restore.
     """
     present = view.by_name(Service, job.name)
     if present is not None and is_undone(present) and _program(present.spec) == _program(job):
@@ -54,8 +58,8 @@ def _step_of(view: View, release: Deployment, name: str) -> DeploymentStep | Non
 
 
 def _program(job: ServiceSpec) -> ContainerSpec:
-    """Return the container spec by which versions of a job are compared.
+    """Return a job's container spec without its secrets, for comparing versions of the job.
 
-    Secrets are left out, because a restore gives every version the current secrets.
+    Secrets do not tell versions apart, because a restore gives the restored version the current secrets.
     """
     return replace(job.task_template.container_spec or ContainerSpec(), secrets=None)

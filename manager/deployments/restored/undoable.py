@@ -27,17 +27,20 @@ from manager.versions.payloads import used_by
 
 
 def is_undoable(view: View, stamp: str) -> bool:
-    """Return whether the finished restore with this stamp can still be undone."""
+    """Return whether a finished restore can still be undone. `stamp` identifies the restore."""
     finished = cluster.undoable_restores if (cluster := view.cluster()) else ()
     return any(each.origin.stamp == stamp and not any(obstacles(view, each.origin)) for each in finished)
 
 
 def set_aside_by(view: View, name: str, node_id: str, stamp: str = "") -> SetAsideBy | None:
-    """Return the restore whose replaced data is kept in the volume `name`, or None if there is none.
+    """Return the restore that left a volume's old data in the given volume or copy, or None.
 
-    For a local volume, pass its `node_id`. For a set-aside copy of a replicated volume, pass the copy's
-    `stamp`. The replaced data of a local volume is usually in a renamed copy. But if the restore wrote the
-    new data on another node, the replaced data is still in the volume with the original name.
+    Before a restore overwrites a volume, it keeps ("sets aside") the old data for an undo. The old data is in
+    one of three places, which the arguments identify:
+
+    - a renamed copy of a local volume: pass the copy's `name`;
+    - the original local volume, if the restore wrote on another node: pass its `name` and `node_id`;
+    - a copy within a replicated volume: pass the volume's `name` and the copy's `stamp`.
 
     The result's `id` is "" if the restore is no longer among the cluster's `undoable_restores`.
     """
@@ -67,7 +70,10 @@ def _by(finished: FinishedRestore, id: str) -> SetAsideBy:
 
 
 def obstacles(view: View, origin: Origin) -> Iterator[str]:
-    """Yield each reason why the restore with this origin cannot be undone, such as a deleted copy."""
+    """Yield each reason why a restore cannot be undone, such as a deleted copy of a volume's old data.
+
+    `origin` is the restore's record of the state before it began, and of what it has changed.
+    """
     for write in writes_of(view, origin):
         yield from _volume_obstacles(view, origin, write)
     for stack in restored_stacks(view, origin):
@@ -75,7 +81,10 @@ def obstacles(view: View, origin: Origin) -> Iterator[str]:
 
 
 def restored_stacks(view: View, origin: Origin) -> list[str]:
-    """Return the sorted names of the stacks whose service specs the restore with this origin has replaced."""
+    """Return the sorted names of the stacks whose service specs a restore has replaced.
+
+    `origin` is the restore's record of the state before it began, and of what it has changed.
+    """
     present = filter(None, (view.by_name(Service, name) for name in origin.services))
     released = (
         stack
@@ -86,15 +95,15 @@ def restored_stacks(view: View, origin: Origin) -> list[str]:
 
 
 def releases_since(view: View, stack: str, origin: Origin) -> list[Deployment]:
-    """Return the stack's releases created after the restore with this origin began, newest first."""
+    """Return the stack's releases created since a restore began, newest first. `origin` marks that moment."""
     return [each for each in history(view, stack) if each.created_version > origin.version]
 
 
 def earlier_services(view: View, stack: str, origin: Origin) -> dict[str, Service | None]:
-    """Return, by name, the earlier versions of the stack's services that changed since the restore began.
+    """Return {name: service before the change} for the services that releases changed since a restore began.
 
-    Only changes by releases count. Each value is the service as it was before the first such change, or None
-    if it did not exist then.
+    `origin` marks the start of the restore. If a service changed several times, the value is from before the
+    first change. The value is None if the first change created the service.
     """
     steps = (step for each in releases_since(view, stack, origin) for step in view.steps_of(each.id))
     changed = (step for step in steps if step.changed and (step.service or step.before))
@@ -115,9 +124,9 @@ def needed_to_go_back(view: View, stack: str) -> set[str]:
 
 
 def writes_of(view: View, origin: Origin) -> list[Write]:
-    """Return one `Write` entry for each volume whose data the restore with this origin may have replaced.
+    """Return one `Write` entry for each volume whose data a restore may have replaced.
 
-    Only the entries of local volumes have a `node_id`.
+    `origin` is the restore's record of its changes. Only the entries of local volumes have a `node_id`.
     """
     found: dict[tuple[str, str], Write] = {}
     for write in origin.writes:
