@@ -145,8 +145,9 @@ class FinishedRestore(Record, frozen=True):
     title: str = ""
     source: str = ""
     ended_at: int = 0
-    follows_drill: bool = False
-    """The data that it has replaced came from a restore into this stack, too."""
+    is_drill: bool = False
+    over_drill: tuple[str, ...] = ()
+    """The data that it has replaced in these volumes came from an earlier drill into the same stack."""
     dumps: tuple[str, ...] = ()
     """These services had empty volumes, and were to load their dumps."""
     outcome: Outcome = Outcome.COMPLETED
@@ -261,6 +262,8 @@ class Restore(Record, frozen=True):
     """That other restore was not finished."""
     upgrade: str = ""
     """The restore upgrades a database for the deployment step with this id, or aborts that. Format 6."""
+    is_drill: bool = False
+    """The restore has a `source`, and the user has not allowed a production stack as its subject."""
 
     @property
     def title(self) -> str:

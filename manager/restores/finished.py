@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from cluster.objects import Cluster, Deployment, Node, ReplicatedVolume
 from cluster.objects.formats import UNDOING
-from cluster.objects.restore import FinishedRestore, Origin, Outcome, Restore
+from cluster.objects.restore import Earlier, FinishedRestore, Origin, Outcome, Restore, Write
 from cluster.volumes.holdings import holdings
 from cluster.volumes.set_aside import stamp_at, stamp_in
 from manager.restores.final_check import last_check
@@ -33,6 +33,7 @@ def remembered(view: View, cluster: Cluster, now: int) -> tuple[FinishedRestore,
         return cluster.finished_restores
     origin, undoable = restore.origin or Origin(at=now, stamp=stamp_at(now)), cluster.undoable_restores
     outdated = [each for each in undoable if can_be_undone(restore) and outdates(origin, each.origin)]
+    drills = [each.origin for each in outdated if each.is_drill and each.subject == restore.subject]
     title, outcome = _title_and_outcome(restore, undoable)
     own = FinishedRestore(
         subject=restore.subject,
@@ -40,7 +41,8 @@ def remembered(view: View, cluster: Cluster, now: int) -> tuple[FinishedRestore,
         outcome=outcome,
         skipped=tuple(sorted({step.name for step in restore.steps if step.is_given_up})),
         source=restore.source,
-        follows_drill=any(each.source for each in outdated if each.subject == restore.subject),
+        is_drill=restore.is_drill,
+        over_drill=_volumes_over_drill(origin, drills),
         dumps=restore.dumps,
         ended_at=now,
         origin=origin,
@@ -65,6 +67,26 @@ def last_ended(view: View) -> tuple[FinishedRestore | None, Deployment | None]:
     if check is None or last.outcome is Outcome.LEFT or check.created_version <= last.origin.version:
         return last, None
     return last, check
+
+
+def _volumes_over_drill(origin: Origin, drills: list[Origin]) -> tuple[str, ...]:
+    """Return the volumes in which a restore has replaced only data that one of the earlier `drills` wrote.
+
+    `origin` is the restore's undo log. The next drill deletes the replaced data of these volumes, so a volume
+    is left out in case of doubt: if no drill finished writing the volume on the same node, or if the volume's
+    claim is newer than the drill, as after the volume was removed and created again.
+    """
+
+    def is_from(drill: Origin, write: Write) -> bool:
+        written = {
+            (each.volume, each.node_id) for each in drill.writes if each.earlier is not Earlier.UNKNOWN
+        }
+        claims = (each for each in origin.claims if each.source == write.volume)
+        is_recreated = any(each.created_version > drill.version for each in claims)
+        return (write.volume, write.node_id) in written and not is_recreated
+
+    own = {write.volume for write in origin.writes if not any(is_from(drill, write) for drill in drills)}
+    return tuple(sorted({write.volume for write in origin.writes} - own))
 
 
 def _title_and_outcome(restore: Restore, undoable: tuple[FinishedRestore, ...]) -> tuple[str, Outcome]:

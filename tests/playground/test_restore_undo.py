@@ -30,6 +30,11 @@ services:
 volumes:
   {aa: {}, bb: {driver: shoal}, cc: {driver_opts: {type: none, o: bind, device: %s}}, dd: {}, rows: {}}
 """
+BLOG = """
+services:
+  db: {image: busybox, command: sleep infinity, init: true, volumes: ["local:/data/a", "copied:/data/b"]}
+volumes: {local: {}, copied: {driver: shoal}}
+"""
 READ = "echo $VERSION $(cat /data/*/file); touch /data/a/used"
 
 
@@ -90,3 +95,20 @@ def test_a_service_returns_to_the_node_with_its_earlier_data(cluster: Cluster) -
     (id,) = re.findall(rf"shop_rows {home} .*ID (\w+)", listed)
     shoal(cluster, "restore", "undo", id)
     assert run_in(cluster, "shop_app", READ) == {home: "new"}
+
+
+def test_repeated_drills_keep_the_stacks_own_data_and_the_latest_copy(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    (tmp_path / "compose.yml").write_text(BLOG)
+    for stack in ("blog", "blog-staging"):
+        with chdir(tmp_path):
+            shoal(cluster, "deploy", "--yes", "--resolve-image=never", "-p", stack)
+        run_in(cluster, f"{stack}_db", f"for each in /data/*; do echo {stack} > $each/file; done")
+    shoal(cluster, "backup", "now", timeout=300)
+    for _ in range(3):
+        shoal(cluster, "restore", "stack", "blog", "--into", "blog-staging", timeout=300)
+        assert list(run_in(cluster, "blog-staging_db", READ).values()) == ["blog blog"]
+    listed = shoal(cluster, "volume", "ls", "--set-aside", "--format", "{{.Copy}} {{.Origin}}").splitlines()
+    for volume in ("blog-staging_local", "blog-staging_copied"):
+        assert sorted("drill" in line for line in listed if volume in line) == [False, True]

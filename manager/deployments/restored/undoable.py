@@ -57,15 +57,19 @@ def set_aside_by(view: View, name: str, node_id: str, stamp: str = "") -> SetAsi
         else:
             is_needed = any(copy_name(write.volume, origin.stamp) == name for write in origin.writes)
         if is_needed:
-            return _by(each, each.id)
+            return _by(each, name, each.id)
     stamp = stamp or stamp_in(name)
-    return next((_by(each, "") for each in cluster.finished_restores if each.origin.stamp == stamp), None)
+    makers = (each for each in cluster.finished_restores if each.origin.stamp == stamp)
+    return next((_by(each, name, "") for each in makers), None)
 
 
-def _by(finished: FinishedRestore, id: str) -> SetAsideBy:
+def _by(finished: FinishedRestore, name: str, id: str) -> SetAsideBy:
     title = finished.action
     if finished.source:
-        title += ", over an earlier drill's data" if finished.follows_drill else ", over the stack's own data"
+        is_drilled = any(
+            name in (each, copy_name(each, finished.origin.stamp)) for each in finished.over_drill
+        )
+        title += ", over an earlier drill's data" if is_drilled else ", over the stack's own data"
     return SetAsideBy(id=id, title=title, time=rfc3339(finished.origin.at))
 
 

@@ -6,31 +6,34 @@ every restore, a drill keeps the data that it replaces as a *set-aside copy*.
 
 from msgspec.structs import replace
 
+from cluster.objects.formats import UNDOING
 from cluster.objects.restore import CopyOrder, Earlier, RestoreStep, StepKind
 from cluster.volumes.set_aside import copy_name
 from manager.restores.planning.proposal import Proposal
 from manager.store import View
+from manager.store.format import allows
 
 
 def propose_discards(proposal: Proposal, present: View) -> None:
-    """Add steps that delete the old volume data that the previous restore with `--into` has kept.
+    """Mark the proposed restore as a drill, and add steps that delete the copies with an old drill's data.
 
-    `proposal` is for a *drill*: a restore with `--into` a non-production stack. Each drill keeps a copy of
-    the data that it replaces. With repeated drills into one stack, drill 3 deletes the copies made by drill
-    2, and so on, but only for the volumes that it writes again. The copies made by drill 1 stay, because they
-    have the stack's own data, which exists nowhere else.
+    For example, drill 2 sets aside the data that drill 1 wrote to a volume, and drill 3 deletes that copy if
+    it writes the same volume again. A copy with the stack's own data stays, as that data exists nowhere else.
     """
+    if not allows(present, UNDOING):  # older formats keep no record of ended restores
+        return
     restore, cluster = proposal.restore, present.cluster()
     volumes = {step.target or step.name for step in restore.steps if step.kind is StepKind.VOLUME}
     steps = []
     for last in cluster.undoable_restores if cluster else ():
-        if last.subject != restore.subject or not (last.source and last.follows_drill):
+        if last.subject != restore.subject or not last.is_drill:
             continue
-        for write in (e for e in last.origin.writes if e.volume in volumes and e.earlier is Earlier.FILES):
+        drilled = volumes.intersection(last.over_drill)
+        for write in (e for e in last.origin.writes if e.volume in drilled and e.earlier is Earlier.FILES):
             copy = CopyOrder(stamp=last.origin.stamp, node_id=write.node_id)
             steps.append(RestoreStep(kind=StepKind.DISCARD, name=write.volume, copy=copy))
             name = copy_name(write.volume, copy.stamp) if write.node_id else f"{copy.stamp} of {write.volume}"
             proposal.lines.append(
                 f"the copy {name}, which the last drill set aside, will be deleted: only the latest is kept"
             )
-    proposal.restore = replace(restore, steps=(*restore.steps, *steps))
+    proposal.restore = replace(restore, steps=(*restore.steps, *steps), is_drill=True)

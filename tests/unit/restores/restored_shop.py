@@ -11,6 +11,8 @@ from cluster.errors import Unavailable
 from cluster.objects import Node
 from cluster.objects.restore import Earlier, RestoreStep, StepKind
 from cluster.volumes.set_aside import copy_name
+from manager.restores.planning.drill_copies import propose_discards
+from manager.restores.planning.proposal import Proposal
 from shoal.backup.restoring import going_back, parts, restorer, reversal
 from shoal.backup.restoring.restorer import Restorer
 from shoal.backup.restoring.run import Replaced, Run
@@ -71,6 +73,16 @@ class Cluster(Runner):
         await self.live.run(2)
         more = {"subject": "stack shop", "run": f"r{self.live.view.index}"} | more
         return await self.run(record(*steps, **more))
+
+    async def drill(self, *steps: RestoreStep, failing: str = "") -> None:
+        proposal = Proposal(record(*steps, subject="stack shop"))
+        propose_discards(proposal, self.live.view)
+        planned = proposal.restore
+        await self.restore(*planned.steps, failing=failing, source="production", is_drill=planned.is_drill)
+        await self.report()
+
+    def copies_of(self, volume: str) -> list[str]:
+        return [text for name, text in sorted(self.disk.items()) if name.startswith(f"{volume}-")]
 
     @property
     def restorer(self) -> Restorer:

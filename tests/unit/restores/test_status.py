@@ -13,8 +13,6 @@ from cluster.values.timestamps import rfc3339
 from manager.deployments.restored.undoable import set_aside_by
 from manager.problems.backups import backup_problems
 from manager.restores.finished import MAX_FINISHED
-from manager.restores.planning.drill_copies import propose_discards
-from manager.restores.planning.proposal import Proposal
 from manager.scheduler.volume_locality import why_restoring
 from shoal.backup.restoring import restorer
 from shoal.backup.restoring.run import write_restore
@@ -134,16 +132,10 @@ async def test_an_abort_s_copy_has_the_abort_s_date_and_name(shop: Cluster) -> N
 
 
 async def test_the_stack_s_own_data_is_recognised_after_many_drills(shop: Cluster) -> None:
-    async def drill() -> None:
-        proposal = Proposal(record(VOLUMES[0], subject="stack shop"))
-        propose_discards(proposal, shop.live.view)
-        await shop.restore(*proposal.restore.steps, source="production")
-        await shop.report()
-
-    await drill()
+    await shop.drill(VOLUMES[0])
     (own,) = copies(shop)
     for _ in range(MAX_FINISHED + 1):
-        await drill()
+        await shop.drill(VOLUMES[0])
     first, latest = copies(shop)
     assert first == replace(own, id="")
     assert latest.title != own.title

@@ -11,7 +11,7 @@ from cluster.errors import FailedPrecondition, InvalidArgument, NotFound, ShoalE
 from cluster.objects import DataClaim, Node, ReplicatedVolume, Secret, Service
 from cluster.objects.data_claim import DataMark
 from cluster.objects.formats import Format
-from cluster.objects.restore import Restore, RestoreStep, StepKind, Write
+from cluster.objects.restore import RestoreStep, StepKind, Write
 from cluster.spec.payload import payload_bytes
 from cluster.states import NodeState
 from cluster.volumes.catalog import Listing, Listings, NodeVolume, Standing
@@ -19,8 +19,6 @@ from manager.local_volumes.catalog import catalog
 from manager.orchestrator.jobs.job import is_undone
 from manager.restores import undo_plan, way_back
 from manager.restores.finished import MAX_FINISHED
-from manager.restores.planning.drill_copies import propose_discards
-from manager.restores.planning.proposal import Proposal
 from manager.restores.undoing import undoing
 from manager.versions.payloads import used_by
 from shoal.backup.restoring import going_back
@@ -206,14 +204,6 @@ async def test_claims_and_host_names_go_back_to_the_node_with_the_earlier_data(s
     back = shop.live.view.get(DataClaim, claim.id)
     assert (back.node_id, back.mark, back.abandoned) == ("lost", mark, ())
     assert shop.live.view.cluster().host_names["shop_db.1"] == "shop-db-1"
-
-
-async def test_drills_keep_the_latest_copy_and_the_stacks_own_data(shop: Cluster) -> None:
-    for _ in range(4):
-        proposal = Proposal(Restore(subject="stack shop", backup="b1", steps=VOLUMES[:1]))
-        propose_discards(proposal, shop.live.view)
-        await shop.restore(*proposal.restore.steps, source="production")
-    assert [text for name, text in sorted(shop.disk.items()) if name.startswith("data-")] == ["new", "old"]
 
 
 async def test_only_the_latest_restores_are_remembered(shop: Cluster) -> None:
