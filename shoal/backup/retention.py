@@ -33,7 +33,7 @@ def retained(backups: Sequence[Entry], settings: BackupSettings) -> set[str]:
     These are the pinned backups and those that the retention policy keeps. Two more rules apply to a *gap*, a
     period in which scheduled backups are missing, because a gap may really be a jump of the clock:
 
-    - The backups that the policy kept before a gap stay until the backups after the gap span `GRACE`.
+    - Backups from before a gap begin to expire only once backups have run again for `GRACE`.
     - A gap does not count towards the age of a restore point (one stack's backup from before a deployment).
     """
     schedule = schedule_of(settings, BACKUP)
@@ -53,7 +53,7 @@ def retained(backups: Sequence[Entry], settings: BackupSettings) -> set[str]:
                     "old backups are kept for now: the clock has jumped, or backups were missed",
                     extra={"backups": len(spared)},
                 )
-            return ids | spared
+            ids |= spared
     return ids
 
 

@@ -54,6 +54,15 @@ def test_the_days_that_are_kept(stored, kept):
     assert retained([on(day) for day in stored], SETTINGS) == set(map(str, kept))
 
 
+def test_a_second_late_backup_does_not_end_the_grace_after_a_jump():
+    hourly = replace(SETTINGS, schedule="0 * * * *")
+    stored = [on(day) for day in (1, 2, 3, 365)]
+    late = replace(on(365), id="late", time=on(365).time + 4 * HOUR)
+    assert "1" in retained([*stored, late], hourly)
+    after_grace = replace(late, id="after", time=on(365).time + 6 * HOUR)
+    assert "1" not in retained([*stored, late, after_grace], hourly)
+
+
 @pytest.mark.parametrize(("point", "following"), [(2, 365), (-365, 2)])
 def test_a_jump_expires_no_restore_point(point, following):
     assert "shop" in retained([on(1), on(point, "shop"), on(following)], SETTINGS)
