@@ -149,14 +149,15 @@ class RouteWatch:
         return None if self._traffic.probes else replace(self._deployment, routes=states, probed=probed)
 
     def _ends_a_stop(self) -> bool:
-        """Return whether the stack has stopped services, and the deployment changes every one of them.
+        """Return whether the stack has stopped services, and the deployment starts every one of them.
 
-        Such a change normally starts the service again. Stopped jobs are ignored.
+        Stopped jobs are ignored.
         """
         services = services_of(self._view, self._deployment.stack)
         stopped = {each.id for each in services if each.stopped and not is_job(each)}
-        changed = {step.object_id for step in self._view.steps_of(self._deployment.id) if step.changed}
-        return bool(stopped) and stopped <= changed
+        steps = self._view.steps_of(self._deployment.id)
+        started = {step.object_id for step in steps if step.changed and not (step.follows or step.no_start)}
+        return bool(stopped) and stopped <= started
 
     def _state_when_released(self, step: DeploymentStep) -> RouteState:
         """Return whether the service's routes were working, failing or unprobed in the newest good release.

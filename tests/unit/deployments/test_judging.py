@@ -194,6 +194,18 @@ async def test_a_stop_excuses_no_errors(live: Live, stopped: str, visits: int) -
     assert (await live.deploy(*site("bad")))["Status"] == "rolled-back"
 
 
+async def test_a_release_is_not_blamed_for_a_service_that_stays_stopped(live: Live) -> None:
+    ingress = await Ingress(live, 5).open(*site("v1"))
+    await live.deploy(with_secret("cache"), **secret("one"))
+    await live.api.ok("POST", "/shoal/services/shop_cache/stop")
+    ingress.status = lambda: 500
+    await live.run(30)
+    release = await live.deploy(*site("v2"), **secret("two"))
+    assert live.service("cache").stopped
+    assert release["Status"] == "deployed"
+    assert live.images()["web"] == {"v2"}
+
+
 async def test_a_site_that_still_answers_errors_after_the_rollback_is_not_called_up(live: Live) -> None:
     ingress = await Ingress(live, 3).open(*site("v1"))
     ingress.status = lambda: 500 if live.starts["web", "v2"] else 200
