@@ -80,10 +80,10 @@ def following_reports(view: View, claim: DataClaim) -> DataClaim:
 
 
 def follow_reports(tx: Transaction, node_id: str) -> None:
-    """Point each claim on this node to the node that reports the newest copy of the claim's data.
+    """Move the claims of `node_id` to whichever node reports the newest copy of their data.
 
-    All new claims are computed before any is written. A machine that has rejoined under a new node id is
-    recognised by the data claimed on its old id. Writing one claim early could remove the only such evidence.
+    A claim records which node has a replica's volume or folder. All moves are decided before any is written,
+    because the old claims are needed to recognise a machine that has rejoined under a new node id.
     """
     for claim in [following_reports(tx, each) for each in tx.claims_at(node_id)]:
         put_claim(tx, claim)

@@ -146,11 +146,13 @@ def own_logins(
 
 
 def with_logins(restore: Restore, logins: Collection[Login], services: Collection[Service]) -> Restore:
-    """Return the restore with an added step for each of the `logins`. The step changes the database's login.
+    """Return the restore with steps that give each restored database its service's present login.
 
-    The step also keeps the database's likely clients from starting until it is done. Those are the jobs of
-    the database's stack, and the stack's services that the restore stops anyway. Services that must run for a
-    login change or for loading a dump are not kept waiting, and neither are their dependencies.
+    A database's likely clients start only after its step. They are the jobs in the database's stack, and the
+    services there that the restore stops anyway.
+
+    A service does not wait if a login change or the loading of a dump needs it to run. Neither do that
+    service's dependencies.
     """
     loaders = [step.name for step in restore.steps if step.kind is StepKind.EMPTY]
     others = not_needed_by([*loaders, *(each.service.spec.name for each in logins)], services)

@@ -84,9 +84,11 @@ async def _read(source: Source, lines: Lines, id: str) -> Manifest | None:
 async def _stale_point_warnings(source: Source, restore: Restore, chosen: Manifest) -> AsyncIterator[str]:
     """Yield warnings about stale restore points that may have newer data than the `chosen` backup.
 
-    A restore point is a backup of one stack. It is stale if it belongs to a superseded history (line) of the
-    cluster, as after a rollback of the managers. Only restore points that contain a volume or dump needed by
-    `restore` count. Each stack gets at most one warning per history, about its newest such restore point.
+    A restore point is a backup of one stack. A cluster's history forks when, for example, its managers are
+    rolled back. Restore points of an abandoned branch are called stale, although their data may be recent.
+
+    Only restore points with a volume or dump that `restore` needs count. Of those, the newest of each stack
+    and branch gets a warning.
     """
     lines, seen = source.lines(chosen.cluster_id), set[tuple[str, str]]()
     wanted = {step.name for step in restore.steps if step.brings_data}

@@ -1,4 +1,4 @@
-"""Writes a volume's layers, and its index."""
+"""Writes a captured volume as up to three tar archives (layers), and an index of the files in them."""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator

@@ -36,9 +36,11 @@ class Outdated:
         self._last_leaf: bytes | None = None
 
     def note(self, path: bytes, member: object, old: Row | None) -> None:
-        """Add `path` to the list if it is already in the archive, but was deleted (`member` is None).
+        """Remember `path` as deleted if the archive already has the path, but the volume no longer does.
 
-        Call this with each result of `LatePaths.merged`, in order. Raises InTheWay.
+        `member` is None for a deleted path. `old` is the index row of the path's outdated version, if any.
+        Call this with each result of `LatePaths.merged`, in order. Raises InTheWay if a directory has become
+        a file, or the reverse.
         """
         if member is not None:
             self._gone.discard(path)
