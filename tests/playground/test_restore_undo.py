@@ -109,6 +109,6 @@ def test_repeated_drills_keep_the_stacks_own_data_and_the_latest_copy(
     for _ in range(3):
         shoal(cluster, "restore", "stack", "blog", "--into", "blog-staging", timeout=300)
         assert list(run_in(cluster, "blog-staging_db", READ).values()) == ["blog blog"]
-    listed = shoal(cluster, "volume", "ls", "--set-aside", "--format", "{{.Copy}} {{.Origin}}").splitlines()
+    listed = shoal(cluster, "volume", "ls", "--set-aside", "--format", "{{.Volume}} {{.Origin}}")
     for volume in ("blog-staging_local", "blog-staging_copied"):
-        assert sorted("drill" in line for line in listed if volume in line) == [False, True]
+        assert sorted("drill" in line for line in listed.splitlines() if volume in line) == [False, True]
