@@ -338,8 +338,7 @@ class Encryption:
             if key is None or key == epoch.seen.key or key in wanted:
                 continue  # it has none, or claims one that is another's
             inside = tunnel_address(record.node_id)
-            met = epoch.seen.handshakes.get(key, 0) > 0 and epoch.seen.inside.get(key) == inside
-            wanted[key] = Peer(key, record.address, tunnel_port(end.port, number), inside, greet=not met)
+            wanted[key] = Peer(key, record.address, tunnel_port(end.port, number), inside)
         known = epoch.seen.inside
         gone = [key for key in known if key not in wanted or known[key] != wanted[key].inside]
         new = [peer for key, peer in wanted.items() if key in gone or key not in known]

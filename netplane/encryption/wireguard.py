@@ -32,7 +32,12 @@ _TUN = Path("/dev/net/tun")
 _PROBE = "shsprobe"
 _TIMEOUT = 5.0
 KEEPALIVE_SECONDS = 15
-"""An idle tunnel sends a packet this often: NATs and firewalls may forget a UDP flow after 30 s."""
+"""An idle tunnel sends a packet this often: NATs and firewalls may forget a UDP flow after 30 s.
+
+A new peer gets its first keepalive at once, which begins the handshake. If both ends begin at the same time,
+both attempts fail, and WireGuard repeats each after 5 s and a random delay. The interval must be longer than
+that: a keepalive has no random delay, so the attempts that it begins would collide again and again.
+"""
 
 
 @dataclass(frozen=True)
@@ -44,7 +49,7 @@ class Peer:
     port: int
     inside: str
     greet: bool = False
-    """If set, send keepalives, so that a session exists before any packet needs it."""
+    """This has no effect, and is accepted for older callers. Every peer gets keepalives."""
     keep_endpoint: bool = False
     """If set, a change leaves the endpoint that the device has, which it may have learned from packets."""
     prefix: int = 128
@@ -161,7 +166,7 @@ class Kernel:
         for peer in (*new, *changed):
             wanted: dict[str, Any] = {
                 "public_key": text_of(peer.key),
-                "persistent_keepalive": _keepalive(peer),
+                "persistent_keepalive": KEEPALIVE_SECONDS,
             }
             if not peer.keep_endpoint:
                 wanted |= {"endpoint_addr": peer.address, "endpoint_port": peer.port}
@@ -243,7 +248,7 @@ class Userspace:
             lines += [
                 f"public_key={peer.key.hex()}",
                 *(() if peer.keep_endpoint else aimed),
-                f"persistent_keepalive_interval={_keepalive(peer)}",
+                f"persistent_keepalive_interval={KEEPALIVE_SECONDS}",
             ]
             if peer in new:
                 lines.append(f"allowed_ip={peer.inside}/{peer.prefix}")
@@ -294,8 +299,3 @@ class Userspace:
         if errno != "0":
             raise NetworkError(f"{PROGRAM} of {device} refused a change (errno {errno})")
         return pairs
-
-
-def _keepalive(peer: Peer) -> int:
-    """Seconds between two keepalives; setting the first sends one at once, and so begins a handshake."""
-    return 5 if peer.greet else KEEPALIVE_SECONDS
