@@ -365,7 +365,7 @@ def test_a_stack_starts_in_order_though_the_leader_dies(healthy: Cluster) -> Non
 
     waits = {"depends-on": "db:service_healthy,migrate:service_completed_successfully"}
     create("web", **waits)
-    hooks = {"container.post-start": "touch /ready", "container.pre-stop": "sh -c 'echo bye >/proc/1/fd/1'"}
+    hooks = {"container.post-start": "touch /hooked", "container.pre-stop": "sh -c 'echo bye >/proc/1/fd/1'"}
     grace = ("--stop-grace-period", "3s")  # within which the hook has to end
     create("db", *grace, **{"ready.http": "80/ready", **hooks}, script="exec httpd -f -p 80 -h /")
     reason = "waits for db to be healthy and migrate to be created"
@@ -373,6 +373,10 @@ def test_a_stack_starts_in_order_though_the_leader_dies(healthy: Cluster) -> Non
     cluster.playground.kill(old)
     eventually("there is another leader", lambda: leader(cluster, host) != old)
     create("migrate", "--mode", "replicated-job", script="sleep 1")
+    reason = "waits for db to be healthy"
+    eventually("web waits for db alone", lambda: task("web")["Status"].get("Err") == reason)
+    eventually("db has a container", lambda: task("db")["Status"].get("ContainerStatus", {}).get("PID"))
+    cluster.enter(task("db"), "until mv /hooked /ready; do sleep 0.1; done", host)
     cluster.running("web", 1, host)
     assert task("migrate")["Status"]["State"] == "complete"
     assert task("db")["Status"]["State"] == "running"
