@@ -559,8 +559,8 @@ class OCIRuntime(Execs):
     # --- small helpers ---------------------------------------------------------------------------------
 
     async def _clear(self, id: str) -> None:
-        self.memory_reserve.container_ended()
         plain = not self._table.find(id).config.edits.hooks
+        await self.memory_reserve.container_ended(self._clock, id)
         await self._threaded(partial(self._launcher.clear, id, plain=plain))
 
     @staticmethod

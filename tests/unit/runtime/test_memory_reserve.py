@@ -2,10 +2,11 @@
 
 import asyncio
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import DEFAULT, Mock
 
 import pytest
 
+from cluster.seams import SECOND
 from worker.model.container import ContainerConfig, ResourceLimits
 from worker.runtime.resources import memory_rules as rules
 from worker.runtime.resources.cgroups import Cgroups, OomCounts
@@ -33,6 +34,7 @@ class Host:
         self.files: dict[str, int] = {}
         self.killed: list[str] = []
         self.told: list[Consumer] = []
+        self.clock = Mock(monotonic=Mock(return_value=0))
         self.has()
         self._parent, self.default = parent, folder / DEFAULT_APPLIES
         adopt_default(folder)
@@ -70,7 +72,7 @@ class Host:
                 raise asyncio.CancelledError
 
         with pytest.raises(asyncio.CancelledError):
-            await self.reserve.run(Mock(sleep=sleep), lambda: left[0])
+            await self.reserve.run(Mock(sleep=sleep, monotonic=self.clock.monotonic), lambda: left[0])
 
     def writes_to_tmpfs(self, name: str, size: int) -> None:
         self.files[name] = size
@@ -170,6 +172,45 @@ async def test_files_that_ended_containers_left_in_memory_cost_no_other_containe
     await host.looks(None)
     assert host.limit() == 694
     assert host.reserve.warning == ""
+
+
+async def test_the_next_container_has_room_although_the_common_statistics_lag(host: Host) -> None:
+    await host.looks(None)
+    statistics = host.group.directory / "memory.stat"
+    for name in ("first", "second"):
+        host.writes_to_tmpfs(name, 200)
+        statistics.write_text("")
+        await host.reserve.container_ended(host.clock, name)
+    assert host.limit() == 694 + 400
+    host.clock.monotonic.return_value = 2 * SECOND
+    await host.looks(None)
+    assert host.limit() == 694 + 400
+    host.writes_to_tmpfs("second", 200)  # the kernel catches up
+    host.clock.monotonic.return_value = 10 * SECOND
+    await host.looks(None)
+    assert host.limit() == 694 + 400
+
+
+async def test_statistics_that_catch_up_during_a_look_cost_no_container(host: Host) -> None:
+    await host.looks(None)
+    host.runs("db", 300)
+    host.reserve.room = Mock(wraps=host.reserve.room)
+    host.reserve.room.side_effect = lambda: host.writes_to_tmpfs("ended", 400) or DEFAULT
+    await host.looks(None)
+    assert host.killed == []
+
+
+async def test_files_that_go_with_their_container_raise_the_limit_briefly_and_spare_no_leak(host: Host):
+    await host.looks(None)
+    host.writes_to_tmpfs("job", 200)
+    await host.reserve.container_ended(host.clock, "job")
+    host.writes_to_tmpfs("job", 0)
+    host.runs("leak", 650)
+    await host.looks(None)
+    assert host.killed == ["leak"]
+    host.clock.monotonic.return_value = 10 * SECOND
+    await host.looks(None)
+    assert host.limit() == 694
 
 
 async def test_a_container_that_fills_a_tmpfs_is_the_only_victim(host: Host) -> None:

@@ -8,7 +8,6 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from cluster.cancellation import race
 from cluster.seams import SECOND, Clock
 from cluster.system import oom_scores
 from cluster.system.state_files import write_durably
@@ -27,6 +26,8 @@ reserve, because nothing shows how much memory its containers need at their peak
 _PAGE = os.sysconf("SC_PAGE_SIZE")
 _RELEASE_LOOKS = 100
 """An evicted container has so many tenths of a second to give its memory back."""
+_STATISTICS_LAG = 3 * SECOND
+"""The kernel may add a container's figures to its parent's only at its periodic flush, every 2 s."""
 
 
 def adopt_default(data_root: Path) -> None:
@@ -52,6 +53,8 @@ class MemoryReserve:
 
     *Leftovers* are the files that ended containers wrote to a tmpfs of the host. The kernel still charges
     them to the common group, but no eviction can free them. They count as the host's: the limit grows.
+    The common group's statistics may show new leftovers late, so for `_STATISTICS_LAG` the limit also has
+    room for the files that an ended container's own statistics showed. Evictions ignore that room.
     """
 
     def __init__(
@@ -71,7 +74,9 @@ class MemoryReserve:
         self._limit = 0  # without the leftovers
         self._leftovers = 0
         self._measured: int | None = None  # the group's shared MiB when the leftovers were measured
-        self._ended = asyncio.Event()
+        self._just_left: list[tuple[int, int]] = []  # when a container ended, and the bytes of its files
+        self._added = 0  # the group's limit is so much above `_limit`
+        self._changing_limit = asyncio.Lock()
         self._protected: int | None = None
         self.last_victim = ""
         self._warning = ""
@@ -90,29 +95,30 @@ class MemoryReserve:
     async def run(self, clock: Clock, setting: Callable[[], int | None]) -> None:
         """Keep the reserve that `setting` returns: bytes, or None for the default. Never returns."""
         while True:
-            if self._ended.is_set():
-                self._ended.clear()
-                self._measured = None
             try:
                 pause = await self._look(clock, setting())
             except OSError as error:  # too many open files, say
                 self._warn(f"the containers' common memory can't be looked after: {error}")
                 self._applied, pause = False, rules.LONGEST_PAUSE_SECONDS
-            await race(clock.sleep(int(pause * SECOND)), self._ended.wait())
+            await clock.sleep(int(pause * SECOND))
 
-    def container_ended(self) -> None:
-        """Look for the container's leftovers now, before the next container meets the old limit."""
-        if self._limit:
-            self._ended.set()
+    async def container_ended(self, clock: Clock, id: str) -> None:
+        """Raise the limit by a container's leftovers before the next one starts. Its cgroup must exist."""
+        with suppress(OSError):  # the next look meets the error too, and reports it
+            if self._limit and (size := self._group.child(id).shared() // rules.MIB * rules.MIB):
+                self._just_left.append((clock.monotonic(), size))
+                self._measured = None
+                await self._move_limit(clock)
 
     async def _look(self, clock: Clock, reserve: int | None) -> float:
         """Do what is due, and return the seconds until the next look."""
         # The group is made anew, without a limit, if it was removed while it was empty.
         lost = self._limit and not self._group.limit()
         if not self._applied or reserve != self._reserve or lost:
-            await asyncio.to_thread(self.apply, reserve)
+            async with self._changing_limit:
+                await asyncio.to_thread(self.apply, reserve)
         self.protect()
-        await self._follow_leftovers()
+        await self._follow_leftovers(clock)
         room = self.room()
         if room is None:
             return rules.LONGEST_PAUSE_SECONDS
@@ -125,6 +131,7 @@ class MemoryReserve:
         self._warn(self._apply(reserve))
         kept = self._group.limit() if is_private(self._parent) else 0
         self._limit = kept - self._leftovers if kept > self._leftovers else kept
+        self._added = kept - self._limit
         self._applied, self._reserve, self._protected, self._measured = True, reserve, None, None
         if self._limit:
             usable = self._limit - rules.cache_floor(self._limit)
@@ -160,17 +167,25 @@ class MemoryReserve:
         self._group.set_limit(limit + leftovers)
         return ""
 
-    async def _follow_leftovers(self) -> None:
-        """Move the limit with the leftovers. They change only when a container ends or a tmpfs changes."""
+    async def _follow_leftovers(self, clock: Clock) -> None:
+        """Measure the leftovers, which change only when a container ends or a tmpfs changes."""
         if not self._limit:
             return
         shared = self._group.shared() // rules.MIB
-        if shared == self._measured:
-            return
-        leftovers = await asyncio.to_thread(self._measure_leftovers, self._running()) if shared else 0
-        if leftovers != self._leftovers:
-            await asyncio.to_thread(self._group.set_limit, self._limit + leftovers)
-        self._leftovers, self._measured = leftovers, shared
+        if shared != self._measured:
+            self._measured, running = shared, self._running()
+            self._leftovers = await asyncio.to_thread(self._measure_leftovers, running) if shared else 0
+        await self._move_limit(clock)
+
+    async def _move_limit(self, clock: Clock) -> None:
+        """Give the group's limit room for the measured leftovers, and for those that may not show yet."""
+        async with self._changing_limit:
+            now = clock.monotonic()
+            self._just_left = [(at, size) for at, size in self._just_left if now - at < _STATISTICS_LAG]
+            added = self._leftovers + sum(size for _, size in self._just_left)
+            if self._limit and added != self._added:
+                await asyncio.to_thread(self._group.set_limit, self._limit + added)
+                self._added = added
 
     def _measure_leftovers(self, running: Mapping[str, ContainerConfig]) -> int:
         """Return the group's shared memory that no running container or build owns, in whole MiB. Blocks."""
@@ -218,7 +233,8 @@ class MemoryReserve:
         if victim is None:
             await clock.sleep(SECOND)  # reading every group ten times a second would take a CPU
             return
-        if (self.room() or 0) >= 0:  # the kernel was quicker, or a container has ended
+        await self._follow_leftovers(clock)  # the statistics may have caught up since the last measurement
+        if (self.room() or 0) >= 0:  # also if the kernel was quicker, or a container has ended
             return
         self.last_victim = victim.name
         self._evicting(victim)
@@ -227,7 +243,7 @@ class MemoryReserve:
             await asyncio.to_thread(self._cgroups.kill, f"{self._parent}/{victim.name}")
         for _ in range(_RELEASE_LOOKS):
             self._measured = None
-            await self._follow_leftovers()
+            await self._follow_leftovers(clock)
             if (self.room() or 0) >= 0:
                 return
             await clock.sleep(SECOND // 10)
