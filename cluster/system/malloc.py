@@ -11,16 +11,18 @@ import time
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
 _BYTES = 1 << 20
+STREAMING_BYTES = 4 << 20
+"""A backup's buffers come and go by this much. A process that keeps it should run `trim_after_work`."""
 _LOOK_SECONDS = 3.0
 _WORK_SECONDS = 0.1
 """A process that took less processor time between two looks is quiet."""
 
 
-def return_freed_memory() -> None:
-    """Fix malloc's thresholds, where the C library has them."""
+def return_freed_memory(keep: int = _BYTES) -> None:
+    """Fix malloc's thresholds, where the C library has them. The heap's end keeps `keep` free bytes."""
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:
-        mallopt(_M_TRIM_THRESHOLD, _BYTES)
+        mallopt(_M_TRIM_THRESHOLD, keep)
         mallopt(_M_MMAP_THRESHOLD, _BYTES)
         mallopt(_M_ARENA_MAX, 1)  # or each thread keeps a heap; Python's lock makes them take turns anyway
 

@@ -93,7 +93,7 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
     for name in ("http_proxy", "https_proxy", "no_proxy"):
         if value := getattr(config, name):
             os.environ[name.upper()] = value
-    malloc.return_freed_memory()
+    malloc.return_freed_memory(keep=malloc.STREAMING_BYTES)
     open_files = _raise_open_files()
     with gc_tuning.no_collections():
         from shoal.daemon.daemon import Daemon  # after the flags, so that --help answers at once

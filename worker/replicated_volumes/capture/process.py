@@ -69,17 +69,24 @@ class _Process:
         return iter(self._frame, b"")
 
     def _write(self, data: bytes) -> None:
-        self._data += data
-        if len(self._data) >= _PIECE:
+        """Collect small writes into one frame. Large writes are sent without a copy."""
+        if len(self._data) + len(data) > _PIECE:
             self._flush()
+        if len(data) >= _PIECE:
+            self._send(data)
+        else:
+            self._data += data
 
     def _flush(self) -> None:
-        with memoryview(self._data) as data:
-            for start in range(0, len(data), _PIECE):
-                with data[start : start + _PIECE] as piece:
+        self._send(self._data)
+        self._data.clear()
+
+    def _send(self, data: bytes | bytearray) -> None:
+        with memoryview(data) as view:
+            for start in range(0, len(view), _PIECE):
+                with view[start : start + _PIECE] as piece:
                     self._output.write(FRAME.pack(DATA, len(piece)))
                     self._output.write(piece)
-        self._data.clear()
 
 
 def _main() -> None:
