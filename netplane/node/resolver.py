@@ -194,7 +194,7 @@ class Resolver:
         except OSError:
             await self._kill()
             raise
-        self._predecessor.retire()
+        await self._predecessor.retire()
 
     async def _kill(self) -> None:
         if self._running is not None:
@@ -203,7 +203,7 @@ class Resolver:
             await child.close()
 
     async def _end(self) -> None:
-        self._predecessor.retire()
+        await self._predecessor.retire()
         self._address.unlink(missing_ok=True)
         self._storage.tripwire.unlink(missing_ok=True)
         await self._kill()

@@ -67,7 +67,7 @@ class Child:
             await channel.send(self._connection, update, descriptors)
             return (await channel.receive(self._connection, Counts))[0]
 
-        return await _while_working(self.pid, exchange())
+        return await _while_working(self.pid, exchange(), IDLE_SECONDS)
 
     def kill(self) -> None:
         """End the process at once."""
@@ -94,7 +94,7 @@ class Predecessor:
     """This is the resolver of an earlier shoald. It answers until it is retired."""
 
     def __init__(self) -> None:
-        self._process = -1  # a pidfd
+        self._pid, self._process = 0, -1  # the second is a pidfd
         self.sockets: dict[str, Sockets] = {}
         """These are its sockets, by sandbox id. Whoever takes a pair out owns it."""
 
@@ -108,12 +108,13 @@ class Predecessor:
                 with _short(address) as path:
                     connection.connect(path)
                 peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-                pid = _CREDENTIALS.unpack(peer)[0]
-                self._process = os.pidfd_open(pid)
+                self._pid = _CREDENTIALS.unpack(peer)[0]
+                self._process = os.pidfd_open(self._pid)
             except OSError:
                 return None
             try:
-                handover, descriptors = await _while_working(pid, channel.receive(connection, Handover))
+                answer = channel.receive(connection, Handover)
+                handover, descriptors = await _while_working(self._pid, answer, IDLE_SECONDS)
             except OSError as error:
                 log.warning("the running DNS resolver does not hand over (%s): replacing it", error)
                 self._signal(signal.SIGKILL)
@@ -130,9 +131,16 @@ class Predecessor:
             for each in self.sockets.popitem()[1]:
                 each.close()
 
-    def retire(self) -> None:
-        """Tell it to read no more queries, and to exit when it has answered those that it has read."""
+    async def retire(self) -> None:
+        """Tell it to exit when it has answered the queries that it has read, and wait until it reads no more.
+
+        Until it has acted on the signal, it may take any query, and answer from its outdated names. It has
+        acted once it has exited, or sleeps: then it only waits for another name server.
+        """
         self._signal(signal.SIGTERM)
+        if self._process >= 0:
+            with contextlib.suppress(TimeoutError):
+                await _while_working(self._pid, until_ready(self._process), _POLL_SECONDS)
         self.close()
 
     def close(self) -> None:
@@ -169,10 +177,10 @@ def _short(address: Path) -> Generator[str]:
         yield f"/proc/self/fd/{folder}/{address.name}"
 
 
-async def _while_working(pid: int, answer: Awaitable[T]) -> T:
-    """Wait for a process's answer. Raises TimeoutError if the process hangs."""
+async def _while_working(pid: int, answer: Awaitable[T], idle_seconds: float) -> T:
+    """Wait for a process's answer. Raises TimeoutError if the process sleeps for more than `idle_seconds`."""
     polls = itertools.count(step=_POLL_SECONDS)  # as the clock, so that shoald's own pauses do not count
-    waiting, patience = asyncio.ensure_future(answer), Patience(pid, IDLE_SECONDS, polls.__next__)
+    waiting, patience = asyncio.ensure_future(answer), Patience(pid, idle_seconds, polls.__next__)
     try:
         while not (await asyncio.wait((waiting,), timeout=_POLL_SECONDS))[0]:
             if patience.is_over():
