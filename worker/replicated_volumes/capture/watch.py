@@ -12,6 +12,7 @@ import select
 import stat
 import struct
 import threading
+import time
 from collections.abc import Iterable, Iterator
 from enum import IntEnum
 from pathlib import Path
@@ -32,8 +33,8 @@ _EVENT = struct.Struct("IBBHQii")
 _INFO = struct.Struct("BBH8x")
 _HANDLE = struct.Struct("Ii")
 _OF_FILE, _WITH_NAME, _MAX_HANDLE, _FOLLOW = 1, 2, 128, 0x400
-_STATX = struct.Struct("16xI8xH2xQ96xII112x")
-"""Unpacks the link count, mode, inode, and major and minor device numbers from a `struct statx`."""
+_STATX = struct.Struct("28xH106xII112x")
+"""Unpacks the mode, and the major and minor device numbers from a `struct statx`."""
 _DONT_SYNC, _BASIC_STATS = 0x4000, 0x7FF
 _READ_BYTES = 1 << 16
 _GATHER_SECONDS = 0.05
@@ -42,6 +43,8 @@ _GATHER_SECONDS = 0.05
 The kernel merges equal waiting events, so rarer reads are cheaper.
 """
 _MAX_KNOWN_FOLDERS = 100_000
+_REUSE_PAUSES = tuple(0.0001 * 1.2**number for number in range(50))
+"""The seconds between tries to open a handle, about 5 in all: a new file's maker may wait for the disk."""
 
 
 class Change(IntEnum):
@@ -128,16 +131,16 @@ class Watch:
         device, seen = os.fstat(self._folder).st_dev, set()
         handle, mount = ctypes.create_string_buffer(_HANDLE.size + _MAX_HANDLE), ctypes.c_int()
         for link, change in (each for pid in pids for each in _files_of(pid)):
-            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it is closed by now
-                inode, names = _regular_file_on(device, link)
-                if not names:
+            with _pinned(device, link) as file:
+                if file is None or not (status := os.fstat(file)).st_nlink:
                     continue
-                is_relinked = names > 1 or os.readlink(link).endswith(b" (deleted)")
-                if (inode, change, is_relinked) in seen:
+                ours = b"/proc/self/fd/%d" % file
+                is_relinked = status.st_nlink > 1 or os.readlink(ours).endswith(b" (deleted)")
+                if (status.st_ino, change, is_relinked) in seen:
                     continue
                 _HANDLE.pack_into(handle, 0, _MAX_HANDLE, 0)
-                check(libc.name_to_handle_at(-1, link, handle, ctypes.byref(mount), _FOLLOW), "handle")
-                seen.add((inode, change, is_relinked))
+                check(libc.name_to_handle_at(-1, ours, handle, ctypes.byref(mount), _FOLLOW), "handle")
+                seen.add((status.st_ino, change, is_relinked))
                 own = handle.raw[: _HANDLE.size + _HANDLE.unpack_from(handle)[0]]
                 path = self._resolve(own)  # which is any of its names, also a deleted one
                 with self._lock:
@@ -222,7 +225,7 @@ class Watch:
     def _opened(self, handle: bytes) -> Iterator[int | None]:
         """Open a kernel file handle, and yield an O_PATH descriptor, or None if the file is deleted."""
         try:
-            file = check(libc.open_by_handle_at(self._folder, handle, os.O_PATH | os.O_CLOEXEC), "handle")
+            file = _open_by_handle(self._folder, handle)
         except OSError as error:
             if error.errno not in (errno.ESTALE, errno.ENOENT):
                 raise
@@ -230,6 +233,20 @@ class Watch:
             return
         with closing_fd(file):
             yield file if os.fstat(file).st_nlink else None
+
+
+def _open_by_handle(folder: int, handle: bytes) -> int:
+    """Return an O_PATH descriptor for a file handle of the folder's file system. Raises OSError.
+
+    While ext4 gives a deleted file's inode to a new file, the kernel answers ENOMEM instead of ESTALE. Only
+    another try can tell that from a real lack of memory, in which the file may still exist.
+    """
+    pauses = iter(_REUSE_PAUSES)
+    while (file := libc.open_by_handle_at(folder, handle, os.O_PATH | os.O_CLOEXEC)) < 0:
+        if ctypes.get_errno() != errno.ENOMEM or (pause := next(pauses, None)) is None:
+            break
+        time.sleep(pause)
+    return check(file, "handle")
 
 
 def _files_of(pid: int) -> Iterator[tuple[bytes, Change]]:
@@ -250,16 +267,35 @@ def _files_of(pid: int) -> Iterator[tuple[bytes, Change]]:
                 yield b"/proc/%d/map_files/%x-%x" % (pid, start, end), Change.CLOSED
 
 
-def _regular_file_on(device: int, link: bytes) -> tuple[int, int]:
-    """Return (inode, link count) of the file behind `link`.
+@contextlib.contextmanager
+def _pinned(device: int, link: bytes) -> Iterator[int | None]:
+    """Yield an O_PATH descriptor of the file behind a /proc link, or None unless it is a file on `device`.
 
-    Return (0, 0) unless it is a regular file on `device`.
+    The link itself is no use for more than one call: its process may close the file, put a socket in its
+    place, or exit.
     """
+    file = None
+    if _is_regular_file_on(device, link):  # to open another file could wait for a lost file server
+        try:
+            file = os.open(link, os.O_PATH | os.O_CLOEXEC)
+        except (FileNotFoundError, ProcessLookupError):
+            pass
+        except PermissionError:  # which the kernel also answers for a process that has just exited
+            if os.path.lexists(link):
+                raise
+    if file is None:
+        yield None
+        return
+    with closing_fd(file):
+        yield file if _is_regular_file_on(device, b"/proc/self/fd/%d" % file) else None
+
+
+def _is_regular_file_on(device: int, link: bytes) -> bool:
     status = ctypes.create_string_buffer(_STATX.size)
     if libc.statx(-1, link, _DONT_SYNC, _BASIC_STATS, status):  # `os.stat` would wait for a lost file server
-        return 0, 0
-    names, mode, inode, major, minor = _STATX.unpack(status)
-    return (inode, names) if stat.S_ISREG(mode) and os.makedev(major, minor) == device else (0, 0)
+        return False
+    mode, major, minor = _STATX.unpack(status)
+    return stat.S_ISREG(mode) and os.makedev(major, minor) == device
 
 
 def _is_readable(descriptor: int) -> bool:
