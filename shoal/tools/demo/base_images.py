@@ -38,7 +38,8 @@ fi
 if [ ! -e "$PGDATA/PG_VERSION" ]; then
   password=${POSTGRES_PASSWORD:-$(cat "$POSTGRES_PASSWORD_FILE")} user=${POSTGRES_USER:-postgres}
   printf '%s\\n' "$password" |
-    initdb --locale C --encoding UTF8 --data-checksums --auth trust --username "$user" --pwfile /dev/stdin
+    initdb --locale C --encoding UTF8 --data-checksums --auth trust --username "$user" --pwfile /dev/stdin \\
+      ${POSTGRES_INITDB_ARGS:-}
   echo "host all all all password" >>"$PGDATA/pg_hba.conf"
   printf '%s\\n' "listen_addresses = '*'" "jit = off" >>"$PGDATA/postgresql.conf"
   database=${POSTGRES_DB:-$user}

@@ -40,8 +40,17 @@ losetup --direct-io=on "$(findmnt -no SOURCE "$2")" || true
 
 
 def wal_bytes(scale: float) -> int:
-    """Return PostgreSQL's `max_wal_size`: its default at scale 1, and at least two segments."""
+    """Return PostgreSQL's `max_wal_size`: its default at scale 1, and at least 32 MiB."""
     return max(32, round(1024 * scale)) << 20
+
+
+def wal_segment_bytes(scale: float) -> int:
+    """Return the size of a file of PostgreSQL's log: the default from a tenth of the full scale on.
+
+    A backup begins two segments, and copies three or four. At the default size, those would take all room
+    that a hundredth of the disk has left.
+    """
+    return (16 if scale >= 0.1 else 1) << 20
 
 
 def _compose_file(scale: float) -> Json:
@@ -66,7 +75,11 @@ def _compose_file(scale: float) -> Json:
         "image": POSTGRES.reference,
         "command": ["postgres", *(f"--{each}" for each in settings)],
         "restart": "unless-stopped",
-        "environment": {"POSTGRES_DB": "library", "POSTGRES_PASSWORD": "a password"},
+        "environment": {
+            "POSTGRES_DB": "library",
+            "POSTGRES_PASSWORD": "a password",
+            "POSTGRES_INITDB_ARGS": f"--wal-segsize={wal_segment_bytes(scale) >> 20}",
+        },
         "volumes": ["postgres:/var/lib/postgresql/data"],
     }
     volumes: Json = {"files": {}, "catalog": {}, "postgres": {}}

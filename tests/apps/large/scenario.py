@@ -80,8 +80,8 @@ class Scenario:
         """Raises AssertionError if a command fails."""
         self._passphrase.write_text(_PASSPHRASE)
         folders = min(self.files, 1 << 16) + 256
-        # A file and its rows take 17 kB. The rest is for the empty PostgreSQL, and for WAL segments and
-        # their staged copies, which are no smaller at a smaller scale.
+        # A file and its rows take 17 kB. The rest is for the empty PostgreSQL, and for what the requests
+        # write, which is no less at a smaller scale.
         data = self.files * 17_200 + folders * 4096 + wal_bytes(self.scale) + 250_000_000
         disk = (round(data / FULL_SHARE), 2 * (self.files + folders) + 10_000)
         with new_host(*disk) as host:
