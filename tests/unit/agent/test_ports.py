@@ -349,16 +349,14 @@ def test_another_program_in_the_hosts_network_does_not_end_a_set_up() -> None:
 @pytest.mark.parametrize("first_exec", ["never", "before", "after"])
 def test_a_late_daemon_is_the_program_s_own_unless_an_exec_came_first(monkeypatch, first_exec: str) -> None:
     monkeypatch.setattr("worker.agent.execution.servers._DAEMONS_START_WITHIN_SECONDS", 0)
-    main = ["sh", "-c", "exec 3<&0; setsid sh -c 'echo; exec cat' <&3 & exec sleep 99 <&- 3<&-"]
+    # A shell keeps copies of the descriptors that it closes, until it has executed the next program.
+    script = "exec 3<&0; setsid sh -c 'echo; exec cat' <&3 & exec sh -c 'echo; exec sleep 99' <&- 3<&-"
+    main = ["sh", "-c", script]
     own, other = socket.socketpair()
     inode, before = os.fstat(own.fileno()).st_ino, time.clock_gettime(time.CLOCK_BOOTTIME)
     with own, other, subprocess.Popen(main, stdin=own, stdout=subprocess.PIPE) as program:
         try:
-            program.stdout.readline()
-            while os.path.lexists(f"/proc/{program.pid}/fd/0") or os.path.lexists(
-                f"/proc/{program.pid}/fd/3"
-            ):
-                time.sleep(0.01)  # nothing signals that the program has closed its descriptors
+            assert program.stdout.read(2) == b"\n\n"  # a line from each of the two
             after = time.clock_gettime(time.CLOCK_BOOTTIME) + 1
             seconds = {"never": math.inf, "before": before, "after": after}[first_exec]
             foreign = foreign_sockets(program.pid, [inode], seconds)
