@@ -243,11 +243,16 @@ def leak(server: Server, watch: Watch, way: str, pause: float) -> None:
 def test_files_that_a_container_left_in_memory_cost_no_other_container(server: Server, watch: Watch) -> None:
     containers, usual = site(server), int(common_limit(server))
     run = "docker run --rm --pull never --volume /dev/shm:/out python:3.13-slim"
+
+    def added_mib() -> int:
+        return (int(common_limit(server)) - usual) >> 20
+
     with accident(server, watch):
         try:
             server.type(f"{run} dd if=/dev/zero of=/out/dump bs=1M count=150")
             eventually("a warning", lambda: "tmpfs" in server.type("docker info"), WAIT_SECONDS, 1)
-            assert (int(common_limit(server)) - usual) >> 20 in range(145, 155)
+            # For a few seconds the files may count twice: by the container's statistics, and by the group's.
+            eventually("a limit with room for the files", lambda: 145 <= added_mib() < 155, 15, 1)
         finally:
             server.type("rm /dev/shm/dump")
         eventually("the usual limit", lambda: int(common_limit(server)) == usual, WAIT_SECONDS, 1)
