@@ -31,19 +31,20 @@ _IFA_ADDRESS, _IFA_LOCAL, _IFA_CACHEINFO, _IFA_FLAGS, _IFA_RT_PRIORITY = 1, 2, 6
 _NDA_DST = 1
 _MARK = 2377
 """This metric tells Shoal's addresses from others that look alike, as DHCPv6's can. No route has it."""
-_NODAD, _DEPRECATED, _PERMANENT, _NOPREFIXROUTE = 0x02, 0x20, 0x80, 0x200
+_SECONDARY, _NODAD, _DEPRECATED, _PERMANENT, _NOPREFIXROUTE = 0x01, 0x02, 0x20, 0x80, 0x200
 _SIOCGIFFLAGS, _RUNNING = 0x8913, 0x40
 _HEADER = struct.Struct("=BBBBi")
 
 
 class HostAddress(NamedTuple):
     """The link with the index `link` has this address. `leased`: it looks like one that `hold` gave.
-    `marked`: it is known to be one."""
+    `marked`: it is known to be one. `secondary`: the link has an earlier IPv4 address in the same subnet."""
 
     link: int
     address: IPv4Interface | IPv6Interface
     leased: bool = False
     marked: bool = False
+    secondary: bool = False
 
 
 def is_leased(prefix: int, max_prefix: int, flags: int) -> bool:
@@ -65,7 +66,8 @@ def _parsed(replies: Sequence[bytes]) -> Iterator[HostAddress]:
             packed = fields.get(_IFA_LOCAL) or fields[_IFA_ADDRESS]
             leased = is_leased(prefix, 8 * len(packed), flags)
             marked = leased and fields.get(_IFA_RT_PRIORITY) == struct.pack("=I", _MARK)
-            yield HostAddress(index, ip_interface((packed, prefix)), leased, marked)
+            secondary = family == socket.AF_INET and bool(flags & _SECONDARY)
+            yield HostAddress(index, ip_interface((packed, prefix)), leased, marked, secondary)
 
 
 def link_for(address: str, present: Sequence[HostAddress], interface: str = "", beside: str = "") -> int:

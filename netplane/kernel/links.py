@@ -2,10 +2,13 @@
 
 import hashlib
 import ipaddress
+import os
 import re
 import socket
+import struct
+import sys
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -15,6 +18,7 @@ from cluster.extensions.publish import is_interface
 from netplane.errors import NetworkError
 from netplane.kernel import routing, sysctl
 from netplane.kernel.netlink.routes import open_routes
+from netplane.kernel.netlink.wire import ROUTE, NetlinkSocket, attributes, message
 
 _NO_DETECTION = 0x02  # IFA_F_NODAD
 _NO_ROUTE = 0x200  # IFA_F_NOPREFIXROUTE
@@ -24,6 +28,10 @@ _ETHERNET = 1  # ARPHRD_ETHER
 _PERMANENT = 0x80  # NUD_PERMANENT
 _KERNEL = 2  # RTPROT_KERNEL
 _LOCAL_TABLE, _LOOPBACK = 255, 1
+# <linux/rtnetlink.h>, <linux/if_link.h>
+_GETLINK = 18
+_ADDRESS, _IFNAME, _MTU, _MASTER, _LINKINFO, _IFALIAS, _INFO_KIND = 1, 3, 4, 10, 18, 20, 1
+_LINK_HEADER = struct.Struct("=4xiI4x")
 
 
 @dataclass(frozen=True)
@@ -75,24 +83,32 @@ def own_mac(*parts: str) -> str:
 
 
 def list_links() -> dict[str, Link]:
-    """Return all links by name."""
-    links: dict[str, Link] = {}
-    with rtnetlink("listing links") as route:
-        for each in route.get_links():
-            name = each.get_attr("IFLA_IFNAME")
-            info = each.get_attr("IFLA_LINKINFO")
-            kind = (info.get_attr("IFLA_INFO_KIND") or "") if info else ""
-            links[name] = Link(
-                each["index"],
-                name,
-                kind,
-                each.get_attr("IFLA_MTU") or 0,
-                each.get_attr("IFLA_ADDRESS") or "",
-                each.get_attr("IFLA_IFALIAS") or "",
-                up=bool(each["flags"] & _UP),
-                master=each.get_attr("IFLA_MASTER") or 0,
-            )
-    return links
+    """Return all links by name. Raises NetworkError.
+
+    pyroute2 would decode some hundred attributes of each link, at every change of a network.
+    """
+    with closing(NetlinkSocket(ROUTE)) as kernel:
+        replies = kernel.dump(message(_GETLINK, 0, bytes(_LINK_HEADER.size)), strict=True)
+    return {link.name: link for link in map(_parsed_link, replies)}
+
+
+def _parsed_link(reply: bytes) -> Link:
+    index, flags = _LINK_HEADER.unpack_from(reply)
+    has = attributes(reply[_LINK_HEADER.size :])
+    return Link(
+        index,
+        _text(has[_IFNAME]),
+        _text(attributes(has.get(_LINKINFO, b"")).get(_INFO_KIND, b"")),
+        int.from_bytes(has.get(_MTU, b""), sys.byteorder),
+        has.get(_ADDRESS, b"").hex(":"),
+        _text(has.get(_IFALIAS, b"")),
+        up=bool(flags & _UP),
+        master=int.from_bytes(has.get(_MASTER, b""), sys.byteorder),
+    )
+
+
+def _text(value: bytes) -> str:
+    return os.fsdecode(value.rstrip(b"\0"))
 
 
 def is_generated(name: str, *prefixes: str) -> bool:
@@ -261,17 +277,6 @@ def _unrouted(route: Any, index: int, addresses: Iterable[str]) -> list[str]:
         for each in route.get_routes(family=family, table=254, oif=index)
     }
     return [each for each in addresses if str(ipaddress.ip_interface(each).network) not in reached]
-
-
-def _subnet_routes(route: Any, family: int) -> list[Any]:
-    """The main table without the routes to single containers, and the subnets of Shoal's bridges."""
-    return [
-        each
-        for each in route.get_routes(family=family)
-        if each.get_attr("RTA_TABLE") in (routing.MAIN, routing.NETWORKS)
-        and each["proto"] != routing.SHOAL
-        and each["type"] != routing.OWN_ADDRESS
-    ]
 
 
 def _connect(route: Any, index: int, address: str) -> None:
@@ -469,17 +474,13 @@ class SubnetRoute(NamedTuple):
 def subnet_routes(version: int) -> list[SubnetRoute]:
     """Return the host's routes of an IP version from one listing, except default and link-local ones."""
     routes = []
-    with rtnetlink("listing routes") as route:
-        for each in _subnet_routes(route, socket.AF_INET if version == 4 else socket.AF_INET6):
-            destination, index = each.get_attr("RTA_DST"), each.get_attr("RTA_OIF")
-            if not destination or destination.startswith("fe80:"):
-                continue
-            link = name_of(index)
-            if index and not link:
-                continue  # the link was deleted after the listing, and its routes with it
-            subnet = ipaddress.ip_network(f"{destination}/{each['dst_len']}", strict=False)
-            connected = each["scope"] == _SCOPE_LINK if version == 4 else not each.get_attr("RTA_GATEWAY")
-            routes.append(SubnetRoute(subnet, link, connected))
+    for each in routing.destinations(version):
+        if not each.subnet.prefixlen or (version == 6 and each.subnet.is_link_local):
+            continue
+        link = name_of(each.link)
+        if each.link and not link:
+            continue  # the link was deleted after the listing, and its routes with it
+        routes.append(SubnetRoute(each.subnet, link, each.connected))
     return routes
 
 

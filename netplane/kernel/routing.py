@@ -80,6 +80,36 @@ class Rule(NamedTuple):
     user: int | None = None
 
 
+class Destination(NamedTuple):
+    """This is where one of the host's routes leads. `link` is 0 for a route with several links or none.
+    `connected`: the subnet is on that link."""
+
+    table: int
+    subnet: IPNetwork
+    link: int
+    connected: bool
+    metric: int
+
+
+def destinations(version: int) -> list[Destination]:
+    """Return the routes of the main table and to Shoal's bridges, from one listing. Routes to single
+    containers and to the host's own addresses are left out. Raises NetlinkError."""
+    with contextlib.closing(NetlinkSocket(ROUTE)) as host:
+        replies = host.dump(message(_GETROUTE, 0, _HEADER.pack(_FAMILIES[version], *[0] * 8)))
+    listed = []
+    for body in replies:
+        family, length, _, _, _, protocol, scope, kind, _ = _HEADER.unpack_from(body)
+        # A kernel without IPv6 answers a question about it with the routes of all families.
+        if family != _FAMILIES[version] or protocol == SHOAL or kind == OWN_ADDRESS:
+            continue
+        has = attributes(body[_HEADER.size :])
+        if (table := _number(has, _TABLE)) in (MAIN, NETWORKS):
+            subnet = ip_network((has.get(_DST, bytes(4 if version == 4 else 16)), length), strict=False)
+            connected = scope == _SCOPE_LINK if version == 4 else _GATEWAY not in has
+            listed.append(Destination(table, subnet, _number(has, _OIF), connected, _number(has, _METRIC)))
+    return listed
+
+
 def routes(host: NetlinkSocket) -> list[Route]:
     """Return the routes of all tables."""
     listed = []

@@ -6,6 +6,7 @@ import socket
 import struct
 import threading
 from collections.abc import Sequence
+from contextlib import suppress
 
 from netplane.errors import NetworkError
 
@@ -93,8 +94,9 @@ class NetlinkSocket:
         try:
             self._socket.bind((0, 0))
             self._socket.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
-            for option in (_SO_SNDBUFFORCE, _SO_RCVBUFFORCE):
-                self._socket.setsockopt(socket.SOL_SOCKET, option, _BUFFER)
+            with suppress(PermissionError):  # only batches of changes need these; any user may read
+                for option in (_SO_SNDBUFFORCE, _SO_RCVBUFFORCE):
+                    self._socket.setsockopt(socket.SOL_SOCKET, option, _BUFFER)
             timeout = struct.pack("@ll", _ANSWER_SECONDS, 0)
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, timeout)
         except OSError:

@@ -10,16 +10,14 @@ import ipaddress
 import socket
 from collections import Counter
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from cluster.errors import InvalidArgument
 from cluster.values.ports import host_and_port
-from netplane.kernel.leased_addresses import is_leased
-from netplane.kernel.netlink.routes import open_routes
+from netplane.kernel import links, routing
+from netplane.kernel.leased_addresses import host_addresses
 
-_LOOPBACK, _UP = 0x8, 0x1  # IFF_LOOPBACK, IFF_UP of <linux/if.h>
-_SECONDARY = 0x1  # IFA_F_SECONDARY of <linux/if_addr.h>
-_MAIN_TABLE = 254
+_LOOPBACK = 1  # the index of the loopback device in every network namespace
 _CONTAINER_UPLINKS = frozenset({"veth", "macvlan", "ipvlan", "netkit"})
 _UNREACHABLE = 2
 """The rank of addresses that other machines don't reach by themselves; see Address."""
@@ -112,35 +110,32 @@ def _public(each: Address) -> bool:
 def system_addresses(*, loopback: bool = False) -> list[Address]:
     """Return this machine's IPv4 addresses; those of the loopback device only with `loopback`. A floating
     address is not the machine's own."""
-    with open_routes() as route:
-        links = [link for link in route.get_links() if link["flags"] & _UP]
-        links = [link for link in links if loopback or not link["flags"] & _LOOPBACK]
-        devices = {link["index"]: _device(link) for link in links}
-        entries = list(route.get_addr(family=socket.AF_INET))
-        outward = _default_device(list(route.get_routes(family=socket.AF_INET, table=_MAIN_TABLE)))
+    devices = {
+        link.index: Device(link.index, link.name, link.kind, link.master)
+        for link in links.list_links().values()
+        if link.up and (loopback or link.index != _LOOPBACK)
+    }
+    outward = _default_device(routing.destinations(4))
     addresses = []
-    for entry in entries:
-        device, address = devices.get(entry["index"]), entry.get_attr("IFA_LOCAL")
-        if device is None or not address or is_leased(entry["prefixlen"], 32, entry["flags"]):
+    for entry in host_addresses():
+        device, address = devices.get(entry.link), entry.address
+        if device is None or address.version != 4 or entry.leased:
             continue
-        further = entry["flags"] & _SECONDARY or ipaddress.ip_address(address).is_link_local
+        further = entry.secondary or address.ip.is_link_local
         how_real = 3 if further else rank(device, list(devices.values()))
         is_outward = device.number == outward
-        addresses.append(Address(device.name, str(address), how_real, is_outward, entry["prefixlen"]))
+        addresses.append(
+            Address(device.name, str(address.ip), how_real, is_outward, address.network.prefixlen)
+        )
     return addresses
 
 
-def _device(link: Any) -> Device:
-    kind = link.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND") or ""
-    return Device(link["index"], link.get_attr("IFLA_IFNAME"), kind, link.get_attr("IFLA_MASTER") or 0)
-
-
-def _default_device(routes: list[Any]) -> int:
+def _default_device(routes: Sequence[routing.Destination]) -> int:
     """The device of the default route with the lowest metric; 0 if there is none, or several."""
     defaults = [
-        (route.get_attr("RTA_PRIORITY") or 0, route.get_attr("RTA_OIF") or 0)
+        (route.metric, route.link)
         for route in routes
-        if route["dst_len"] == 0
+        if route.table == routing.MAIN and not route.subnet.prefixlen
     ]
     best = {device for metric, device in defaults if metric == min(defaults)[0]}
     return best.pop() if len(best) == 1 else 0

@@ -32,10 +32,10 @@ def test_links_and_ways_but_not_the_clusters_own_networks(lab: Lab) -> None:
 # Adds or deletes a link right after the first listing of the IPv4 routes, and prints what is reported.
 CHANGE_DURING_READ = """
 import subprocess, sys
-from netplane.kernel import links
+from netplane.kernel import routing
 from netplane.node.host_subnets import read_subnets
 
-list_routes, pending = links._subnet_routes, [sys.argv[1]]
+list_routes, pending = routing.destinations, [sys.argv[1]]
 
 def list_then_change(*arguments):
     routes = list_routes(*arguments)
@@ -43,7 +43,7 @@ def list_then_change(*arguments):
         subprocess.run(pending.pop(), shell=True, check=True)
     return routes
 
-links._subnet_routes = list_then_change
+routing.destinations = list_then_change
 for _ in range(2):
     print([each.link for each in read_subnets() if each.subnet == "10.0.8.0/21"])
 """
