@@ -4,6 +4,7 @@ ruff's S rules (bandit's) look at the same code; what is looked for here can't b
 """
 
 import ast
+import gc
 import importlib.metadata
 import json
 import os
@@ -56,12 +57,19 @@ def forbidden(tree: ast.AST) -> Iterator[tuple[int, str]]:
                 if name.partition(".")[0] in FORBIDDEN_MODULES:
                     yield node.lineno, f"import {name}"
         elif isinstance(node, ast.Call):
-            if (name := ast.unparse(node.func)) in FORBIDDEN_CALLS:
+            if (name := dotted(node.func)) in FORBIDDEN_CALLS:
                 yield node.lineno, f"{name}()"
             elif name.startswith("subprocess.") and any(word.arg == "shell" for word in node.keywords):
                 yield node.lineno, "shell=True"
-        elif isinstance(node, ast.Attribute) and ast.unparse(node) in FORBIDDEN_NAMES:
-            yield node.lineno, ast.unparse(node)
+        elif isinstance(node, ast.Attribute) and (name := dotted(node)) in FORBIDDEN_NAMES:
+            yield node.lineno, name
+
+
+def dotted(node: ast.expr) -> str:
+    """Return a name such as `os.path.join`, with `?` for a part that is no name. `ast.unparse` is slow."""
+    if isinstance(node, ast.Attribute):
+        return f"{dotted(node.value)}.{node.attr}"
+    return node.id if isinstance(node, ast.Name) else "?"
 
 
 def imported(node: ast.Import | ast.ImportFrom) -> list[str]:
@@ -125,7 +133,7 @@ def advisories() -> tuple[bool, str]:
     try:
         if not (target / "pip_audit").is_dir():
             subprocess.run(
-                [*pip, "install", "--quiet", "--target", target, "pip-audit"],
+                [*pip, "install", "--quiet", "--no-compile", "--target", target, "pip-audit"],
                 check=True, capture_output=True, timeout=TIMEOUT,
             )  # fmt: skip
         installed = subprocess.run(
@@ -174,6 +182,7 @@ def judged(report: str, installed: int) -> tuple[bool, str]:
 
 def main() -> int:
     """Look at everything; the exit status says whether something is wrong."""
+    gc.disable()  # the trees have millions of nodes, and none is garbage
     trees = list(sources())
     problems = [
         f"{path}:{line}: {what}"
