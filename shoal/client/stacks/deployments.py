@@ -79,13 +79,20 @@ def follow(engine: Engine, release: Release, tell: Tell = lambda line: None) -> 
     `tell` hears when the cluster has not answered for a while. Raises Unavailable if that lasts.
     """
     stack, number, took = release.stack, release.number, 0.0
+    since = time.monotonic()
     yield release
     while release.active:
-        time.sleep(min(max(_POLL_SECONDS, 2 * took), 1.0))  # a large stack's report keeps a manager busy
+        time.sleep(_pause(time.monotonic() - since, took))
         began = time.monotonic()
         release = patiently(lambda: inspect(engine, stack, number), tell)
         took = time.monotonic() - began
         yield release
+
+
+def _pause(waited: float, took: float) -> float:
+    """Return the seconds until the next look. Each report keeps a manager busy, so a long deployment is
+    looked at less often, and so is a large stack, whose report `took` long."""
+    return min(max(_POLL_SECONDS, min(waited / 20, 0.5), 2 * took), 1.0)
 
 
 def _path(stack: str) -> str:

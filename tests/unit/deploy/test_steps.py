@@ -109,6 +109,19 @@ def test_following_a_deployment_passes_over_an_election(
     assert told == lines
 
 
+@pytest.mark.parametrize(("seconds", "most_looks"), [(1, 11), (30, 100), (600, 1300)])
+def test_a_long_deployment_is_looked_at_less_often_and_its_end_is_still_seen_soon(
+    seconds: int, most_looks: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    time = Time()
+    end = time.now + seconds
+    monkeypatch.setattr(deployments, "time", SimpleNamespace(monotonic=time.clock, sleep=time.sleep))
+    monkeypatch.setattr(deployments, "inspect", lambda *_: SimpleNamespace(active=time.now < end))
+    _, *looks = deployments.follow(Mock(), Mock(active=True))
+    assert len(looks) <= most_looks
+    assert time.now - end <= min(0.1 + seconds / 20, 0.5)
+
+
 def task(service: str, state: str, slot: int = 1) -> Json:
     return {"ServiceID": service, "Slot": slot, "DesiredState": "running", "Status": {"State": state}}
 
