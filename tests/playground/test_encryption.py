@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster import Cluster, Json, eventually
+from tests.support.cluster import Cluster, Json, eventually, playground
+from tests.support.shapes import THREE_CALM_MANAGERS
 
 pytestmark = pytest.mark.playground
 
@@ -30,6 +31,14 @@ while tap in select.select([tap, sys.stdin], [], [])[0]:  # until it is told, an
         ports.add(int.from_bytes(frame[36:38], "big"))
 print(count, read, *sorted(ports))
 """
+
+
+@pytest.fixture(scope="module")
+def cluster(archive: Path) -> Iterator[Cluster]:
+    """Calm managers: tasks must outlast a change of leader, also on a slow machine."""
+    with playground(**THREE_CALM_MANAGERS) as own:
+        own.load(archive)
+        yield own
 
 
 class Tap:
@@ -106,8 +115,7 @@ def by_host(cluster: Cluster) -> list[Json]:
     return sorted(cluster.running("box", 3), key=cluster.host_of)
 
 
-def test_the_life_of_an_encrypted_network(fragile: Cluster) -> None:
-    cluster = fragile
+def test_the_life_of_an_encrypted_network(cluster: Cluster) -> None:
     assert "no keys to rotate" in cluster.curl("host1", "POST", "/shoal/networks/rotate-keys")[1]["message"]
     cluster.docker("network", "create", "-d", "overlay", "--attachable", "--opt", "encrypted", "vault")
     assert "encrypted" in cluster.inspect("network", "vault")["Options"]
@@ -167,8 +175,7 @@ def test_the_life_of_an_encrypted_network(fragile: Cluster) -> None:
         eventually("its program ends", lambda h=host: not cluster.playground.run(h, programs).stdout)
 
 
-def test_the_mesh_may_be_encrypted(fragile: Cluster) -> None:
-    cluster = fragile
+def test_the_mesh_may_be_encrypted(cluster: Cluster) -> None:
     cluster.docker("network", "rm", "ingress", stdin="y\n")
     cluster.docker(
         "network",

@@ -33,7 +33,8 @@ QUICK_DAEMON = (sys.executable, "-P", __file__, str(Path(sys.executable).with_na
 """`shoal doctor` and some tests recognise the daemon by the last word."""
 _CALM = "-Xshoal_calm_raft"
 CALM_DAEMON = (sys.executable, _CALM, *QUICK_DAEMON[1:])
-"""Its managers use Raft's three times slower timing: heartbeats are most of what an idle cluster costs."""
+"""Its managers use Raft's three times slower timing: heartbeats are most of what an idle cluster costs.
+They keep the whole PAUSE for a silent node, which on a slow machine needs it to find a new leader."""
 
 _usual_command = children.python
 
@@ -49,12 +50,14 @@ def _command(module: str, *arguments: str) -> tuple[str, ...]:
 
 def _run_manager() -> None:
     importlib.import_module("cluster.released").skip_adapters()  # as `children` does before any import
+    liveness = importlib.import_module("manager.dispatcher.liveness")
+    whole_pause = liveness.PAUSE
     for name, timer in SLOW:
         module = importlib.import_module(name)
         setattr(module, timer, getattr(module, timer) // FACTOR)
-    liveness = importlib.import_module("manager.dispatcher.liveness")
     liveness.RESTART = RESTART_SECONDS * liveness.SECOND
     if _CALM in sys.orig_argv:
+        liveness.PAUSE = whole_pause
         timing = importlib.import_module("manager.raft.timing").RaftTiming.wan()
         manager = importlib.import_module("manager.manager")
         manager.Environment = partial(manager.Environment, timing=timing)
