@@ -49,11 +49,13 @@ def eventually(
 ) -> T:
     """Ask until the condition's value is true, and return it; failed requests count as "not yet".
 
-    The pause grows with the wait, so that asking does not take the processor from what is waited for.
+    The pause grows with the wait, and with the time that an answer takes on a busy machine, so that asking
+    does not take the processor from what is waited for.
     """
     begun = time.monotonic()
     value: object = None
     while True:
+        asked = time.monotonic()
         try:
             if result := condition():
                 return result
@@ -63,7 +65,8 @@ def eventually(
         if (waited := time.monotonic() - begun) > seconds:
             seen = "" if isinstance(value, Exception) else explain(condition)
             raise AssertionError(f"{what}: not within {seconds:.0f} s; at last {value!r}{seen}")
-        time.sleep(max(pause, min(waited / 10, _MAX_PAUSE_SECONDS)))
+        asking = time.monotonic() - asked
+        time.sleep(max(pause, min(max(waited / 10, 2 * asking), _MAX_PAUSE_SECONDS)))
 
 
 class Cluster:
@@ -255,6 +258,7 @@ class Cluster:
     def enter(self, task: Json, script: str, host: str = "host1", timeout: float = 30.0) -> str:
         """Run a shell script of the container's own programs inside a task's container."""
         place, pid = self.host_of(task, host), str(self.container(task, host)["State"]["Pid"])
+        assert pid != "0", f"the task has ended: {self.client(host).api.inspect_task(task['ID'])['Status']}"
         path = "export PATH=/bin:/usr/bin; "
         command = ["nsenter", "-t", pid, "-m", "-n", "-p", "-u", "-i", "-r", "-w", "/bin/sh", "-c"]
         done = self.playground.run(place, [*command, path + script], timeout)
