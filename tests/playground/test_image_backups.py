@@ -50,7 +50,7 @@ def in_db(cluster: Cluster, script: str) -> str:
 def test_data_and_built_images_come_back(tmp_path: Path) -> None:
     project = tmp_path / "shop"
     (project / "root").mkdir(parents=True)
-    busybox_rootfs(project / "root")
+    busybox_rootfs(project / "root", symlinks=True)
     (project / "Dockerfile").write_text(
         "FROM scratch AS base\nCOPY root /\nFROM base\nCOPY version /version\n"
     )

@@ -43,8 +43,11 @@ cp /etc/hosts "$root/etc/hosts"
 _RUN = """
 cd /root/shoal
 grep -x VERSION_CODENAME=trixie /etc/os-release
+export PIP_COMPILE=false # most modules are never imported
 make tutorial
-.venv/bin/python -m pip install -q --disable-pip-version-check --no-compile -c shoal/constraints.txt $tools
+.venv/bin/python -m pip install -q --disable-pip-version-check -c shoal/constraints.txt $tools
+# Else three daemons would compile the same files at once, and a confined manager at each of its starts.
+.venv/bin/python -c 'import shoal.daemon.main, shoal.daemon.daemon, manager.main'
 .venv/bin/python -m compileall -q cluster manager
 .venv/bin/python --version; crun --version; conmon --version; nft --version; haproxy -v; restic version
 .venv/bin/python -m pytest -q -m '' --durations=8 "$@"

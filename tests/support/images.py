@@ -39,11 +39,14 @@ DEFAULT_CONFIG = ImageConfig(
 )
 
 
-def busybox_rootfs(rootfs: Path, files: Mapping[str, str | bytes] | None = None) -> Path:
+def busybox_rootfs(
+    rootfs: Path, files: Mapping[str, str | bytes] | None = None, *, symlinks: bool = False
+) -> Path:
     """Fill a directory with busybox, its libc with name look-ups, the usual directories, and `files`.
 
     The dynamic busybox is taken: Debian's static one crashes in getaddrinfo. `sleep` is coreutils', because
     busybox 1.35 has no `sleep infinity`. A file whose content starts with `#!` becomes executable.
+    The applets are hard links, or `symlinks`: `shoal deploy` would make a whole copy of each hard link.
     """
     for directory in _DIRECTORIES:
         (rootfs / directory).mkdir(parents=True, exist_ok=True)
@@ -60,7 +63,7 @@ def busybox_rootfs(rootfs: Path, files: Mapping[str, str | bytes] | None = None)
     applets = subprocess.check_output([busybox, "--list"], text=True).split()
     for applet in {*applets, "busybox"}:
         if not (link := rootfs / "bin" / applet).exists():
-            link.hardlink_to(installed)
+            link.symlink_to(busybox) if symlinks else link.hardlink_to(installed)
     for name, content in {**_FILES, **(files or {})}.items():
         path = rootfs / name.lstrip("/")
         path.parent.mkdir(parents=True, exist_ok=True)
