@@ -9,6 +9,7 @@ from manager import gc_tuning
 if __name__ == "__main__":
     released.forget_names()
     malloc.return_freed_memory()
+    gc_tuning.keep_collections_short()  # before the imports, which are then set aside without a collection
     with gc_tuning.no_collections():
         from manager.main import main
 

@@ -49,10 +49,10 @@ def no_collections() -> Iterator[None]:
     try:
         yield
     finally:
+        if any(isinstance(callback, _Watch) for callback in gc.callbacks):
+            gc.freeze()  # first: once the collector is on, it would look at all that was made
         if enabled:
             gc.enable()
-        if any(isinstance(callback, _Watch) for callback in gc.callbacks):
-            gc.freeze()
 
 
 def keep_collections_short() -> None:

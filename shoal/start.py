@@ -15,7 +15,7 @@ _CLEAN_UP_SECONDS = 2.0
 
 def shoal() -> None:
     """Run the command line, which exits quietly on Ctrl-C even while its commands are loading."""
-    gc.set_threshold(50_000)  # what a command imports is no garbage, also when it exits
+    gc.set_threshold(200_000)  # what a command imports is no garbage, also when it exits
     atexit.register(gc.freeze)
     try:
         try:

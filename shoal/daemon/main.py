@@ -95,10 +95,10 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
             os.environ[name.upper()] = value
     malloc.return_freed_memory(keep=malloc.STREAMING_BYTES)
     open_files = _raise_open_files()
+    gc_tuning.keep_collections_short()  # while one runs, no request or heartbeat is handled
     with gc_tuning.no_collections():
         from shoal.daemon.daemon import Daemon  # after the flags, so that --help answers at once
 
-    gc_tuning.keep_collections_short()  # while one runs, no request or heartbeat is handled
     try:
         with (
             PidFile(Path(config.pidfile)),

@@ -61,6 +61,7 @@ def _run_manager() -> None:
         timing = importlib.import_module("manager.raft.timing").RaftTiming.wan()
         manager = importlib.import_module("manager.manager")
         manager.Environment = partial(manager.Environment, timing=timing)
+    gc.freeze()  # as the manager does with the modules that it imports itself
     runpy.run_path(children.__file__, run_name="__main__")
 
 

@@ -54,6 +54,16 @@ def test_what_was_made_is_set_aside() -> None:
     assert gc.get_freeze_count() >= frozen + len(state)
 
 
+@pytest.mark.usefixtures("watched")
+def test_no_collection_looks_at_what_was_made() -> None:
+    looked_at = []
+    gc.callbacks.append(lambda *_: looked_at.append(len(gc.get_objects(0))))
+    with gc_tuning.no_collections():
+        state = [[number] for number in range(10_000)]
+    gc.collect(0)
+    assert max(looked_at) < len(state)
+
+
 def test_a_restore_that_is_given_up_lets_collections_go_on() -> None:
     store = Store(ManualClock())
     steps = store.restoring(1, store.snapshot())
