@@ -79,7 +79,10 @@ def modules_at_once(count: int) -> tuple[str, ...]:
 
     The modules' order is tests/conftest.py's.
     """
-    return ("-n", str(count), "--dist", "loadfile", "--no-loadscope-reorder", "-p", "tests.suite.pools")
+    return (
+        *("-n", str(count), "--dist", "loadfile", "--no-loadscope-reorder", "-p", "tests.suite.pools"),
+        *("-p", "no:hypothesispytest"),  # in each process it would scan all loaded modules for constants
+    )
 
 
 IN_PROCESS = (

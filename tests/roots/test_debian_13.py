@@ -50,7 +50,7 @@ make tutorial
 .venv/bin/python -c 'import shoal.daemon.main, shoal.daemon.daemon, manager.main'
 .venv/bin/python -m compileall -q cluster manager
 .venv/bin/python --version; crun --version; conmon --version; nft --version; haproxy -v; restic version
-.venv/bin/python -m pytest -q -m '' --durations=8 "$@"
+.venv/bin/python -m pytest -q -m '' -p no:hypothesispytest --durations=8 "$@"
 """
 
 

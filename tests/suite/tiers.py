@@ -4,6 +4,7 @@ import ast
 import re
 from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
+from functools import cache
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
@@ -103,6 +104,7 @@ def markers_in(source: str) -> set[str]:
     return set(re.findall(r"\bmark\.(\w+)", source)) & _KINDS.keys()
 
 
+@cache
 def named(name: str) -> dict[str, set[str]]:
     """Return the tests that a name of the list stands for, each with its markers."""
     module = name.partition("::")[0]

@@ -198,7 +198,13 @@ def example(annotation: Any) -> Any:
         return {"key": example(arguments[1])}
     if issubclass(origin, tuple):
         return tuple.__new__(origin, [Mock()])
-    return origin() if issubclass(origin, dict) else NonCallableMock(spec=origin)
+    return origin() if issubclass(origin, dict) else stand_in(origin)
+
+
+@cache
+def stand_in(kind: type) -> NonCallableMock:
+    """Return an instance for `isinstance`. Making one inspects each member of the class."""
+    return NonCallableMock(spec=kind)
 
 
 def undecided() -> Iterator[str]:
