@@ -33,6 +33,8 @@ def test_a_releases_own_tests_pass(release: str, tmp_path: Path) -> None:
     command = [sys.executable, "-m", "pytest", "-q", "-W", "default", "--basetemp", tmp_path / "t"]
     command += [f"tests/unit/{file}" for file in SAMPLES[release]]
     environment = {**os.environ, "PYTHONPATH": str(HOME)}
+    # Hypothesis parses every loaded module for constants, unless it finds them there.
+    environment["HYPOTHESIS_STORAGE_DIRECTORY"] = str(HOME / ".hypothesis")
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout[-6000:]
     assert "is called as in an older version of Shoal" in done.stdout
