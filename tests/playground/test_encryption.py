@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster import Cluster, Json, eventually, playground
+from tests.support.restarts import restart_announced
 from tests.support.shapes import THREE_CALM_MANAGERS
 
 pytestmark = pytest.mark.playground
@@ -35,7 +36,7 @@ print(count, read, *sorted(ports))
 
 @pytest.fixture(scope="module")
 def cluster(archive: Path) -> Iterator[Cluster]:
-    """Calm managers: tasks must outlast a change of leader, also on a slow machine."""
+    """Three managers, of which none has to fail over quickly."""
     with playground(**THREE_CALM_MANAGERS) as own:
         own.load(archive)
         yield own
@@ -143,7 +144,7 @@ def test_the_life_of_an_encrypted_network(cluster: Cluster) -> None:
     assert encryption(cluster)["Because"] == "somebody asked for it"
     before = devices(cluster, "host1")
     with lossless(cluster, two, address(one, "vault")):
-        cluster.playground.restart_daemon("host1")
+        restart_announced(cluster, "host1")
     assert devices(cluster, "host1") == before
     cluster.wait_ready(3)
 

@@ -14,6 +14,7 @@ from shoal.tools.playground.layout import CLIENT
 from tests.support.cluster import Cluster, Json, docker_cli, eventually, playground
 from tests.support.leader import leader
 from tests.support.registries import push_web, start
+from tests.support.restarts import restart_announced
 from tests.support.tunnels import begun, ending, line, ran
 
 pytestmark = pytest.mark.playground
@@ -238,7 +239,7 @@ def test_containers_and_connections_outlive_the_daemon(healthy: Cluster, image: 
 
         assert ask().endswith(" 1\n")
         if way == "restart":
-            cluster.playground.restart_daemon(host)
+            restart_announced(cluster, host)
         else:
             cluster.playground.stop_daemon(host)  # SIGTERM
             pid = str(before["State"]["Pid"])

@@ -7,6 +7,7 @@ watched never does: a busy machine would miss it. The manual's tests and tests/a
 
 import gc
 import importlib
+import os
 import runpy
 import sys
 from functools import partial
@@ -33,8 +34,9 @@ QUICK_DAEMON = (sys.executable, "-P", __file__, str(Path(sys.executable).with_na
 """`shoal doctor` and some tests recognise the daemon by the last word."""
 _CALM = "-Xshoal_calm_raft"
 CALM_DAEMON = (sys.executable, _CALM, *QUICK_DAEMON[1:])
-"""Its managers use Raft's three times slower timing: heartbeats are most of what an idle cluster costs.
-They keep the whole PAUSE for a silent node, which on a slow machine needs it to find a new leader."""
+"""Its managers use Raft's three times slower timing: heartbeats are most of what an idle cluster costs."""
+STAND_INS = "/run/stand-ins"
+"""The daemon looks for programs here first. Each host has a /run of its own."""
 
 _usual_command = children.python
 
@@ -50,14 +52,12 @@ def _command(module: str, *arguments: str) -> tuple[str, ...]:
 
 def _run_manager() -> None:
     importlib.import_module("cluster.released").skip_adapters()  # as `children` does before any import
-    liveness = importlib.import_module("manager.dispatcher.liveness")
-    whole_pause = liveness.PAUSE
     for name, timer in SLOW:
         module = importlib.import_module(name)
         setattr(module, timer, getattr(module, timer) // FACTOR)
+    liveness = importlib.import_module("manager.dispatcher.liveness")
     liveness.RESTART = RESTART_SECONDS * liveness.SECOND
     if _CALM in sys.orig_argv:
-        liveness.PAUSE = whole_pause
         timing = importlib.import_module("manager.raft.timing").RaftTiming.wan()
         manager = importlib.import_module("manager.manager")
         manager.Environment = partial(manager.Environment, timing=timing)
@@ -67,6 +67,7 @@ def _run_manager() -> None:
 
 def _run_daemon() -> None:
     children.python = _command
+    os.environ["PATH"] = f"{STAND_INS}:{os.environ['PATH']}"
     del sys.argv[0]
     runpy.run_path(sys.argv[0], run_name="__main__")
 
