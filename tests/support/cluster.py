@@ -129,6 +129,7 @@ class Cluster:
             self._clients[host] = DockerClient(
                 base_url=self.playground.host(host).docker_host, version="auto", timeout=60
             )
+            self._clients[host].api.trust_env = False  # or each request searches the environment for proxies
         return self._clients[host]
 
     def curl(self, host: str, method: str, path: str, body: object = None) -> tuple[int, Any]:

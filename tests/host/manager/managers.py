@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import signal
 import sys
 from contextlib import AsyncExitStack
@@ -44,6 +45,7 @@ class ManagerProcess:
                 *("--listen", self.address, *extra),
                 stdout=log,
                 stderr=log,
+                env=os.environ | {"SSL_CERT_FILE": os.devnull},  # or aiohttp's import parses all public CAs
             )
         async with asyncio.timeout(DEFAULT_SECONDS):
             while True:
