@@ -4,6 +4,12 @@ on:
   schedule:
     - cron: "17 2 * * 6" # every Saturday
   workflow_dispatch:
+  workflow_call:
+    inputs:
+      parts:
+        description: The names of the parts to run
+        type: string
+        required: true
 
 permissions:
   contents: read
@@ -18,7 +24,12 @@ jobs:
         with:
           persist-credentials: false
       - id: list
-        run: echo "parts=$(python3 -m tests.sweep --list | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+        env:
+          PARTS: ${{ inputs.parts }} # empty: all
+        shell: bash
+        run: |
+          parts=$(python3 -m tests.sweep --list "$PARTS" | jq -Rnc '[inputs]')
+          echo "parts=$parts" >>"$GITHUB_OUTPUT"
 
   part:
     needs: list

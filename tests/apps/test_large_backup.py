@@ -1,6 +1,6 @@
 """A busy photo library on a nearly full disk is restored whole, and no pause is spent on its unchanged files.
 
-`tests/apps/large` has the scenario. CI plays it at a hundredth of its size. `-s` prints the figures.
+`tests/apps/large` has the scenario. By default it has a hundredth of its size. `-s` prints the figures.
 """
 
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The playbooks change a cluster that they have made. CI runs only test_ansible.py, which makes one."""
+"""The playbooks change a cluster that they have made. In test_ansible.py, they make one."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -8,7 +8,7 @@ import os
 import sys
 from pathlib import Path
 
-BUDGET_SECONDS = {"make test": 700, "make test-rest": 3300, ".ci/run": 4000}
+BUDGET_SECONDS = {"make test": 700, "make test-rest": 2950, ".ci/run": 3650}
 
 
 def busy_seconds() -> float:

@@ -61,11 +61,11 @@ class Tiers(msgspec.Struct, forbid_unknown_fields=True):
 
     quick: list[str] = []
     later: list[str] = []
+    nightly: list[str] = []
     repeats: list[str] = []
     outside_ci: dict[str, list[str]] = {}
     pools: dict[str, list[str]] = {}
     features: dict[str, list[str]] = {}
-    systems: dict[str, list[str]] = {}
     guarantees: dict[str, list[str]] = {}
 
     @classmethod
@@ -77,7 +77,7 @@ class Tiers(msgspec.Struct, forbid_unknown_fields=True):
         return (
             dict.fromkeys(self.quick, 1)
             | dict.fromkeys(self.later, 2)
-            | dict.fromkeys(chain(self.repeats, *self.outside_ci.values()), 3)
+            | dict.fromkeys(chain(self.nightly, self.repeats, *self.outside_ci.values()), 3)
         )
 
     def pool_of(self, module: str) -> str:
@@ -86,7 +86,7 @@ class Tiers(msgspec.Struct, forbid_unknown_fields=True):
 
     def stories(self) -> list[str]:
         """Return the tests that stand for a stable feature, a stable system or a guarantee."""
-        return list(chain(*self.features.values(), *self.systems.values(), *self.guarantees.values()))
+        return list(chain(*self.features.values(), *self.guarantees.values()))
 
 
 def group_of(test: str, markers: Collection[str], listed: Mapping[str, int]) -> Group:

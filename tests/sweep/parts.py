@@ -119,6 +119,20 @@ PARTS = (
     ),
     Part("planted-bugs", _tier_3("tests/simulator", "test_seeds.py::test_a_planted_bug_is_seen")),
     *(Part(f"rest{shard}", f"{RUN} --tier 2 --shard={shard}/2", files=MANUAL) for shard in (1, 2)),
+    Part(
+        "nightly",
+        _tier_3(
+            "tests",
+            "apps/test_large_backup.py",
+            "chaos/test_engine.py",
+            "playground/support_bundle/test_planted_secrets.py",
+            "playground/test_ansible.py",
+            "playground/test_tutorial.py",
+            "roots/test_debian_13.py",
+            "unit/backup/test_passphrase_change.py",
+        ),
+        files=MANUAL,
+    ),
     Part("upgrades", _tier_3("tests/playground", "test_upgrade.py", "test_restored_nodes.py")),
     Part(
         "long-faults",
@@ -140,7 +154,6 @@ PARTS = (
         _tier_3(
             "tests",
             "apps/test_no_copies.py",
-            "chaos/test_engine.py",
             "playground/test_ansible_changes.py",
             "playground/test_crash.py",
             "playground/test_floating_address.py",
@@ -221,7 +234,7 @@ PARTS = (
     _apps("apps-restores", "restore", "dump_restore"),
     Part("apps-large-volume", f"MEBIBYTES=1024 {RUN} --tier 2 tests/apps/test_plain_volume.py"),
     # At this scale, the SQLite file is too large to be compared whole in a pause.
-    Part("apps-large-backup", f"BACKUP_SCALE=0.14 {RUN} --tier 2 tests/apps/test_large_backup.py"),
+    Part("apps-large-backup", f"BACKUP_SCALE=0.14 {RUN} --tier 3 tests/apps/test_large_backup.py"),
     Part("to-https", _tier_3("tests", "apps/real/test_to_https.py"), (MICROMAMBA,)),
     Part("front-door", _tier_3("tests", "apps/real/test_front_door.py"), (MICROMAMBA, CHROMIUM)),
     Part(

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.suite import cpu_budget, tiers
 from tests.suite.sources import Sources
@@ -46,6 +47,14 @@ def test_every_test_outside_of_ci_has_a_part():
     }
     assert wanted.difference(*swept.values()) == set(), "add them to tests/sweep/parts.py"
     assert [name for name, tests in swept.items() if not tests & wanted] == []
+
+
+def test_the_nightly_workflow_runs_every_nightly_module():
+    workflow = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())
+    commands = {part.name: part.command for part in PARTS}
+    names = workflow["jobs"]["sweep"]["with"]["parts"].split()
+    run = {word for name in names for word in commands[name].split()}
+    assert set(tiers.Tiers.read().nightly) - run == set()
 
 
 def test_the_workflow_can_list_the_parts_without_any_library():

@@ -43,12 +43,19 @@ def test_every_name_is_a_test() -> None:
 
 
 def test_each_stable_feature_has_real_stories() -> None:
-    assert {*TIERS.features, *TIERS.systems} == {row for row, status in STATUS.items() if status == "stable"}
-    for system, stories in TIERS.systems.items():
-        assert set().union(*map(groups_of, stories)) == {Group(2, Kind.PLAYGROUND)}, system
+    assert set(TIERS.features) == {row for row, status in STATUS.items() if status == "stable"}
     for feature, stories in TIERS.features.items():
         assert stories, feature
-        assert [name for name in stories if not is_story(name)] == []
+        assert [name for name in stories if not is_story(name) and name not in TIERS.nightly] == []
+
+
+def test_the_manual_names_the_stable_features_whose_stories_run_only_each_night() -> None:
+    page = (ROOT / "docs/reference/stability.md").read_text()
+    told = dict(re.findall(r"^\| (.+?) \| stable \| (\w[^|]*) \|", page, re.M))
+    for feature, stories in TIERS.features.items():
+        assert not set(stories) & set(TIERS.nightly) or feature in told, feature
+    lacking = {feature for feature, stories in TIERS.features.items() if not any(map(is_story, stories))}
+    assert lacking == {feature for feature, cell in told.items() if cell.startswith("all ")}
 
 
 def test_each_experimental_row_says_what_it_lacks() -> None:
@@ -77,7 +84,8 @@ def test_each_guarantee_has_a_real_story_among_its_proofs() -> None:
 def test_ci_leaves_out_only_long_tests_and_of_a_stable_feature_the_manual_says_so() -> None:
     page = (ROOT / "docs/reference/stability.md").read_text()
     for feature, names in TIERS.outside_ci.items():
-        assert STATUS[feature] == "experimental" or re.search(rf"^\| {feature} \| stable \| [^|]", page, re.M)
+        says_so = re.search(rf"^\| {feature} \| stable \|[^|]+\| [^|]", page, re.M)
+        assert STATUS[feature] == "experimental" or says_so, feature
         assert [
             test for name in names for test, markers in named(name).items() if "long" not in markers
         ] == []
