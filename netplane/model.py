@@ -260,6 +260,13 @@ def _preferred(ways: Sequence[Interface]) -> Interface | None:
     return next((each for each in ways if each.kind and each.priority == first.priority), first)
 
 
+def is_internal(interfaces: Sequence[Interface]) -> bool:
+    """Return whether a sandbox may open no connection to the outside, because none of its networks leads
+    there. The ingress network counts only for a task that has no other."""
+    chosen = [each for each in interfaces if not each.ingress] or interfaces
+    return default_interface(chosen) is None and default_interface6(chosen) is None
+
+
 def behind_host(interfaces: Sequence[Interface]) -> list[Interface]:
     """Return the interfaces by which a sandbox and its node reach each other, as host ports need it."""
     return [each for each in interfaces if not each.kind]

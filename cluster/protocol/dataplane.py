@@ -85,6 +85,7 @@ class EndpointRecord(Record, frozen=True):
     unready: bool = False  # with early discovery: it runs and is to go on, but does not serve
     hostname: str = ""  # from its spec or its data; without early discovery, only while it runs and stays
     ipv4_only: tuple[str, ...] = ()  # the `port_name`s of its own ports that take no IPv6
+    internal: bool = False  # only in the ingress network: its other networks are internal, so it only answers
 
 
 class PublishedPort(Record, frozen=True):

@@ -157,6 +157,7 @@ def endpoint_records(
     early = service is not None and task.one_off is None and discovers_early(service.spec.labels)
     runs = may_serve or _started(task, node)
     hostname = _hostname(task, node) if early or runs else ""
+    entrance = _only_answers_in(view, task)
     of_node = task.status.container.addresses if task.status.container is not None else {}
     return {
         attachment.network_id: EndpointRecord(
@@ -175,10 +176,19 @@ def endpoint_records(
             unready=early and runs and not may_serve,
             hostname=hostname,
             ipv4_only=ipv4_only or task.status.ipv4_only,
+            internal=attachment.network_id == entrance,
         )
         for attachment in task.networks
         if (held := attachment.addresses or _of_node(of_node.get(attachment.network_id, ())))
     }
+
+
+def _only_answers_in(view: View, task: Task) -> str:
+    """Return the ingress network of a task whose other networks are all internal; otherwise ""."""
+    networks = list(filter(None, (view.get(Network, each.network_id) for each in task.networks)))
+    if {each.spec.internal for each in networks if not each.spec.ingress} != {True}:
+        return ""
+    return next((each.id for each in networks if each.spec.ingress), "")
 
 
 def _of_node(addresses: Iterable[str]) -> tuple[str, ...]:

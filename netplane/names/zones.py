@@ -15,7 +15,7 @@ from cluster.protocol.dataplane import DataplaneChanges, EndpointRecord, Publish
 from cluster.values.addresses import ip_or_none, is_loopback
 from cluster.values.container_ids import SHORT_ID_LENGTH, container_id
 from netplane.kernel import netns
-from netplane.model import Interface, SandboxRecord, Segment, default_interface, default_interface6
+from netplane.model import Interface, SandboxRecord, Segment, is_internal
 from netplane.names.dns import upstream
 from netplane.names.dns.server import ResolverConfig
 from netplane.names.dns.upstream import Servers
@@ -364,14 +364,12 @@ def links_of(record: SandboxRecord) -> dict[bytes, bytes]:
 
 
 def servers_of(record: SandboxRecord, host: tuple[str, ...]) -> tuple[str, ...]:
-    """Return a sandbox's upstream DNS servers: the user's, else the host's. A sandbox without a default route
-    gets only servers in its own networks, so that DNS queries can't carry data out."""
+    """Return a sandbox's upstream DNS servers: the user's, else the host's. An internal sandbox gets only
+    servers in its own networks, so that DNS queries can't carry data out."""
     servers = record.spec.dns.servers or host
-    return servers if _leads_out(record) else tuple(server for server in servers if _within(record, server))
-
-
-def _leads_out(record: SandboxRecord) -> bool:
-    return (default_interface(record.interfaces) or default_interface6(record.interfaces)) is not None
+    if is_internal(record.interfaces):
+        return tuple(server for server in servers if _within(record, server))
+    return servers
 
 
 def _means_the_hosts(record: SandboxRecord, server: str) -> bool:
@@ -379,7 +377,7 @@ def _means_the_hosts(record: SandboxRecord, server: str) -> bool:
     may have it too. It does not on a LAN that the sandbox is on, or if the user named a neighbour."""
     named = bool(record.spec.dns.servers)
     direct = [each for each in record.interfaces if each.kind or (named and not each.ingress)]
-    return _leads_out(record) and not _on_links(direct, server)
+    return not is_internal(record.interfaces) and not _on_links(direct, server)
 
 
 def _by_own_routes(record: SandboxRecord, server: str) -> bool:

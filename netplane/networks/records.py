@@ -79,6 +79,7 @@ class ClusterRecords:
         """This is the id of this node."""
         self.networks: dict[str, NetworkRecord] = {}
         self.peers: dict[str, PeerRecord] = {}
+        self._node_addresses: dict[str, frozenset[str]] = {}  # by network id, until a peer changes
         self._endpoints: defaultdict[str, dict[str, EndpointRecord]] = defaultdict(dict)
         self._services: defaultdict[str, dict[str, ServiceRecord]] = defaultdict(dict)
         self._members: defaultdict[ServiceKey, set[str]] = defaultdict(set)
@@ -86,6 +87,8 @@ class ClusterRecords:
         self._at: defaultdict[tuple[str, str], dict[str, None]] = defaultdict(dict)
         self.awaited: dict[ServiceKey, ServiceRecord] = {}
         """Clients of these services wait while there is no task (scale to zero)."""
+        self.internal_tasks: dict[str, str] = {}
+        """These tasks may only answer; each has its address in the ingress network."""
         self.gaps = Gaps()
         self.teams: frozenset[str] = frozenset()
         """These stacks belong to a team. Networks' records tell that, and so does `NetPlane.tell_teams`."""
@@ -95,6 +98,8 @@ class ClusterRecords:
     def apply(self, changes: DataplaneChanges) -> Touched:
         """Apply a batch of changes, and return what it touched."""
         touched = Touched()
+        if changes.full or changes.peers or changes.removed_peers:
+            self._node_addresses.clear()
         if changes.full:
             touched.add_whole([*self.networks, *self._endpoints, *self._services])
             self.networks.clear()
@@ -102,6 +107,7 @@ class ClusterRecords:
             self._endpoints.clear()
             self._services.clear()
             self.awaited.clear()
+            self.internal_tasks.clear()
             self._members.clear()
             self._at.clear()
         for network in changes.networks:
@@ -133,6 +139,8 @@ class ClusterRecords:
             self._members[endpoint.network_id, endpoint.service_id].add(endpoint.task_id)
             place = (endpoint.network_id, bare(endpoint.address))
             self._at[place][endpoint.task_id] = None
+            if endpoint.internal:
+                self.internal_tasks[endpoint.task_id] = bare(endpoint.address)
             touched.addresses.add(place)
             touched.add_services([(endpoint.network_id, endpoint.service_id)])
         for service in changes.services:
@@ -163,6 +171,8 @@ class ClusterRecords:
         _drop_empty(self._endpoints, network_id)
         if endpoint is None:
             return
+        if endpoint.internal:
+            self.internal_tasks.pop(task_id, None)
         self._members[network_id, endpoint.service_id].discard(task_id)
         _drop_empty(self._members, (network_id, endpoint.service_id))
         place = (network_id, bare(endpoint.address))
@@ -393,6 +403,13 @@ class ClusterRecords:
         """Return a node's own address in a network ("a.b.c.d/prefix"), or ""."""
         peer = self.peers.get(node_id)
         return peer.addresses.get(network_id, "") if peer else ""
+
+    def node_addresses(self, network_id: str) -> frozenset[str]:
+        """Return the addresses that the nodes themselves have in a network."""
+        if network_id not in self._node_addresses:
+            own = (peer.addresses.get(network_id) for peer in self.peers.values())
+            self._node_addresses[network_id] = frozenset(bare(each) for each in own if each)
+        return self._node_addresses[network_id]
 
     def places(self, network_id: str, node_id: str) -> dict[str, str]:
         """Map a network's addresses that are not on `node_id` to their nodes' tunnel endpoints."""

@@ -76,7 +76,9 @@ class ShoalPorts:
 
     async def keep_ingress(self, ports: Collection[int]) -> None:
         """Reserve the TCP ports that the HTTP ingress has opened, in place of those that it had."""
-        self._ingress = frozenset(("tcp", port) for port in ports)
+        before, self._ingress = self._ingress, frozenset(("tcp", port) for port in ports)
+        if before != self._ingress:
+            await self._work.run(self._balancers.host.tell_http, tuple(ports))
         wanted = self._others | self._ingress | self._volumes | self._web
         if (self.all, self._unpublishable) != (wanted, wanted - self._forwarded):
             await self._apply()

@@ -1,4 +1,4 @@
-"""The enforcer reconciles sandboxes' filters, and the host's list of teams' tasks, with the records.
+"""The enforcer reconciles sandboxes' filters, and the host's lists of tasks, with the records.
 
 It runs in the plane's worker thread. What the kernel holds is remembered, so that a task's coming or going
 changes a few elements of sets.
@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from netplane.errors import NetworkError
 from netplane.kernel.netlink import conntrack, nft
 from netplane.kernel.netlink.wire import NetlinkError, NetlinkSocket
-from netplane.model import SandboxRecord
+from netplane.model import SandboxRecord, is_internal
 from netplane.networks.records import ClusterRecords, Touched
 from netplane.policy import rules as policy_rules
 from netplane.policy.filters import Filter, Filters, admits_udp, loses_udp_callers
@@ -29,7 +29,6 @@ class _Guarded:
     rules: NetlinkSocket | None
     known: bool
     held: Filter | None = None
-    teams: frozenset[str] = frozenset()  # the stacks that were teams' when `held` was made
 
 
 class Enforcer:
@@ -94,6 +93,14 @@ class Enforcer:
             if not each.kind
         ]
         self._host.tell_teams(filters.teams(sandboxes), links)
+        # This node's own tasks must not wait for their records.
+        own = (
+            each.address
+            for sandbox in sandboxes
+            for each in sandbox.interfaces
+            if each.ingress and is_internal(sandbox.interfaces)
+        )
+        self._host.tell_internal({*own, *self._records.internal_tasks.values()})
 
     def _follow(self, task: _Guarded, filters: Filters) -> None:
         if task.rules is None:
@@ -101,7 +108,6 @@ class Enforcer:
         if self._records.service_of(task.record) is None and (task.held is not None or not task.known):
             return  # a task whose service is removed, or not heard of yet, is not opened up
         held, wanted = task.held, filters.of(task.record)
-        teams, task.teams = task.teams, frozenset(self._records.teams)
         if task.known and held == wanted:
             return
         if task.known and held is not None and wanted is not None and held.shape == wanted.shape:
@@ -112,7 +118,7 @@ class Enforcer:
                 log.warning("network policy of sandbox %s: %s; rewriting it", task.record.sandbox.id, error)
             else:
                 task.held = wanted
-                if teams != task.teams or loses_udp_callers(held, wanted):
+                if loses_udp_callers(held, wanted):
                     _end_udp_flows(task.record, task.rules, wanted)
                 return
         _write_whole(task, task.rules, wanted)
@@ -123,12 +129,12 @@ def _write_whole(task: _Guarded, rules: NetlinkSocket, wanted: Filter | None) ->
     task.known = False
     nft.commit(rules, policy_rules.whole(wanted, had_ipv6=ipv6 or bool(task.held and task.held.shape.ipv6)))
     task.known, task.held = True, wanted
-    if wanted is not None:
+    if wanted is not None and wanted.shape.rules:
         _end_udp_flows(task.record, rules, wanted)
 
 
 def _end_udp_flows(record: SandboxRecord, rules: NetlinkSocket, held: Filter) -> None:
-    """Delete the conntrack entries of inbound UDP flows that the filter would drop: they never close."""
+    """Delete the conntrack entries of inbound UDP flows that the policy would drop: they never close."""
     own = {address for each in record.interfaces for address in (each.address, each.address6)}
     families = (socket.AF_INET, socket.AF_INET6) if held.shape.ipv6 else (socket.AF_INET,)
     try:

@@ -8,24 +8,29 @@ from ipaddress import ip_address, ip_network
 
 from cluster.extensions.network_policy import EVERYBODY, Rule, called, rules
 from cluster.networks.drivers import OVERLAY
-from cluster.protocol.dataplane import ServiceRecord, address6_for, mac_for
+from cluster.protocol.dataplane import address6_for, mac_for
 from cluster.values.ports import Protocol
 from netplane.model import SandboxRecord
 from netplane.networks.records import ClusterRecords, bare
 from netplane.rules.host import link_local_of
 
-WALLED, TRUSTED = "walled", "trusted"
-"""These sets hold the tasks that are kept out altogether, and the nodes and tasks that reach every port."""
+NODES, KIN = WALL = "nodes", "kin"
+"""These sets hold the IPv4 addresses of all who pass the wall: the nodes, and the tasks that `kin_of` names.
+The wall lists who may pass, so a stranger is kept out even before this node has heard of it."""
+TRUSTED = "trusted"
+"""This set holds the nodes and tasks to which a policy opens every port."""
 
 
 @dataclass(frozen=True)
 class Shape:
     """A shape is what a filter's rules are made of; it stays while tasks come and go.
 
-    `rules`: none leaves all ports open. `entrances`: the links, by number, through which a sender outside
-    `subnets` can only have come by a published port.
+    `wall`: the number of the link in the ingress network, or 0. `rules`: none leaves all ports open.
+    `entrances`: the links, by number, through which a sender outside `subnets` can only have come by a
+    published port.
     """
 
+    wall: int = 0
     rules: tuple[Rule, ...] = ()
     entrances: tuple[int, ...] = ()
     subnets: tuple[str, ...] = ()
@@ -46,12 +51,10 @@ def callers_set(number: int) -> str:
 
 
 def admits_udp(held: Filter, client: str, port: int) -> bool:
-    """Return whether a filter lets in a client's datagrams to a port. One from outside the sandbox's subnets
+    """Return whether a policy lets in a client's datagrams to a port. One from outside the sandbox's subnets
     is taken to have come by a published port, if there is a way for that."""
     shape, address = held.shape, ip_address(client)
-    if client in held.sets[WALLED]:
-        return False
-    if not shape.rules or client in held.sets[TRUSTED]:
+    if client in held.sets[TRUSTED]:
         return True
     inside = address.is_link_local or any(address in ip_network(each, strict=False) for each in shape.subnets)
     return (bool(shape.entrances) and not inside) or any(
@@ -71,9 +74,16 @@ def loses_udp_callers(before: Filter, after: Filter) -> bool:
     )
 
 
-def is_walled(records: ClusterRecords, caller: ServiceRecord, stack: str) -> bool:
-    """Return whether a service's tasks are kept from those of a stack in the ingress network."""
-    return caller.stack in records.teams and caller.stack != stack
+def kin_of(records: ClusterRecords, sandbox: SandboxRecord) -> set[str]:
+    """Return the services whose tasks a sandbox reaches through the ingress network, and is reached by.
+
+    These are its own, and those of its stack that are in one of its other networks. They reach each other
+    anyway, and many a program tells its peers the address of its first link, which is in the ingress network.
+    """
+    stack = records.stack_of(sandbox)
+    networks = (each.network_id for each in sandbox.interfaces if stack and not each.ingress)
+    neighbours = (service for each in networks for service in records.services(each))
+    return {sandbox.spec.service_id, *(each.service_id for each in neighbours if each.stack == stack)}
 
 
 @functools.lru_cache(1 << 14)
@@ -88,7 +98,7 @@ class Filters:
     def __init__(self, records: ClusterRecords) -> None:
         self._records = records
         self._addresses: dict[tuple[str, str], frozenset[str]] = {}
-        self._walls: dict[tuple[str, str], frozenset[str]] = {}
+        self._kin: dict[tuple[str, tuple[str, ...]], frozenset[str]] = {}
         self._callers: dict[tuple[str, str], dict[str, list[str]]] = {}
 
     def of(self, sandbox: SandboxRecord) -> Filter | None:
@@ -97,20 +107,20 @@ class Filters:
         service = records.service_of(sandbox)
         stack = records.stack_of(sandbox)
         text = service.allow if service is not None else sandbox.spec.allow
-        ingress = next((each.network_id for each in sandbox.interfaces if each.ingress), "")
-        walled = bool(ingress and records.teams)
-        if not text and not walled:
+        ingress = next((each for each in sandbox.interfaces if each.ingress), None)
+        policy = rules(text)
+        if not policy and ingress is None:
             return None
         ipv6 = any(each.address6 for each in sandbox.interfaces)
-        sets = {WALLED: self._wall(ingress, stack) if walled else frozenset()}
-        if not (policy := rules(text)):
-            return Filter(Shape(ipv6=ipv6), sets)
-        sets[TRUSTED] = self._trusted(sandbox, ingress)
+        wall, sets = (0, {}) if ingress is None else (ingress.index, self._wall(sandbox, ingress.network_id))
+        if not policy:
+            return Filter(Shape(wall, ipv6=ipv6), sets)
+        sets[TRUSTED] = self._trusted(sandbox, "" if ingress is None else ingress.network_id)
         for number, rule in enumerate(policy):
             if EVERYBODY not in rule.callers:
                 sets[callers_set(number)] = self._named(sandbox, stack, rule)
         subnets = (cidr for each in sandbox.interfaces for cidr in (each.cidr, each.cidr6, *each.neighbours))
-        return Filter(Shape(policy, self._entrances(sandbox), tuple(filter(None, subnets)), ipv6), sets)
+        return Filter(Shape(wall, policy, self._entrances(sandbox), tuple(filter(None, subnets)), ipv6), sets)
 
     def teams(self, sandboxes: Iterable[SandboxRecord]) -> frozenset[str]:
         """Return the addresses from which teams' tasks reach this node: all of those among its `sandboxes`,
@@ -127,7 +137,9 @@ class Filters:
             for address in (each.address, each.address6, link_local_of(each.mac) if each.address6 else "")
             if address
         )
-        return here.union(*(self._wall(each.id, "") for each in records.networks.values() if each.ingress))
+        ingress = (each.id for each in records.networks.values() if each.ingress)
+        services = (each for id in ingress for each in records.services(id) if each.stack in records.teams)
+        return here.union(*(self._tasks(each.network_id, each.service_id) for each in services))
 
     def _entrances(self, sandbox: SandboxRecord) -> tuple[int, ...]:
         """Return the links by which published ports are reached: nothing else is routed into an overlay."""
@@ -139,20 +151,16 @@ class Filters:
             or (sandbox.sandbox.ports and not each.kind)
         )
 
-    def _wall(self, ingress: str, stack: str) -> frozenset[str]:
-        key = ingress, stack if stack in self._records.teams else ""
-        if key not in self._walls:
-            others = (
-                each for each in self._records.services(ingress) if is_walled(self._records, each, stack)
-            )
-            self._walls[key] = frozenset().union(*(self._tasks(ingress, each.service_id) for each in others))
-        return self._walls[key]
+    def _wall(self, sandbox: SandboxRecord, ingress: str) -> dict[str, frozenset[str]]:
+        records, key = self._records, (sandbox.spec.service_id, sandbox.networks)
+        if key not in self._kin:
+            kin = kin_of(records, sandbox)
+            self._kin[key] = frozenset(address for id in kin for address in records.addresses((ingress, id)))
+        return {NODES: records.node_addresses(ingress), KIN: self._kin[key]}
 
     def _trusted(self, sandbox: SandboxRecord, ingress: str) -> frozenset[str]:
         """Return the addresses of the service's own tasks, and those by which nodes reach it."""
-        nodes = (
-            peer.addresses[ingress] for peer in self._records.peers.values() if ingress in peer.addresses
-        )
+        nodes = self._records.node_addresses(ingress)
         bridges = (
             way for each in sandbox.interfaces if not each.kind for way in (each.gateway, each.gateway6)
         )

@@ -1,8 +1,8 @@
 """These messages write a sandbox's filter (`netplane.policy.filters`) into its namespace. Pure.
 
 The receiver checks, so that it does not matter by which way a packet came: a service's address, the bridge or
-the fast path. Packets of connections that exist meet one rule. Users' words reach no rule: only numbers and
-addresses do. The table is one of its own, which stays when the others are written anew.
+the fast path. Packets of connections that exist meet one rule of a policy. Users' words reach no rule: only
+numbers and addresses do. The table is one of its own, which stays when the others are written anew.
 """
 
 import ipaddress
@@ -12,11 +12,12 @@ from collections.abc import Iterable
 from cluster.extensions.network_policy import EVERYBODY
 from netplane.kernel.netlink import nft
 from netplane.kernel.netlink import nft_expressions as ex
-from netplane.policy.filters import TRUSTED, WALLED, Filter, Shape, callers_set
+from netplane.policy.filters import TRUSTED, WALL, Filter, Shape, callers_set
 from netplane.sandbox.builder import LOOPBACK
 
 TABLE = "shoal_policy"
-_INPUT, _ENTERED, _PORTS = "input", "entered", "ports"
+_WALL, _INPUT, _ENTERED, _PORTS = "wall", "input", "entered", "ports"
+_BEFORE_REASSEMBLY = -450
 _LINK_LOCAL = "fe80::/10"
 
 
@@ -31,9 +32,13 @@ def whole(wanted: Filter | None, *, had_ipv6: bool) -> list[bytes]:
     for family in _families(ipv6=wanted.shape.ipv6):
         messages.append(nft.table(TABLE, family))
         for name, addresses in wanted.sets.items():
-            messages.append(nft.plain_set(TABLE, name, len(messages), family))
-            messages += nft.note(TABLE, name, _packed(addresses, family), family)
-        messages += _chains(wanted.shape, family)
+            kind = _kind(name, family)
+            messages.append(nft.plain_set(TABLE, name, len(messages), family, kind))
+            messages += nft.note(TABLE, name, _packed(addresses, kind), family)
+        if wanted.shape.wall:
+            messages += _wall(wanted.shape.wall, family)
+        if wanted.shape.rules:
+            messages += _policy(wanted.shape, family)
     return messages
 
 
@@ -42,11 +47,11 @@ def change(before: Filter, after: Filter) -> list[bytes]:
     return [
         message
         for name, now in after.sets.items()
-        if (was := before.sets[name]) != now
+        if (was := before.sets[name]) is not now and was != now
         for family in _families(ipv6=after.shape.ipv6)
         for message in (
-            *nft.take(TABLE, name, _packed(was - now, family), family),
-            *nft.note(TABLE, name, _packed(now - was, family), family),
+            *nft.take(TABLE, name, _packed(was - now, _kind(name, family)), family),
+            *nft.note(TABLE, name, _packed(now - was, _kind(name, family)), family),
         )
     ]
 
@@ -55,13 +60,33 @@ def _families(*, ipv6: bool) -> tuple[int, ...]:
     return (nft.IP, nft.IP6) if ipv6 else (nft.IP,)
 
 
+def _kind(set_name: str, family: int) -> int:
+    """Return the family of the addresses that a set holds in the table of a family."""
+    return nft.IP if set_name in WALL else family
+
+
 def _packed(addresses: Iterable[str], family: int) -> list[bytes]:
     six = family == nft.IP6
     kind = socket.AF_INET6 if six else socket.AF_INET
     return sorted(socket.inet_pton(kind, each) for each in addresses if (":" in each) == six)
 
 
-def _chains(shape: Shape, family: int) -> list[bytes]:
+def _wall(link: int, family: int) -> list[bytes]:
+    """Return the chain that drops what strangers send to a link of the ingress network.
+
+    A frame's source MAC ends in the IPv4 address of the task or node that sent it, and a task can't forge it.
+    A client of a published port thus passes as the node by which it came, in both families. The chain comes
+    before all else, so it also covers open connections, and what the sandbox would forward.
+    """
+    arrives = ex.match_input(link)
+    rules = [*(arrives + ex.match_sender_in(name) + ex.accept() for name in WALL), arrives + ex.drop()]
+    return [
+        nft.base_chain(TABLE, _WALL, "filter", nft.PREROUTING, _BEFORE_REASSEMBLY, family=family),
+        *(nft.rule(TABLE, _WALL, each, family=family) for each in rules),
+    ]
+
+
+def _policy(shape: Shape, family: int) -> list[bytes]:
     chains = {
         _INPUT: [
             ex.match_established() + ex.accept(),
@@ -69,17 +94,16 @@ def _chains(shape: Shape, family: int) -> list[bytes]:
             # IPv6 finds its neighbours by ICMP.
             ex.match_protocol(socket.IPPROTO_ICMP if family == nft.IP else socket.IPPROTO_ICMPV6)
             + ex.accept(),
-            ex.match_source_in(WALLED, family) + ex.drop(),
-        ]
+            *(ex.match_input(index) + ex.go_to(_ENTERED) for index in shape.entrances),
+            ex.go_to(_PORTS),
+        ],
+        _ENTERED: _entered(shape, family),
+        _PORTS: _ports(shape, family),
     }
-    messages = [nft.base_chain(TABLE, _INPUT, "filter", nft.INPUT, 0, family=family)]
-    if shape.rules:
-        messages += [nft.chain(TABLE, name, family) for name in (_ENTERED, _PORTS)]
-        chains[_INPUT] += [ex.match_input(index) + ex.go_to(_ENTERED) for index in shape.entrances]
-        chains[_INPUT].append(ex.go_to(_PORTS))
-        chains |= {_ENTERED: _entered(shape, family), _PORTS: _ports(shape, family)}
-    return messages + [
-        nft.rule(TABLE, name, each, family=family) for name, rules in chains.items() for each in rules
+    return [
+        nft.base_chain(TABLE, _INPUT, "filter", nft.INPUT, 0, family=family),
+        *(nft.chain(TABLE, name, family) for name in (_ENTERED, _PORTS)),
+        *(nft.rule(TABLE, name, each, family=family) for name, rules in chains.items() for each in rules),
     ]
 
 

@@ -3,8 +3,8 @@
 Published ports (`netplane.rules.ports`), masquerading, isolation, drop counters. All functions are pure;
 `kernel.libnftables` carries their text out as one transaction. What grows with the cluster is a set, a map
 or a chain of its own, so that a change costs its own size, and a packet's way through the rules does not.
-Packets of connections that exist meet one rule (`ct state`) at each hook: chains of translation see only the
-first packet.
+Packets of connections that exist meet one lookup and one rule (`ct state`) at each hook: chains of
+translation see only the first packet.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -19,7 +19,7 @@ from netplane.model import Interface, Segment
 from netplane.networks import gateway_modes
 from netplane.relays.datagrams import REDIRECT_SUBNET
 from netplane.relays.proxy_protocol import MARK, VERSIONS
-from netplane.rules import marks, transit, walls
+from netplane.rules import internal, marks, transit, walls
 
 TABLE = "shoal"
 LAYOUT = "layout_14"
@@ -144,6 +144,8 @@ def _frame(family: str) -> str:
     own_gateway = f"iifname . {family} daddr"
     other_gateway = f"fib daddr . iif type != local {own_gateway} != @own_gateways"
     protocols = f"{{ {', '.join(str(each.number) for each in Protocol)} }}"
+    # A neighbour can send this host a packet for its loopback, and translation precedes the kernel's check.
+    for_loopback = f"{family} daddr {_LOOPBACK[family]}"
     return f"""table {family} {TABLE} {{
   set bridges {{ type ifname; }}
   set subnets {{ type {address}; flags interval; }}
@@ -166,6 +168,7 @@ def _frame(family: str) -> str:
   map to_host {{ type ifname : counter; }}
   {gateway_modes.sets(family)}
   {own}
+  {internal.chains(family)}
   {transit.chains(family)}
   {_MARKERS}
   {marks.chains(family)}
@@ -186,6 +189,7 @@ def _frame(family: str) -> str:
   }}
   chain prerouting {{
     type nat hook prerouting priority -100
+    {for_loopback} return
     fib daddr type local goto published
     {own_gateway} @own_gateways goto published
   }}
@@ -204,19 +208,22 @@ def _frame(family: str) -> str:
     {family} saddr @masqueraded masquerade
   }}
   chain from_networks {{
-    {family} daddr {_LOOPBACK[family]} counter name iifname map @to_host drop
+    {for_loopback} counter name iifname map @to_host drop
     {family} daddr @gateways {other_gateway} counter name iifname map @to_host drop
     tcp dport @control_ports counter name iifname map @to_host reject with tcp reset
     {metrics} counter name iifname map @to_host reject with tcp reset
+    {internal.NO_PUBLISHED}
   }}
   chain input {{
     type filter hook input priority 0
     {arriving[family]}
+    {internal.ONLY_ANSWERS}
     ct state established,related accept
     iifname @bridges goto from_networks
   }}
   chain forward {{
     type filter hook forward priority 0
+    {internal.ONLY_ANSWERS}
     ct state established,related accept
     counter name iifname map @internal drop
     counter name oifname map @internal drop
@@ -386,6 +393,13 @@ def teams(addresses: Collection[str], metrics_ports: Iterable[int]) -> Contents:
     for address in addresses:
         elements.setdefault((FAMILIES[":" in address], "teams"), {})[address] = ""
     return Contents(elements)
+
+
+def inside_only(addresses: Collection[str], http_ports: Collection[int]) -> Contents:
+    """Return what keeps internal tasks, by their addresses in the ingress network, from the outside, and
+    internal networks from the ports of the HTTP ingress."""
+    of_families = (internal.elements(family, addresses, http_ports) for family in FAMILIES)
+    return Contents({place: held for each in of_families for place, held in each.items()})
 
 
 def taken(ports: Iterable[TakenPort]) -> Contents:

@@ -78,6 +78,9 @@ class HostTable:
         self._control = NOTHING
         self._taken = NOTHING
         self._taken_ports: set[TakenPort] = set()
+        self._inside_only = NOTHING
+        self._internal_tasks: Collection[str] = ()
+        self._http_ports: Collection[int] = ()
         self._teams = NOTHING
         self._team_addresses: Collection[str] = ()
         self._team_links: Sequence[walls.TeamLink] = ()
@@ -201,6 +204,22 @@ class HostTable:
         """Set the ports of this host, and of the nodes, to which no container may connect."""
         before, self._control = self._control, host_rules.control(control_ports)
         self._change(before, self._control)
+
+    def tell_internal(self, addresses: Collection[str]) -> None:
+        """Set the addresses in the ingress network of the cluster's tasks that may only answer."""
+        if addresses != self._internal_tasks:
+            self._internal_tasks = addresses
+            self._keep_inside()
+
+    def tell_http(self, ports: Collection[int]) -> None:
+        """Set the ports of the HTTP ingress, which internal networks do not reach."""
+        self._http_ports = ports
+        self._keep_inside()
+
+    def _keep_inside(self) -> None:
+        before = self._inside_only
+        self._inside_only = host_rules.inside_only(self._internal_tasks, self._http_ports)
+        self._change(before, self._inside_only)
 
     def tell_teams(self, addresses: Collection[str], links: Sequence[walls.TeamLink] = ()) -> None:
         """Keep the tasks that have these addresses from the nodes' metrics, and these links of this node from
@@ -458,7 +477,8 @@ class HostTable:
             "" if self._linked is None else host_rules.linked(self._linked),
         ]
         guests = self._guests(self._sandboxes.values())
-        for contents in (self._networks, self._cluster, self._control, self._taken, self._teams, guests):
+        known = (self._networks, self._cluster, self._control, self._taken, self._inside_only, self._teams)
+        for contents in (*known, guests):
             commands.append(host_rules.change(NOTHING, contents))
         commands += [self._open(record) for record in self._sandboxes.values()]
         commands.append(port_rules.publish({}, self._ports))

@@ -272,15 +272,15 @@ class PathTracer:
             whose = "its" if self._source.elsewhere is not None else "this"
             self._beyond(f"{address} is in no network of Shoal's: {whose} node's routes decide")
             return
+        if policy.stays_inside(walk, self._source, address):
+            return
         leading = (default_interface6 if ":" in address else default_interface)(sandbox.interfaces)
         if leading is None:
-            networks = scene.names(served_networks(sandbox))
+            family = "IPv6" if ":" in address else "IPv4"
             walk.bad(
                 "way",
-                f"{address} is outside, and there is no route out of {networks}",
-                "they are internal"
-                + (" or have no IPv6" if ":" in address else "")
-                + ": add a network that is not",
+                f"{address} is outside, and there is no route out of {scene.names(served_networks(sandbox))}",
+                f"they are internal or have no {family}: add a network that leads out",
             )
             return
         local = scene.local.get(leading.network_id)

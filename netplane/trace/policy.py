@@ -2,8 +2,8 @@
 
 from cluster.extensions.network_policy import EVERYBODY, LABEL, OF_STACK, called, rules
 from cluster.protocol.dataplane import EndpointRecord, ServiceRecord
-from netplane.model import SandboxRecord, Segment
-from netplane.policy.filters import is_walled
+from netplane.model import SandboxRecord, Segment, is_internal
+from netplane.policy.filters import kin_of
 from netplane.rules.walls import has_walls
 from netplane.trace.progress import Walk
 from netplane.trace.source import Source
@@ -12,21 +12,19 @@ from netplane.trace.source import Source
 def lets_in(walk: Walk, source: Source, endpoint: EndpointRecord, port: int) -> bool:
     """Record the policy that decides on a connection to a task, if any; return whether it is allowed."""
     records = walk.scene.records
-    service = records.service((endpoint.network_id, endpoint.service_id))
-    if service is None:
-        return True
-    caller = records.service((endpoint.network_id, source.service_id))
-    ingress = records.networks[endpoint.network_id].ingress
-    if ingress and caller is not None and is_walled(records, caller, service.stack):
+    sandbox, ingress = source.sandbox, records.networks[endpoint.network_id].ingress
+    if ingress and sandbox is not None and endpoint.service_id not in kin_of(records, sandbox):
         walk.bad(
             "policy",
-            f"{source.title} is a task of a team's stack: it opens no connections to other stacks' tasks "
-            "through the ingress network",
-            "connect to a published port of a node, or put both services into one network",
+            f"{source.title} does not reach {endpoint.task_name} through the ingress network, which only "
+            "carries published ports and HTTP routes",
+            "connect to a published port of a node, or use the service's name in a network that both are in",
         )
         return False
-    if not rules(service.allow):
+    service = records.service((endpoint.network_id, endpoint.service_id))
+    if service is None or not rules(service.allow):
         return True
+    caller = records.service((endpoint.network_id, source.service_id))
     title = f"the network policy of service {service.name} (label {LABEL})"
     if source.is_host or source.outside:
         walk.good("policy", f"{title} does not hold for nodes, published ports and HTTP routes")
@@ -71,6 +69,18 @@ def meets_wall(walk: Walk, source: Source, other: SandboxRecord, segment: Segmen
         f"{source.title} is of the team's stack {team}: on the default bridge it opens connections only "
         f"within that stack, and {walk.scene.title(other)} is not of it",
         "connect to a published port of a node, or put both into one network",
+    )
+    return True
+
+
+def stays_inside(walk: Walk, source: Source, address: str) -> bool:
+    """Record and return whether an internal container is kept from an address outside its networks."""
+    if source.sandbox is None or not is_internal(source.sandbox.interfaces):
+        return False
+    walk.bad(
+        "way",
+        f"{address} is outside, and there is no route out of {walk.scene.names(source.resolvable)}",
+        "they are internal: add a network that is not",
     )
     return True
 

@@ -167,7 +167,7 @@ async def _onwards(walk: Walk, sender: Source, address: str, way: PathTracer) ->
     if of_node and policy.keeps_from_metrics(walk, sender, address):
         return
     if own:
-        if own_host(walk, sender, address):
+        if own_host(walk, sender, address) or policy.stays_inside(walk, sender, address):
             return
         await to_this_node(walk, sender, address)
         return

@@ -100,6 +100,11 @@ def match_source_in(set_name: str, family: int = IP) -> bytes:
     return _source(family) + _expression("lookup", text(1, set_name), n32(2, _REG))
 
 
+def match_sender_in(set_name: str) -> bytes:
+    """Match frames whose source MAC ends in an IPv4 address that is in a set."""
+    return _load(_LINK, 8, 4) + _expression("lookup", text(1, set_name), n32(2, _REG))
+
+
 def match_source_between(first: bytes, last: bytes, family: int = IP) -> bytes:
     """Match a range of source addresses, whose bounds are in binary form."""
     return _source(family) + _between(first, last)

@@ -105,13 +105,16 @@ class Cluster:
         service: str = "web",
         *,
         ingress: bool = True,
+        network: str = APP,
         listens_at: str = "",
         **spec: Any,
     ) -> str:
         """Create a task's sandbox with a server in it, and tell every host of it; its namespace's path."""
         place = self.hosts[host - 1]
-        networks = [APP, *([INGRESS] if ingress else [])]
-        addresses = {APP: f"10.0.1.{number}/24", INGRESS: f"10.0.0.{number}/24"}
+        networks = [network, *([INGRESS] if ingress else [])]
+        subnets = {each.id: each.subnets[0].subnet for each in self.base.networks}
+        addresses = {each: subnets[each].replace(".0/", f".{number}/") for each in networks}
+        internal = any(each.internal for each in self.base.networks if each.id == network)
         sandbox = place.create(
             SandboxSpec(
                 id=f"{name}-box",
@@ -131,6 +134,7 @@ class Cluster:
                 service_id=service,
                 node_id=f"node{host}",
                 address=addresses[each],
+                internal=internal and each == INGRESS,
             )
             for each in networks
         )

@@ -11,67 +11,19 @@ from cluster.protocol.dataplane import DataplaneChanges, ServiceRecord, address6
 from cluster.spec import NetworkSpec
 from cluster.values.ports import Protocol
 from netplane.model import Attachment, HostPort, Mode, SandboxSpec
-from tests.host.netplane.lab_cluster import APP, INGRESS, INGRESS6, PORT, VIP, Cluster, six
+from tests.host.netplane.lab_cluster import APP, INGRESS, INGRESS6, PORT, VIP, six
+from tests.host.netplane.lab_stacks import DROPPED, REFUSED, Stacks, both_paths, meets
 from tests.support.cluster import eventually
-from tests.support.network_lab import Host, Lab, PlaneError
+from tests.support.network_lab import Lab, PlaneError
 
 pytestmark = pytest.mark.host
 
 METRICS = 9323
-DROPPED, REFUSED = "TimeoutError", "ConnectionRefusedError"
-both_paths = pytest.mark.parametrize("fast_path", [False, True], ids=["devices", "fast path"])
-
-
-class Teams(Cluster):
-    """The cluster has the stacks a (web, api, job), b (db) and monitoring (prometheus)."""
-
-    def __init__(self, lab: Lab, *, fast_path: bool = False) -> None:
-        lab.fast_path = lab.fast_path or fast_path
-        super().__init__(lab, 2)
-        self.services = {
-            (each.network_id, each.service_id): replace(each, name="a_web", stack="a")
-            for each in self.base.services
-            if each.service_id == "web"
-        }
-        for stack, name in (("a", "api"), ("a", "job"), ("b", "db"), ("monitoring", "prometheus")):
-            for network in (APP, INGRESS):
-                self.services[network, name] = ServiceRecord(network, name, f"{stack}_{name}", stack=stack)
-        self.tell(DataplaneChanges(services=tuple(self.services.values())))
-
-    def allow(self, text: str) -> None:
-        keys = [(APP, "web"), (INGRESS, "web")]
-        self.services |= {key: replace(self.services[key], allow=text) for key in keys}
-        self.tell(DataplaneChanges(services=tuple(self.services[key] for key in keys)))
-
-    def teams(self, *stacks: str) -> None:
-        self.base = replace(self.base, networks=tuple(replace(n, teams=stacks) for n in self.base.networks))
-        self.tell(DataplaneChanges(networks=self.base.networks))
-
-    def all(self) -> DataplaneChanges:
-        return replace(
-            self.base, services=tuple(self.services.values()), endpoints=tuple(self.endpoints.values())
-        )
-
-    def meets(self, name: str, address: str, port: int = 80, kind: str = "tcp") -> str:
-        """Return who answers a task, or what goes wrong."""
-        host, netns = self.netns[name]
-        return meets(host, netns, address, port, kind)
-
-    def dropped(self, name: str, address: str, port: int = 80, kind: str = "tcp") -> bool:
-        host, netns = self.netns[name]
-        return meets(host, netns, address, port, kind, patience=0.3) == DROPPED
-
-    def trace(self, name: str, target: str) -> Any:
-        return self.netns[name][0].call("trace", f"{name}-box", target)
-
-
-def meets(host: Host, netns: str, address: str, port: int, kind: str = "tcp", patience: float = 5) -> str:
-    return str(host.lab.peer(host.pid, "ask", address, port, 1, kind, 0, patience, netns=netns)[0].split()[0])
 
 
 @both_paths
 def test_a_policy_lets_in_whom_it_names_and_drops_the_rest(lab: Lab, fast_path: bool) -> None:
-    cluster = Teams(lab, fast_path=fast_path)
+    cluster = Stacks(lab, fast_path=fast_path)
     web = cluster.task("web", 1, 10)
     lab.serve(cluster.hosts[0].pid, "web", web, 9000)
     cluster.task("near", 1, 11, "job")
@@ -81,7 +33,10 @@ def test_a_policy_lets_in_whom_it_names_and_drops_the_rest(lab: Lab, fast_path: 
     cluster.allow("80=api,79-81/udp=api,9000=stack:monitoring")
     cluster.task("far", 2, 13, "db")
     cluster.task("prometheus", 1, 14, "prometheus")
-    for address in ("10.0.1.10", VIP, six("10.0.1.10"), six(VIP), "10.0.0.10"):
+    assert cluster.meets("api", "10.0.0.10") == "web"
+    assert cluster.dropped("near", "10.0.0.10")
+    assert cluster.dropped("prometheus", "10.0.0.10", 9000)  # a policy opens no wall
+    for address in ("10.0.1.10", VIP, six("10.0.1.10"), six(VIP)):
         assert cluster.meets("api", address) == "web"
         assert cluster.meets("prometheus", address, 9000) == "web"
         assert cluster.dropped("near", address)
@@ -112,7 +67,7 @@ def test_a_policy_lets_in_whom_it_names_and_drops_the_rest(lab: Lab, fast_path: 
 
 
 def test_a_policy_follows_tasks_and_outlives_the_daemon(lab: Lab) -> None:
-    cluster = Teams(lab)
+    cluster = Stacks(lab)
     cluster.allow("80=api")
     web = cluster.task("web", 1, 10)
     cluster.task("api", 2, 11, "api")
@@ -144,7 +99,7 @@ def test_a_policy_follows_tasks_and_outlives_the_daemon(lab: Lab) -> None:
 
 
 def test_a_task_is_closed_before_its_record_comes_and_refused_where_nothing_filters(lab: Lab) -> None:
-    cluster = Teams(lab)
+    cluster = Stacks(lab)
     cluster.task("job", 1, 11, "job")
     host = cluster.hosts[0]
     spec = SandboxSpec("new", attachments=(Attachment(APP, "10.0.1.20/24"),), service_id="new", allow="81=*")
@@ -159,35 +114,8 @@ def test_a_task_is_closed_before_its_record_comes_and_refused_where_nothing_filt
             host.create(replace(other, id="other"))
 
 
-@both_paths
-def test_a_teams_tasks_reach_no_other_stack_through_ingress(lab: Lab, fast_path: bool) -> None:
-    cluster = Teams(lab, fast_path=fast_path)
-    cluster.task("web", 1, 10)
-    cluster.task("near", 1, 11, "db")
-    cluster.task("api", 2, 12, "api")
-    cluster.task("prometheus", 2, 14, "prometheus")
-    ways = ("10.0.0.10", "10.0.0.2", address6_for(INGRESS6, "10.0.0.10").partition("/")[0])
-    assert [cluster.meets("near", address) for address in ways] == ["web"] * len(ways)
-
-    cluster.teams("a", "b")
-    cluster.task("far", 2, 13, "db")
-    for address in ways:
-        assert cluster.dropped("near", address)
-        assert cluster.dropped("far", address)
-        assert cluster.meets("api", address) == "web"
-        assert cluster.meets("prometheus", address) == "web"
-    assert cluster.dropped("far", "10.0.0.14", kind="udp")
-    assert cluster.meets("far", VIP) == "web"  # a network that they share is theirs to use
-    assert cluster.meets("far", "192.0.2.1", PORT) == cluster.meets("near", "192.0.2.1", PORT) == "web"
-    assert cluster.through(2)[0].split()[:2] == ["web", "192.0.2.99"]
-    assert "through the ingress network" in cluster.trace("far", "10.0.0.10:80")["Summary"]
-
-    cluster.teams("a")
-    assert cluster.meets("far", "10.0.0.10") == "web"
-
-
 def test_a_teams_tasks_do_not_read_metrics(lab: Lab) -> None:
-    cluster = Teams(lab)
+    cluster = Stacks(lab)
     for host in cluster.hosts:
         lab.serve(host.pid, "metrics", port=METRICS)
     cluster.task("web", 1, 10)
@@ -337,7 +265,7 @@ def test_the_walls_on_the_default_bridge_last(lab: Lab) -> None:
 
 
 def test_a_tasks_own_stack_comes_first_in_names(lab: Lab) -> None:
-    cluster = Teams(lab)
+    cluster = Stacks(lab)
     cluster.task("web", 1, 10)
     own = ServiceRecord(APP, "own", "a_db", aliases=("db",), vip="10.0.1.3/24", stack="a")
     other = ServiceRecord(APP, "db", "b_db", aliases=("db",), vip="10.0.1.4/24", stack="b")

@@ -8,7 +8,17 @@ from msgspec.structs import replace
 from cluster.errors import FailedPrecondition, InvalidArgument
 from cluster.extensions import network_policy
 from cluster.extensions.network_policy import FEATURE, LABEL, Rule, called, policy, read
-from cluster.objects import Cluster, Deployment, EngineDescription, Network, Node, Service, Task, TaskStatus
+from cluster.objects import (
+    Cluster,
+    Deployment,
+    EngineDescription,
+    Network,
+    NetworkAttachment,
+    Node,
+    Service,
+    Task,
+    TaskStatus,
+)
 from cluster.objects.user import User
 from cluster.rbac import STACK
 from cluster.spec import (
@@ -25,7 +35,7 @@ from cluster.validation.specs import check_service
 from cluster.values.ports import Protocol
 from manager.allocator.network_policy import check_enforced, wall_warnings
 from manager.dispatcher.dataplane import DataplaneIndex
-from manager.dispatcher.records import records
+from manager.dispatcher.records import endpoint_records, records
 from manager.problems.networks import network_problems
 from manager.scheduler import filters
 from manager.scheduler.table import NodeTable
@@ -183,6 +193,20 @@ def test_older_nodes_stop_a_new_policy_and_get_no_task_that_has_one() -> None:
     needs = filters.Requirements.of(replace(task("t"), service_labels={LABEL: "80=api"}), {})
     refusals = {info.node.id: filters.refusal(info, needs) for info in table}
     assert refusals == {"new": None, "old": filters.VERSION}
+
+
+@pytest.mark.parametrize(
+    ("networks", "told"),
+    [("ingress inside", ["ingress"]), ("ingress inside app", []), ("ingress", []), ("inside", [])],
+)
+def test_all_nodes_are_told_of_a_task_that_may_only_answer(networks: str, told: list[str]) -> None:
+    view = state(
+        Network(id="ingress", spec=NetworkSpec(name="ingress", ingress=True)),
+        Network(id="inside", spec=NetworkSpec(name="inside", internal=True)),
+    )
+    attached = tuple(NetworkAttachment(network_id=id, addresses=("10.0.0.5/24",)) for id in networks.split())
+    runs = replace(task("t"), node_id="n", networks=attached, status=TaskStatus(state=TaskState.ASSIGNED))
+    assert [id for id, each in endpoint_records(view, runs).items() if each.internal] == told
 
 
 def test_records_tell_policies_and_follow_users() -> None:
