@@ -8,7 +8,7 @@ import pytest
 from tests.compare.behaviour import image
 from tests.compare.behaviour.playing import play, tidy
 from tests.compare.behaviour.scenes import Scene, scenes
-from tests.compare.behaviour.verdict import MANUAL, Record, differences, explained
+from tests.compare.behaviour.verdict import MANUAL, Record, differences, explained, opened
 from tests.support.cluster import Cluster
 from tests.support.haproxy import daemon_with_haproxy
 from tests.support.shared_clusters import SharedClusters, left_whole
@@ -38,5 +38,7 @@ def stage(shared_clusters: SharedClusters, web: Path, scene: Scene) -> Iterator[
 def test_shoal_does_at_least_as_well(stage: Cluster, scene: Scene, tmp_path: Path) -> None:
     outcome = play(scene, stage, tmp_path)
     assert outcome.broken == {}
+    record = Record.read(scene.beside)
+    assert opened(outcome.seen, record) == set()
     in_the_manual = {row for row in explained(MANUAL.read_text()) if row.story in outcome.seen}
-    assert differences(outcome.seen, Record.read(scene.beside)) == in_the_manual
+    assert differences(outcome.seen, record) == in_the_manual

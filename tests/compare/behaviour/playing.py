@@ -44,7 +44,12 @@ class _Script:
             CLIENT,
             ["bash", "-c", f"cd {self._folder}; . {HERE}/words.sh\n{script}"],
             env=place.environment(CLIENT)
-            | {"S": name, "PLAYGROUND": str(place.layout.directory), "COMPOSE": compose},
+            | {
+                "S": name,
+                "STORIES": str(HERE),
+                "PLAYGROUND": str(place.layout.directory),
+                "COMPOSE": compose,
+            },
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )

@@ -53,6 +53,20 @@ def differences(seen: dict[str, dict[str, Seen]], record: Record) -> set[Differe
     return found
 
 
+def opened(seen: dict[str, dict[str, Seen]], record: Record) -> set[Difference]:
+    """Return the cells of reach.sh's table in which Shoal has a way that Docker or the story lacks.
+
+    No row of the manual excuses those.
+    """
+    return {
+        Difference(story, cell, theirs, got)
+        for story in seen.keys() & {"swarm-reach", "compose-reach"}
+        for cell, (wanted, got) in seen[story].items()
+        for theirs in [record.stories[story][cell]]
+        if set(got.split("+")) - {"closed"} - (set(theirs.split("+")) & set(wanted.split("+")))
+    }
+
+
 def explained(page: str) -> set[Difference]:
     """Return the rows of the manual's table that have a reason."""
     section = page.partition("\n## Behaviour beside Swarm and Compose\n")[2].partition("\n## ")[0]

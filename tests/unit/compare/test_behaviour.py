@@ -8,7 +8,15 @@ import pytest
 from tests.compare.behaviour.events import EVENTS
 from tests.compare.behaviour.playing import Seen
 from tests.compare.behaviour.scenes import Scene, scenes
-from tests.compare.behaviour.verdict import MANUAL, NOT_RECORDED, Difference, Record, differences, explained
+from tests.compare.behaviour.verdict import (
+    MANUAL,
+    NOT_RECORDED,
+    Difference,
+    Record,
+    differences,
+    explained,
+    opened,
+)
 
 STORIES = {
     beside: [story for scene in scenes() if scene.beside == beside for story in scene.stories]
@@ -34,6 +42,20 @@ def test_an_observation_that_was_left_out_is_one() -> None:
 def test_a_story_without_a_record_must_show_what_it_wants() -> None:
     seen = {"mesh": {"first": Seen("1", "1"), "second": Seen("2", "failed")}}
     assert differences(seen, RECORD) == {Difference("mesh", "second", NOT_RECORDED, "failed")}
+
+
+@pytest.mark.parametrize(
+    ("docker", "wanted", "got", "is_open"),
+    [
+        ("direct+published", "published", "published", False),
+        ("published", "published", "closed", False),
+        ("closed", "direct", "direct", True),
+        ("direct", "closed", "direct", True),
+    ],
+)
+def test_a_way_needs_both_docker_and_the_story(docker: str, wanted: str, got: str, is_open: bool) -> None:
+    record = Record("", {"swarm-reach": {"cell": docker}})
+    assert bool(opened({"swarm-reach": {"cell": Seen(wanted, got)}}, record)) == is_open
 
 
 def test_a_row_of_the_table_counts_only_with_a_reason() -> None:
