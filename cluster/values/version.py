@@ -1,6 +1,6 @@
 """Holds Shoal's version, which the build, the commands and the daemons all read from here."""
 
-VERSION = "0.5.0"
+VERSION = "0.6.0.dev0"
 
 _DOCKER = "29.7.0+shoal-"
 """Shoal serves the API of this version of Docker; what follows the `+` is SemVer's build metadata."""
