@@ -244,6 +244,39 @@ trap 'exit 1' HUP
 } | psql -Xwq
 """
 )
+WATCH_POSTGRES_LOAD = (
+    r"""
+commands=$1; shift
+exec 3<&0
+cat <&3 >/dev/null &
+trap '' HUP  # it ends only `cat`, and leaves no orphan
+"""
+    + _POSTGRES_LOGIN
+    + r"""
+clean_up() {
+    log_in && "$@" psql -Xwq -v ON_ERROR_STOP=1 -v VERBOSITY=terse >/dev/null <<SQL
+$commands
+SQL
+}
+room() { df -Pk "$folder/pg_wal/" 2>/dev/null | { read -r _; read -r _ _ _ free _; echo "${free:-0}"; }; }
+reserve=$(($(room) / 2)) is_full=
+[ $reserve -lt 524288 ] || reserve=524288
+while kill -0 $! 2>/dev/null; do
+    if [ "$(room)" -lt $reserve ]; then
+        [ -n "$is_full" ] || echo "shoal-note: the database's disk is nearly full, so the load was stopped." \
+            "It needs room for the dump's data beside the present data" >&2
+        is_full=1
+        clean_up 2>/dev/null
+    fi
+    sleep 0.1
+done
+clean_up exec
+"""
+)
+"""Runs beside a load, until its input ends or its client is gone. Its argument has the psql commands that end
+the load and remove its leftovers. It runs them at its end, and before the load fills the disk: a server that
+can't write its WAL stops, and then can't drop anything. The reserve is 512 MiB, or half of the room at the
+start if that is less."""
 
 # The image creates some accounts of MySQL, MariaDB and MongoDB from the service's present variables. A load
 # leaves their passwords as they are, also that of MariaDB's own health check.

@@ -12,7 +12,7 @@ from cluster.protocol.tunnels import TunnelRequest
 from cluster.values.task_output import QuotingError, quoted
 from shoal.backup.node import Manager
 from shoal.backup.psql_errors import LoadErrors
-from shoal.backup.psql_scripts import guarded
+from shoal.backup.psql_scripts import staged
 
 _ERROR_BYTES = 200
 
@@ -34,7 +34,7 @@ async def write_dump(
     """
     request, errors = TunnelRequest("exec", task, wait=True, command=command, dump=True), LoadErrors()
     # A restore fills empty volumes, where a command of the user's may rely on psql going on after errors.
-    edited = guarded(dump, only_prelude=LOAD_POSTGRES not in command)
+    edited = staged(dump, stops_at_errors=LOAD_POSTGRES in command)
     try:
         async with aclosing(tunnel_output(proxy, request, edited, errors.feed)) as output:
             async for _ in output:

@@ -5,6 +5,7 @@ import re
 from cluster.databases.scripts import NOTE
 from cluster.errors import Unavailable
 from cluster.values.task_output import QuotingError, quoted
+from shoal.backup.psql_staging import LOADED
 
 _LINE_BYTES = 1000
 _QUOTED_ERRORS = 3
@@ -19,33 +20,13 @@ _HARMLESS_TEXT = re.compile(
     rb'|(role|database) ".*" does not exist'
     rb'|(current user|role ".*") cannot be dropped'
 )
-"""Matches the errors that a valid dump causes on a new server. They lose no rows."""
-_HARMLESS_ORIGINS = {
-    (b"42710", b"CreateRole"),
-    (b"42710", b"CreateExtension"),
-    (b"42P04", b"createdb"),
-    (b"42P06", b"NamespaceCreate"),
-    (b"42704", b"get_role_oid"),
-    (b"42704", b"get_rolespec_tuple"),
-    (b"42704", b"DropRole"),
-    (b"55006", b"DropRole"),
-    (b"2BP01", b"DropRole"),
-    (b"3D000", b"dropdb"),
-    (b"3D000", b"get_database_oid"),
-}
-"""The harmless errors as (SQLSTATE, server function that raises it), which is the same in any language."""
-_IN_USE = (b"55006", b"dropdb")
+"""Matches the errors that a valid dump causes on a new server if it is not edited. They lose no rows."""
 _DUPLICATES = (b"42P07", b"42710", b"42723", b"23505")
 """The SQLSTATE codes which say that a table, a type, a function or a key exists already."""
-_LOCATION = re.compile(rb"(\w+), \w+\.[cyl]:\d+$")
 
 
 class StatementsFailed(QuotingError, Unavailable):
     """PostgreSQL has refused statements of a dump."""
-
-
-class DatabaseInUse(StatementsFailed):
-    """The dump tries to drop a database that has an open connection, usually psql's own."""
 
 
 class DatabaseNotEmpty(StatementsFailed):
@@ -60,9 +41,9 @@ class LoadErrors:
 
     def __init__(self) -> None:
         self.notes: list[str] = []
-        """Warnings for the user that Shoal's built-in load script has printed."""
+        """Warnings for the user: the notes of Shoal's built-in script, and errors after the load's swap."""
         self._partial_line = b""
-        self._undecided: re.Match[bytes] | None = None  # the last error, until its origin is known
+        self._is_loaded = False
         self._count = 0
         self._kind = StatementsFailed
         self._first: list[bytes] = []
@@ -73,21 +54,17 @@ class LoadErrors:
         for line in lines:
             if line.startswith(NOTE.encode()):
                 self.notes.append(line.decode(errors="replace").removeprefix(NOTE))
+            elif line.endswith(LOADED):
+                self._is_loaded = True
             elif error := _ERROR.match(line):
-                self._decide()
-                self._undecided = error
-            elif self._undecided and (location := _LOCATION.search(line)):
-                self._decide(origin=location[1])
+                self._take(error)
 
-    def _decide(self, origin: bytes = b"") -> None:
-        error, self._undecided = self._undecided, None
-        if error is None:
-            return
+    def _take(self, error: re.Match[bytes]) -> None:
         code, text = error.groups()
-        if not _HARMLESS_TEXT.match(text) and (code, origin) not in _HARMLESS_ORIGINS:
-            if (code, origin) == _IN_USE:
-                self._kind = DatabaseInUse
-            elif not self._count and (code in _DUPLICATES or text.endswith(b" already exists")):
+        if self._is_loaded:
+            self.notes.append(f"the dump's data is in place, but a later step failed: {quoted('psql', text)}")
+        elif not _HARMLESS_TEXT.match(text):
+            if not self._count and (code in _DUPLICATES or text.endswith(b" already exists")):
                 self._kind = DatabaseNotEmpty
             self._count += 1
             self._first = [*self._first, error[0]][:_QUOTED_ERRORS]
@@ -98,7 +75,6 @@ class LoadErrors:
         The exception quotes the first errors, because they usually cause the others.
         """
         self.feed(b"\n")
-        self._decide()
         if self._count:
             quote = "; ".join(quoted("it", line) for line in self._first)
             raise self._kind(f"{self._count} of the dump's SQL statements failed", quote)

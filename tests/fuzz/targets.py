@@ -51,6 +51,7 @@ from netplane.names.dns import wire as dns
 from netplane.names.dns.answers import answers
 from netplane.names.dns.cache import Cache
 from netplane.names.dns.zone import Zone
+from shoal.backup.psql_scripts import HEADER, StagedDump
 from shoal.client.engine import plain_http
 from shoal.client.engine.ssh import Destination
 from shoal.compose.project.loading import load_project
@@ -140,6 +141,12 @@ def _challenges(data: bytes) -> None:
 def _registry_auth(data: bytes) -> None:
     login_for(bound(data.decode("latin-1"), "registry.example/app"), "app")
     RegistryAuth.decode(data.decode("latin-1"))
+
+
+def _psql_script(data: bytes) -> None:
+    editor = StagedDump()
+    editor.feed(HEADER + data)
+    editor.end()
 
 
 def _reference(data: bytes) -> None:
@@ -528,6 +535,16 @@ TARGETS: dict[str, Target] = {
         (
             b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nOK",
             b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;a\r\nOK\r\n0\r\nA: b\r\n\r\n",
+        ),
+    ),
+    "psql-script": Target(
+        _psql_script,
+        (),
+        (
+            b'dump\n\\restrict k\nDROP DATABASE "a b";\nDROP ROLE r;\nCREATE ROLE r;\n'
+            b"GRANT r TO s GRANTED BY t;\n"
+            b'CREATE DATABASE "a b";\n\\connect -reuse-previous=on "dbname=\'a b\'"\n'
+            b"SELECT $a$;$a$, E'\\'' /* ; */;\nCOPY t FROM stdin;\n1\n\\.\nALTER TABLE t OWNER TO r;\n",
         ),
     ),
     "upload": Target(lambda data: Chunks().split(memoryview(data)), (), (b"\r\n2\r\nOK\r\n0\r\n\r\n",)),

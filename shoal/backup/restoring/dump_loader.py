@@ -21,7 +21,7 @@ from manager.restores.planning.dump_steps import NotLoaded, volumes_to_fill
 from shoal.backup.dumps import CommandFailed, write_dump
 from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
-from shoal.backup.psql_errors import DatabaseInUse, DatabaseNotEmpty
+from shoal.backup.psql_errors import DatabaseNotEmpty
 from shoal.backup.restic import Repository, Stored
 from shoal.backup.restoring.awaited_server import AwaitedServer
 from shoal.backup.restoring.heartbeat import with_heartbeat
@@ -32,7 +32,6 @@ from worker.volumes.inventory import VOLUMES_INTERVAL_SECONDS
 START_SECONDS = 300.0
 """Timeout for the service's task to start."""
 LOAD_SECONDS = 12 * 3600.0
-_POSTGRES_USER = '"${POSTGRES_USER:-$(cat "$POSTGRES_USER_FILE" 2>/dev/null || echo postgres)}"'
 
 
 class _Empty(NamedTuple):
@@ -184,29 +183,21 @@ def _manual_load_advice(spec: Json) -> str:
 
 
 def _load_command_advice(spec: Json, error: Exception) -> str:
-    """Return advice on how to avoid the PostgreSQL `error` of a load, or "" if there is none.
+    """Return a load command that avoids the PostgreSQL `error` of a load, as advice, or "" if there is none.
 
-    The advice is usually a new load command for the service. A change that the command already has is not
-    advised again, so a user who follows the advice is not sent in circles.
+    A change that the command already has is not advised again, so that the user is not sent in circles.
     """
     load = LOAD.get(spec.get("Labels")) or ()
-    if isinstance(error, DatabaseInUse):
-        if not load or "-d postgres" in " ".join(load):
-            return "another client is connected to a database that the dump drops. Stop that client"
-        why = "psql must not be connected to a database that the dump drops, so it needs `-d postgres`"
-        script = f"psql -d postgres -U {_POSTGRES_USER}"
-    elif isinstance(error, DatabaseNotEmpty) and load and "dropdb " not in " ".join(load):
-        why = "if an init script has already filled the database, the load command must drop it first"
-        variables = dict(
-            each.partition("=")[::2] for each in spec["TaskTemplate"]["ContainerSpec"].get("Env") or ()
-        )
-        user = variables.get("POSTGRES_USER") or "postgres"
-        database = shlex.join(("-U", user, variables.get("POSTGRES_DB") or user))
-        script = f"dropdb {database} && createdb {database} && {shlex.join(load)}"
-    else:
+    if not isinstance(error, DatabaseNotEmpty) or not load or "dropdb " in " ".join(load):
         return ""
+    variables = dict(
+        each.partition("=")[::2] for each in spec["TaskTemplate"]["ContainerSpec"].get("Env") or ()
+    )
+    user = variables.get("POSTGRES_USER") or "postgres"
+    database = shlex.join(("-U", user, variables.get("POSTGRES_DB") or user))
+    script = f"dropdb {database} && createdb {database} && {shlex.join(load)}"
     command = shlex.quote(shlex.join(("sh", "-c", script)))
     return (
-        f"{why}. Run `shoal service update --detach --backup-load {command} {spec['Name']}`, "
-        "and then resume the restore"
+        "if an init script has already filled the database, the load command must drop it first. Run "
+        f"`shoal service update --detach --backup-load {command} {spec['Name']}`, and then resume the restore"
     )

@@ -6,14 +6,14 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import IO
 
 import click
 
 from cluster.databases.dumps import dump_command, dumped_engine, load_command
-from cluster.databases.scripts import KEEP_PASSWORD, PRUNE_MONGODB, REFUSED
+from cluster.databases.scripts import KEEP_PASSWORD, PRUNE_MONGODB, REFUSED, WATCH_POSTGRES_LOAD
 from cluster.databases.table import POSTGRES
 from cluster.engine_json import Json
 from cluster.errors import FailedPrecondition, ShoalError, Unavailable
@@ -21,9 +21,10 @@ from cluster.extensions.backup import AUTO_DUMP, LOAD
 from cluster.protocol.frames import MAX_PAYLOAD, Kind
 from cluster.spec import ServiceSpec
 from cluster.values.task_output import quoted, with_quote
-from shoal.backup.dump_files import Dump, checked
+from shoal.backup.dump_files import Dump, checked, databases_of
 from shoal.backup.psql_errors import DatabaseNotEmpty, LoadErrors, StatementsFailed
-from shoal.backup.psql_scripts import GuardedDump
+from shoal.backup.psql_scripts import HEADER, StagedDump
+from shoal.backup.psql_staging import clean_up
 from shoal.cli.forms import flag
 from shoal.cli.output import activity, eprint, eprint_lines, print_line, print_warnings
 from shoal.cli.session import Session, pass_session
@@ -40,7 +41,15 @@ _ERROR_BYTES = 500
 _NOT_PRUNED = "the dump is loaded, but its databases may still have collections that it lacks"
 
 
-class _NoProgram(Unavailable):
+class _Failed(Unavailable):
+    """A command has ended with an error, so it no longer runs."""
+
+
+class _SqlFailed(_Failed):
+    """PostgreSQL has refused a statement, and has not put the dump in place."""
+
+
+class _NoProgram(_Failed):
     """The shell in the task has not found a program, and has exited with 127."""
 
 
@@ -59,7 +68,8 @@ def load(session: Session, service: str, file: IO[bytes], no_copy: bool, yes: bo
 
     The dump can replace the databases that it contains, so their present data is first dumped to a new file
     in the current folder, with mode 0600. Stop the database's clients first: the copy lacks their later
-    writes. A dump that is cut short is refused before anything changes.
+    writes. A dump that is cut short is refused before anything changes. PostgreSQL keeps its present data
+    until all of the dump is loaded, and needs room for both.
     """
     found = only_as_typed(session, service, "shoal backup load {} FILE", session.service)
     spec = typed(found["Spec"], ServiceSpec)
@@ -80,14 +90,19 @@ def load(session: Session, service: str, file: IO[bytes], no_copy: bool, yes: bo
                 f"This can replace the data of {spec.name}, {kept}. Continue?", abort=True, err=True
             )
         copy = None if no_copy else _save_copy(session, request, spec)
+        editor = StagedDump(needs_copy=copy is not None)
         try:
-            _load(session, request, spec, dump)
+            _load(session, request, spec, dump, editor)
         except _Refused as error:
             raise Unavailable(f"nothing was loaded: {error}") from error
         except ShoalError as error:
-            raise Unavailable(f"{error}\n{_ways_on(spec, file, copy)}") from error
+            if _is_atomic(spec, editor) and isinstance(error, _SqlFailed):
+                raise Unavailable(f"{error}\n{_as_before(spec)}") from error
+            if copy and isinstance(error, _Failed) and _went_back(session, request, spec, dump, copy):
+                raise Unavailable(f"{error}\n{_as_before(spec)} Shoal has loaded its copy back.") from error
+            raise Unavailable(f"{error}\n{_ways_on(spec, editor, file, copy)}") from error
         except (KeyboardInterrupt, SystemExit):
-            eprint_lines(f"shoal: the load was interrupted\n{_ways_on(spec, file, copy)}")
+            eprint_lines(f"shoal: the load was interrupted\n{_ways_on(spec, editor, file, copy)}")
             raise
     print_line(f"the dump is loaded into {spec.name}")
 
@@ -122,7 +137,35 @@ def _save_copy(session: Session, request: Json, spec: ServiceSpec) -> Path:
     return Path(name)
 
 
-def _ways_on(spec: ServiceSpec, file: IO[bytes], copy: Path | None) -> str:
+def _is_atomic(spec: ServiceSpec, editor: StagedDump) -> bool:
+    """A user's own load command may do more than run psql."""
+    return dumped_engine(spec) is POSTGRES and editor.is_atomic
+
+
+def _as_before(spec: ServiceSpec) -> str:
+    return f"{spec.name} has its data from before the load."
+
+
+def _went_back(session: Session, request: Json, spec: ServiceSpec, dump: Dump, copy: Path) -> bool:
+    """Load the copy into a server that has dropped its data first, and return whether that has worked.
+
+    The copy is not loaded if it has a database that the dump lacks: that one would lose its latest writes.
+    """
+    if dumped_engine(spec) in (None, POSTGRES):
+        return False
+    try:
+        with copy.open("rb") as file, checked(file, spec) as saved:
+            if not databases_of(saved) <= databases_of(dump):
+                return False
+            eprint(f"the load has failed, so {spec.name} gets its earlier data back from {copy}")
+            _load(session, request, spec, saved, StagedDump())
+    except (ShoalError, OSError) as error:
+        print_warnings(f"the copy was not loaded back: {error}")
+        return False
+    return True
+
+
+def _ways_on(spec: ServiceSpec, editor: StagedDump, file: IO[bytes], copy: Path | None) -> str:
     """Advise commands that save no further copy, as half a database may be impossible to dump."""
 
     def loading(name: object) -> str:
@@ -130,7 +173,9 @@ def _ways_on(spec: ServiceSpec, file: IO[bytes], copy: Path | None) -> str:
 
     given = Path(str(getattr(file, "name", "")))
     lines = [
-        f"The data of {spec.name} may have changed, and may be incomplete. Keep its clients stopped.",
+        f"{spec.name} has either all its earlier data or, if the load had reached its end, all of the dump's."
+        if _is_atomic(spec, editor)
+        else f"The data of {spec.name} may have changed, and may be incomplete. Keep its clients stopped.",
         f"To repeat the load, run {loading(given.absolute() if given.is_file() else 'FILE')}",
     ]
     if copy:
@@ -138,16 +183,19 @@ def _ways_on(spec: ServiceSpec, file: IO[bytes], copy: Path | None) -> str:
     return "\n".join(lines)
 
 
-def _load(session: Session, request: Json, spec: ServiceSpec, dump: Dump) -> None:
+def _load(session: Session, request: Json, spec: ServiceSpec, dump: Dump, editor: StagedDump) -> None:
     def pieces() -> Iterator[bytes]:
         yield KEEP_PASSWORD * (dumped_engine(spec) is POSTGRES)
-        guard = GuardedDump()
+        dump.file.seek(0)
         while piece := dump.file.read(MAX_PAYLOAD):
-            yield guard.feed(piece)
-        yield guard.end()
+            yield editor.feed(piece)
+        yield editor.end()
 
+    dump.file.seek(0)
+    is_staged = dump.file.read(len(HEADER)) == HEADER
     try:
-        _run(session, request | {"Command": load_command(spec)}, pieces(), "load")
+        with _watched(session, request, editor) if is_staged else nullcontext():
+            _run(session, request | {"Command": load_command(spec)}, pieces(), "load")
     except _Refused as error:
         if dumped_engine(spec) is None:  # the exit code of the user's own command promises nothing
             raise Unavailable(str(error)) from error
@@ -162,19 +210,47 @@ def _load(session: Session, request: Json, spec: ServiceSpec, dump: Dump) -> Non
             raise Unavailable(f"{_NOT_PRUNED}: {error}") from error
 
 
+@contextmanager
+def _watched(session: Session, request: Json, editor: StagedDump) -> Iterator[None]:
+    """Keep the block's load from filling PostgreSQL's disk, and afterwards remove what it has left."""
+    name = editor.name.decode()
+    command = ("sh", "-c", WATCH_POSTGRES_LOAD, "sh", clean_up(editor.name).decode())
+    with explained_tunnel(session.engine, request | {"Command": command, "Dump": False}, "exec") as tunnel:
+        try:
+            yield
+        except BaseException:
+            tunnel.main.send(Kind.END)
+            try:
+                _await_exit(tunnel.main, "clean-up")
+            except ShoalError as error:
+                if editor.has_work_database:
+                    print_warnings(f"databases named {name}… may remain until the next load: {error}")
+            raise
+
+
 def _run(
     session: Session, request: Json, pieces: Iterable[bytes], kind: str, output: IO[bytes] | None = None
 ) -> None:
     """Run a command of this `kind` with the pieces as its input. Raises ShoalError, OSError."""
-    errors, tail = LoadErrors(), b""
     with explained_tunnel(session.engine, request, "exec") as tunnel:
-        threading.Thread(target=_send, args=(tunnel.main, pieces), daemon=True).start()
-        while (frame := tunnel.main.receive()).kind != Kind.EXIT:
-            if frame.kind == Kind.STDERR:
-                errors.feed(frame.payload)
-                tail = (tail + frame.payload)[-_ERROR_BYTES:]
-            elif frame.kind == Kind.DATA and output is not None:
-                output.write(frame.payload)
+        sender = threading.Thread(target=_send, args=(tunnel.main, pieces), daemon=True)
+        sender.start()
+        try:
+            _await_exit(tunnel.main, kind, output)
+        except _Failed:
+            tunnel.main.close()
+            sender.join()  # the caller may read the dump again
+            raise
+
+
+def _await_exit(channel: Channel, kind: str, output: IO[bytes] | None = None) -> None:
+    errors, tail = LoadErrors(), b""
+    while (frame := channel.receive()).kind != Kind.EXIT:
+        if frame.kind == Kind.STDERR:
+            errors.feed(frame.payload)
+            tail = (tail + frame.payload)[-_ERROR_BYTES:]
+        elif frame.kind == Kind.DATA and output is not None:
+            output.write(frame.payload)
     print_warnings(*errors.notes)
     try:
         if output is None:
@@ -182,9 +258,9 @@ def _run(
     except StatementsFailed as error:
         hint = ". To replace existing tables, a dump must be taken with `--clean --if-exists`"
         text = with_quote(str(error), error.quote) + hint * isinstance(error, DatabaseNotEmpty)
-        raise Unavailable(text) from error
+        raise _SqlFailed(text) from error
     if code := int.from_bytes(frame.payload):
-        failure = {127: _NoProgram, REFUSED: _Refused}.get(code, Unavailable)
+        failure = {127: _NoProgram, REFUSED: _Refused}.get(code, _Failed)
         raise failure(f"the {kind} command exited with code {code}: {quoted('it', tail)}")
 
 

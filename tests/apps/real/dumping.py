@@ -1,6 +1,7 @@
 """A playground with backups, and a stack of one database, for the tests of dumps."""
 
 import json
+import re
 import shlex
 from collections.abc import Iterator
 
@@ -48,6 +49,22 @@ def run_in(project: Project, stack: str, script: str) -> str:
     return project.run(shlex.join(command)).partition("\n")[2]  # the first line repeats the command
 
 
+def psql(project: Project, stack: str, sql: str, database: str = "shop") -> str:
+    login = f'PGPASSWORD=$1 psql -h "$(cat /etc/hostname)" -U shop -d {shlex.quote(database)}'
+    return run_in(project, stack, f"{login} -Atqc {shlex.quote(sql)}").strip()
+
+
+def download_dump(project: Project, stack: str) -> None:
+    (backup,) = re.findall(r"^[0-9a-z]{12}$", project.run("shoal backup now"), re.MULTILINE)
+    project.run(f"shoal backup dump {backup} {stack}_db db.dump")
+
+
+def with_template(project: Project) -> Json:
+    """Return the keys of a PostgreSQL whose init script makes a template, as in the postgis image."""
+    (project.folder / "init.sql").write_text("CREATE DATABASE template_postgis IS_TEMPLATE true;")
+    return from_files(POSTGRES) | {"volumes": ["./init.sql:/docker-entrypoint-initdb.d/init.sql:ro"]}
+
+
 def from_secrets(database: Database) -> Json:
     return {"x-shoal": {"secret-env": [f"{name}=password" for name in database.passwords]}}
 
@@ -89,7 +106,7 @@ def deploy_with_dump(project: Project, stack: str, database: Database, keys: Jso
         "image": database.image.reference,
         "environment": database.names | keys.get("environment", {}),
         **({"command": keys["command"]} if "command" in keys else {}),
-        "volumes": [f"data:{database.folder}"],
+        "volumes": [f"data:{database.folder}", *keys.get("volumes", ())],
         "x-shoal": keys.get("x-shoal", {}) | {"backup": {"exclude": [database.folder], **backup}},
     }
     deploy(project, stack, service)

@@ -8,7 +8,17 @@ from cluster.databases.table import ENGINES
 from cluster.engine_json import Json
 from tests.apps.real import dumping, images
 from tests.apps.real.databases import POSTGRES_18
-from tests.apps.real.dumping import PASSWORD, SECRET, SET_UPS, deploy, deploy_with_dump, from_files, run_in
+from tests.apps.real.dumping import (
+    PASSWORD,
+    SECRET,
+    SET_UPS,
+    deploy,
+    deploy_with_dump,
+    download_dump,
+    psql,
+    run_in,
+    with_template,
+)
 from tests.apps.real.project import Project
 from tests.apps.stack import soon
 from tests.support.advice import advised_command
@@ -18,25 +28,37 @@ pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(900)
 project, remove_stack = dumping.project, dumping.remove_stack
 
 IN_CI = "postgres-18"
+LAST_LINE = "-- PostgreSQL database cluster dump complete"
 _COMMAND_LINES = "while [ ! -e /tmp/stop ]; do cat /proc/[0-9]*/cmdline 2>/dev/null | tr '\\0' '\\n'; done"
 
 
-def restore_from_dump(project: Project, stack: str) -> None:
+def test_postgres_18_with_a_template_is_restored_and_loses_nothing_to_a_failed_load(project: Project) -> None:
+    def orders(statement: str = "") -> list[str]:
+        return psql(project, IN_CI, f"{statement}; table orders").split()
+
+    deploy_with_dump(project, IN_CI, POSTGRES_18, with_template(project), **{"auto-dump": True})
+    download_dump(project, IN_CI)
+    assert f"the dump of {IN_CI}_db is loaded" in project.run(f"shoal restore stack {IN_CI}")
+    assert orders("insert into orders values (8)") == ["7", "8"]
+
+    dump = (project.folder / "db.dump").read_text()
+    (project.folder / "bad.dump").write_text(dump.replace(LAST_LINE, f"SELECT 1/0;\n{LAST_LINE}"))
+    assert project.attempt(f"shoal backup load --no-copy {IN_CI}_db bad.dump").code == 1
+    output = project.run(f"shoal backup load {IN_CI}_db db.dump")
+    assert orders() == ["7"]
+    project.run(advised_command(output))
+    assert orders("insert into orders values (9)") == ["7", "8", "9"]
+    databases = psql(project, IN_CI, "select datname, datistemplate from pg_database order by 1").split()
+    assert databases == ["postgres|f", "shop|f", "template0|t", "template1|t", "template_postgis|t"]
+
+
+@pytest.mark.parametrize("stack", [each for each in SET_UPS if each != IN_CI])
+def test_a_further_database_is_restored_from_its_dump(project: Project, stack: str) -> None:
     database, keys = SET_UPS[stack]
     deploy_with_dump(project, stack, database, keys, **{"auto-dump": True})
     project.run("shoal backup now")
     assert f"the dump of {stack}_db is loaded" in project.run(f"shoal restore stack {stack}")
     assert "7" in run_in(project, stack, database.read)
-
-
-def test_postgres_18_with_its_own_user_is_restored_from_its_dump(project: Project) -> None:
-    restore_from_dump(project, IN_CI)
-
-
-@pytest.mark.parametrize("stack", [each for each in SET_UPS if each != IN_CI])
-def test_a_further_database_is_restored_from_its_dump(project: Project, stack: str) -> None:
-    restore_from_dump(project, stack)
-    database, _ = SET_UPS[stack]
     (version,) = (e.version for engine in ENGINES for e in engine.tools if stack.startswith(f"{e.kind}-"))
     assert run_in(project, stack, version)
 
@@ -85,8 +107,10 @@ def test_a_further_load_keeps_a_changed_password(project: Project, method: str) 
 
 
 def test_the_advice_repairs_a_load_command_that_opens_the_users_database(project: Project) -> None:
-    commands = {"dump": "pg_dumpall -U shop --clean --if-exists", "load": "psql -U shop"}
-    deploy_with_dump(project, "recipe", POSTGRES_18, from_files(POSTGRES_18), **commands)
+    commands = {"dump": "pg_dump -U shop", "load": "psql -U shop"}
+    keys = with_template(project)
+    (project.folder / "init.sql").write_text("CREATE TABLE from_init_script ();")
+    deploy_with_dump(project, "recipe", POSTGRES_18, keys, **commands)
     project.run("shoal service update --health-cmd 'pg_isready -h 127.0.0.1' --health-interval 1s recipe_db")
     project.run("shoal backup now")
     failed = project.attempt("shoal restore stack recipe")

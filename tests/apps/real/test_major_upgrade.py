@@ -262,6 +262,7 @@ def test_all_that_a_database_has_moves_and_the_upgrade_can_be_undone(volume: str
             == "Brontë"
         )
         assert database.sql("SHOW work_mem") == "7MB"
+        assert database.sql("SELECT datistemplate FROM pg_database WHERE datname = 'template_books'") == "t"
         assert "# mine" in project.run_in("db", "sh", "-c", "cat $PGDATA/pg_hba.conf")
         login = "host=db dbname=books user='Mary Ann' password=her-own"
         assert (

@@ -1,6 +1,5 @@
 """A restore loads a dump only where it can tell that no data is replaced, and names every other one."""
 
-import itertools
 import shlex
 from unittest.mock import AsyncMock, Mock
 
@@ -19,7 +18,7 @@ from manager.store import Transaction, View
 from shoal.backup.dumps import CommandFailed
 from shoal.backup.manifest import Missing, VolumePart
 from shoal.backup.psql_errors import LoadErrors, StatementsFailed
-from shoal.backup.psql_scripts import PRELUDE, guarded
+from shoal.backup.psql_staging import LOADED
 from shoal.backup.restoring.dump_loader import DumpLoader, _Empty, _load_command_advice
 from shoal.backup.restoring.plan import concerns_stack
 from tests.support.advice import advised_commands
@@ -145,7 +144,6 @@ def test_only_harmful_errors_of_psql_fail_a_load(prefix, size):
 @pytest.mark.parametrize("severity", ["FEHLER", "ОШИБКА", "ERROR"])
 def test_errors_are_told_apart_in_any_language(severity):
     errors = LoadErrors()
-    errors.feed(f"{severity}:  42710: translated\nORT:  CreateRole, user.c:378\n".encode())
     errors.feed(b"WARNUNG:  01007: translated\nORT:  restrict_and_check_grant, aclchk.c:330\n")
     errors.check()
     errors.feed(f"{severity}:  42710: translated\nORT:  DefineEnum, typecmds.c:1180\n".encode())
@@ -154,21 +152,11 @@ def test_errors_are_told_apart_in_any_language(severity):
         errors.check()
 
 
-@pytest.mark.parametrize(
-    ("dump", "prefix"),
-    [
-        (b"--\n-- PostgreSQL database cluster dump\n--\n", PRELUDE),
-        (b"--\n-- A dump of another kind of database\n", b""),
-        (b"PGDMP", b""),
-        (b"", b""),
-    ],
-)
-async def test_only_a_psql_script_is_asked_for_error_codes(dump, prefix):
-    async def pieces():
-        for byte in dump:
-            yield bytes([byte])
-
-    assert b"".join([piece async for piece in guarded(pieces())]) == prefix + dump
+def test_an_error_after_the_swap_is_only_a_warning():
+    errors = LoadErrors()
+    errors.feed(b"INFO:  00000: %b\nERROR:  55006: the old database is in use\n" % LOADED)
+    errors.check()
+    assert "the old database is in use" in "".join(errors.notes)
 
 
 def test_a_volume_of_an_earlier_backup_needs_no_dump():
@@ -181,7 +169,6 @@ def test_a_volume_of_an_earlier_backup_needs_no_dump():
     assert not list(dump_steps([new, replace(backup("old", "db"), volumes=(part,))], state, None))
 
 
-IN_USE = b"ERROR:  55006: translated\nLOCATION:  dropdb, dbcommands.c:1\n"
 TABLE_EXISTS, NO_EXTENSION = b"ERROR:  42P07: translated\n", b"ERROR:  0A000: translated\n"
 
 
@@ -194,18 +181,13 @@ def advised_load(labels, printed):
     return shlex.split(commands[0])[-2] if commands else None
 
 
-@pytest.mark.parametrize("failures", list(itertools.product((IN_USE, TABLE_EXISTS), repeat=4)))
-def test_the_advice_after_a_failed_load_does_not_loop(failures):
-    tried = ["psql -U photos"]
-    for printed in failures:
-        tried += filter(None, [advised_load({LOAD.label: tried[-1]}, printed)])
-    assert 1 < len(tried) == len(set(tried)) <= 4
-    assert tried[-1].count("dropdb") <= 1
+def test_the_advice_after_a_failed_load_does_not_loop():
+    advised = advised_load({LOAD.label: "psql -U photos"}, TABLE_EXISTS)
+    assert advised
+    assert advised_load({LOAD.label: advised}, TABLE_EXISTS) is None
 
 
 def test_another_load_command_is_advised_only_where_it_can_help():
-    assert "-d postgres" in advised_load({LOAD.label: "psql"}, IN_USE + TABLE_EXISTS)
     assert "dropdb" in advised_load({LOAD.label: "psql"}, TABLE_EXISTS)
     assert advised_load({LOAD.label: "psql"}, NO_EXTENSION + TABLE_EXISTS) is None
-    assert advised_load({AUTO_DUMP.label: "true"}, IN_USE) is None
     assert advised_load({AUTO_DUMP.label: "true"}, TABLE_EXISTS) is None

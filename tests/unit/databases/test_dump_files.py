@@ -15,8 +15,7 @@ from cluster.databases.table import POSTGRES
 from cluster.errors import InvalidArgument
 from cluster.extensions.backup import DUMP, LOAD
 from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
-from shoal.backup.dump_files import checked
-from shoal.backup.psql_scripts import GuardedDump
+from shoal.backup.dump_files import checked, databases_of
 
 IMAGES = {
     "cluster.sql": "postgres:18",
@@ -115,19 +114,7 @@ def test_a_dump_is_checked_after_any_number_of_accounts():
         loaded(whole[:-50], "mysql:9")
 
 
-@pytest.mark.parametrize("size", [1, 7, 1 << 20])
-def test_only_a_scripts_own_drops_are_guarded(size):
-    lookalike = b"-- PostgreSQL database dump\nDROP DATABASE shop;\n"
-    rows = b"COPY public.t (v) FROM stdin;\n%b\n%b\\.\n" % (b"x" * 3000, lookalike)
-    function = b"CREATE FUNCTION f() AS $$\nDROP DATABASE shop;\n$$;\n"
-    whole = (
-        sample("cluster.sql")
-        + b"-- Name: f(); Type: FUNCTION; Schema: public; Owner: shop\n%b" % function
-        + b"-- Data for Name: t; Type: TABLE DATA; Schema: public; Owner: shop\n%b" % rows
-    )
-    guard = GuardedDump()
-    edited = b"".join(guard.feed(whole[at : at + size]) for at in range(0, len(whole), size)) + guard.end()
-    assert edited.count(b":shoal_force") == sample("cluster.sql").count(b"\nDROP DATABASE ")
-    assert rows in edited
-    assert function in edited
-    assert edited.count(b"\n") == whole.count(b"\n")
+@pytest.mark.parametrize(("name", "database"), [("mysql.sql", "blog"), ("mongodb.dump", "shop")])
+def test_a_dump_names_its_databases(name, database):
+    with checked(io.BytesIO(sample(name)), service(IMAGES[name])) as dump:
+        assert databases_of(dump) == {database}

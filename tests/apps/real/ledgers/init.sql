@@ -16,6 +16,7 @@ INSERT INTO years VALUES (2026);
 CREATE MATERIALIZED VIEW totals AS SELECT count(*) FROM entries;
 SELECT lo_from_bytea(0, 'a scan');
 
+CREATE DATABASE template_books IS_TEMPLATE true;
 CREATE DATABASE "old books" TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C';
 \connect "old books"
 SET client_encoding = 'UTF8';
