@@ -22,11 +22,9 @@ from netplane.relays.http_pages import error_rules, maintenance_rules
 from netplane.relays.http_redirects import LOOK_UP, UNLESS_PLAIN
 from netplane.relays.http_responses import header_bytes, response_rules
 from netplane.relays.http_site import Passwords
-from netplane.relays.http_unanswered import ACTION, FILTER
+from netplane.relays.http_unanswered import ACTION, FILTER, TRIAL_SERVER
 
 ONCE = ".once"
-TRIAL_SERVER = "trial"
-"""The names of the servers whose requests count for the version on trial begin with this."""
 WAITING_SERVER = "wake"
 """This begins the name of the server at which requests wait: the virtual IP, which answers no connection."""
 OWN_NAME = "<backend>"

@@ -27,7 +27,7 @@ from netplane.relays.http_layout import (
     with_spares,
 )
 from netplane.relays.http_pages import file_name, page_script
-from netplane.relays.http_unanswered import ANSWER_SECONDS, BROKEN_OFF
+from netplane.relays.http_unanswered import ANSWER_SECONDS, BROKEN_OFF, COUNTING
 
 KNOWN, STEERED, RETIRING, ACCOUNT = "known", "steered", "retiring", "account"
 """The map STATE has these keys: the node has the managers' routes; the process has had the changes that came
@@ -156,7 +156,8 @@ def frame(edge: Edge = _DIRECT) -> str:
     )
     own = sections(AUTHORITY, Options(_ANSWER + _INVALID_TOKEN)) + sections(UNAVAILABLE, Options())
     own += sections(CLOSED, Options(_IN_MAINTENANCE))
-    return "".join((_GLOBAL, binds, connection_lines(edge), _HANDOVER, request_lines(edge), _ROUTING, own))
+    rules = (connection_lines(edge), _HANDOVER, request_lines(edge), COUNTING, _ROUTING)
+    return "".join((_GLOBAL, binds, *rules, own))
 
 
 def assembled(

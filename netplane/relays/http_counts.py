@@ -6,14 +6,16 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from netplane.model import ABANDONED, BEGUN
-from netplane.relays.http_backends import ONCE, TRIAL_SERVER, server_address
+from netplane.relays.http_backends import ONCE, server_address
 from netplane.relays.http_layout import Layout
+from netplane.relays.http_unanswered import COUNT_COMMAND, TRIAL_SERVER
 
 COMMAND = "show stat -1 2 -1"
 """This command requests the statistics of all backends (management guide, 9.3)."""
 CODES = {f"hrsp_{number}xx": f"{number}xx" for number in range(1, 6)}
 _COUNTED = CODES | {"stot": BEGUN, "cli_abrt": ABANDONED}
-_OUTCOMES = ("stot", "scur", "eresp", "econ", "wretr", "wredis", "cli_abrt", "srv_abrt")
+_OUTCOMES = ("eresp", "econ", "wredis", "srv_abrt")
+_UNANSWERED = re.compile(r"^unanswered: ([0-9]+)$", re.MULTILINE)
 
 Counts = Counter[tuple[str, str]]
 """Requests are counted by the service's id and the status class: 2xx, 5xx and so on, BEGUN or ABANDONED."""
@@ -46,45 +48,28 @@ def servers_commands(backend: str) -> list[str]:
     return [f"show stat {section} 4 -1" for section in (backend, backend + ONCE)]
 
 
-def counts_twice(info: str) -> bool:
-    """Return whether the HAProxy that gave this answer to `show info` may count a broken-off request twice.
-
-    2.6 does not. 3.0.11 counts the connection's error (stream.c) and then the missing answer (http_ana.c).
-    """
-    version = re.search(r"^Version: (\d+)\.(\d+)", info, re.MULTILINE)
-    return version is not None and (int(version[1]), int(version[2])) > (2, 6)
+def trial_commands(backend: str) -> list[str]:
+    """Return the commands that request what `trial_counts` needs of a backend."""
+    return [*servers_commands(backend), f"{COUNT_COMMAND} {backend}"]
 
 
-def trial_counts(text: str, *, twice: bool = False) -> Counter[str]:
-    """Parse HAProxy's answers to `servers_commands` into counts by the names of TrialUsage's fields.
-
-    Args: twice: see `counts_twice`.
-    """
-    total: Counter[str] = Counter()
+def trial_counts(text: str) -> Counter[str]:
+    """Parse HAProxy's answers to `trial_commands` into counts by the names of TrialUsage's fields."""
+    servers: Counter[str] = Counter()
     for row in rows(text):
         if (row.get("svname") or "").startswith(TRIAL_SERVER):
-            numbers = {column: int(row.get(column) or 0) for column in (*CODES, *_OUTCOMES)}
-            answered = sum(numbers[column] for column in CODES)
-            # A request that goes on to another server counts in wredis. A process that an earlier version
-            # started also repeats a GET that had a connection, which counts in wretr as well.
-            broken = numbers["eresp"] + numbers["wretr"]
-            refused = numbers["econ"] + max(0, numbers["wredis"] - numbers["wretr"])
-            if twice:
-                # Both are lower bounds: half is exact for requests that were broken off, and the tries that
-                # ended without a whole answer are exact while no answer is under way.
-                ended = numbers["stot"] - numbers["scur"] - numbers["cli_abrt"]
-                broken = max((broken + 1) // 2, min(broken, ended - answered - refused + numbers["srv_abrt"]))
-            total.update(requests=answered + broken, failed=numbers["hrsp_5xx"] + broken, refused=refused)
-            total.update(redirected=numbers["hrsp_3xx"])
-    return total
-
-
-def never_falling(before: Counter[str], now: Counter[str]) -> Counter[str]:
-    """Return a trial's counts with no fewer failures than before, as each rise counts against the trial.
-    Fewer good answers mean that HAProxy counts anew."""
-    good, good_before = (each["requests"] - each["failed"] for each in (now, before))
-    missing = max(0, before["failed"] - now["failed"]) if good >= good_before else 0
-    return now + Counter(requests=missing, failed=missing) if missing else now
+            servers.update({column: int(row.get(column) or 0) for column in (*CODES, *_OUTCOMES)})
+    counted = _UNANSWERED.findall(text)
+    unanswered = sum(map(int, counted)) if counted else servers["eresp"]  # an estimate without Lua
+    # An answer that is cut short raises both `eresp` and `srv_abrt`. So do some unanswered requests, and a
+    # sum would count those twice.
+    broken = max(unanswered, min(servers["eresp"], servers["srv_abrt"]))
+    return Counter(
+        requests=sum(servers[column] for column in CODES) + broken,
+        failed=servers["hrsp_5xx"] + broken,
+        refused=servers["econ"] + servers["wredis"],  # the latter went on to another server
+        redirected=servers["hrsp_3xx"],
+    )
 
 
 class Refusals:

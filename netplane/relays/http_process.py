@@ -16,7 +16,6 @@ import msgspec
 from netplane.errors import NetworkError
 from netplane.relays.http_backends import (
     ONCE,
-    TRIAL_SERVER,
     WAITING_SERVER,
     Backend,
     server_address,
@@ -28,10 +27,9 @@ from netplane.relays.http_counts import (
     Counts,
     Refusals,
     counts,
-    counts_twice,
-    never_falling,
     rows,
     servers_commands,
+    trial_commands,
     trial_counts,
 )
 from netplane.relays.http_launch import PROGRAM
@@ -49,6 +47,7 @@ from netplane.relays.http_layout import (
 )
 from netplane.relays.http_redirects import PLAIN
 from netplane.relays.http_stuck import end_attempts, end_stuck
+from netplane.relays.http_unanswered import TRIAL_SERVER
 from netplane.relays.supervisor import ExitWatch, Patience
 
 log = logging.getLogger("shoal.netplane")
@@ -94,7 +93,6 @@ class Process:
         """Since this time of the event loop, a newer process takes the connections."""
         self.counted: Counts = Counter()
         self.trials: dict[str, Counter[str]] = {}
-        self._counts_twice: bool | None = None
         self._refusals, self.server_errors = Refusals(), 0
         self._unused_since: dict[tuple[str, str], float] = {}
         self._undeletable: set[tuple[str, str]] = set()
@@ -288,11 +286,8 @@ class Process:
         with contextlib.suppress(OSError):
             for id in services:
                 own = [name for name, owner in self.layout.owners.items() if owner == id]
-                if said := await self._asked_all(each for name in own for each in servers_commands(name)):
-                    if self._counts_twice is None and (info := await self.asked("show info")):
-                        self._counts_twice = counts_twice(info)
-                    now = trial_counts(said, twice=bool(self._counts_twice))
-                    self.trials[id] = never_falling(self.trials.get(id, Counter()), now)
+                if said := await self._asked_all(each for name in own for each in trial_commands(name)):
+                    self.trials[id] = trial_counts(said)
 
     async def refused_ports(self) -> tuple[tuple[str, int], ...]:
         """Return the services and ports whose tasks take no connection. Backends are read only after a 5xx,

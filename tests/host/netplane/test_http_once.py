@@ -1,4 +1,4 @@
-"""A request that has reached a task is not multiplied: not by a real HAProxy, and not by its clients."""
+"""A request that has reached a task is not multiplied by a real HAProxy or its clients, and counts once."""
 
 import asyncio
 import contextlib
@@ -6,6 +6,7 @@ import os
 import signal
 import socket
 import struct
+import subprocess
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from itertools import product
@@ -18,8 +19,9 @@ from h2.connection import H2Connection
 from h2.events import DataReceived, RequestReceived, ResponseReceived, StreamReset
 
 from cluster.extensions.http import H2C, HttpRoute
+from cluster.protocol.usage import Trial
 from netplane.model import Routed
-from netplane.relays import http_backends, http_config
+from netplane.relays import http_backends, http_config, http_counts
 from netplane.relays.http_unanswered import ANSWER_SECONDS
 from tests.support.ingress import DATE, Client, Node, Story, ask, run_alone, until
 
@@ -161,7 +163,30 @@ def by_http2(*requests: Request) -> list[str]:
 
 
 def site(tasks: tuple[str, ...] = REPLICAS, *, sleeps: bool = False, **options: object) -> Routed:
-    return Routed("web", HttpRoute(hosts=("web",), port=8080, **options), tasks, "web", sleeps=sleeps)
+    route = HttpRoute(hosts=("web",), port=8080, **options)
+    return Routed("web", route, tasks, "web", sleeps=sleeps, on_trial=tasks)
+
+
+async def on_trial(run_dir: Path, route: Routed) -> Node:
+    node = Node(run_dir)
+    node.records.trials = {"web": Trial()}
+    await node.join(route)
+    return node
+
+
+async def open_requests(node: Node) -> int:
+    told = await node.proxy._running.asked(http_counts.COMMAND)
+    return sum(int(row["scur"]) for row in http_counts.rows(told))
+
+
+async def failures(node: Node) -> tuple[int, int]:
+    """Wait until the proxy has ended all requests. Return the 5xx of the service, and those of its trial."""
+
+    async def is_idle() -> bool:
+        return not await open_requests(node)
+
+    await until(is_idle)
+    return (await node.proxy.counts())["web", "5xx"], (await node.proxy.trial_counts())["web"]["failed"]
 
 
 def fatal_requests() -> Iterator[Request]:
@@ -172,31 +197,38 @@ def fatal_requests() -> Iterator[Request]:
     yield Request("POST", "/close", 3, 3, (("expect", "100-continue"),))
 
 
-async def each_gets_502_and_reaches_one_task(replicas: Replicas, requests: list[Request]) -> None:
+async def each_gets_502_and_reaches_one_task(node: Node, replicas: Replicas, requests: list[Request]) -> None:
+    counted, _ = await failures(node)
     for request, client, used in product(requests, (by_http1, by_http2), (False, True)):
         replicas.received.clear()
         before = [FINE._replace(method=request.method)] * len(REPLICAS) * used
         statuses = await asyncio.to_thread(client, *before, request)
         seen = statuses, replicas.received[request.path]
         assert seen == (["200"] * len(before) + ["502"], 1), (request, client.__name__, seen)
+        counted += 1
+        assert (found := await failures(node)) == (counted, counted), (request, client.__name__, used, found)
 
 
 async def a_request_that_ends_its_task_gets_502(run_dir: Path) -> None:
-    replicas, node = await Replicas().start(), Node(run_dir)
-    await node.join(site())
+    replicas, node = await Replicas().start(), await on_trial(run_dir, site())
     fatal = list(fatal_requests())
     for route, requests in ((site(), fatal), (site(keep_alive=True), fatal), (site(sleeps=True), fatal[:4])):
         await node.route(route)
-        await each_gets_502_and_reaches_one_task(replicas, requests)
+        await each_gets_502_and_reaches_one_task(node, replicas, requests)
+    await node.route(site())
+    for method in ("GET", "POST"):
+        with socket.create_connection(("127.0.0.1", 80), 30) as connection:  # it stops sending, as `nc` does
+            connection.sendall(f"{method} /close HTTP/1.1\r\nHost: web\r\n\r\n".encode())
+            connection.shutdown(socket.SHUT_WR)
+            assert (await asyncio.to_thread(connection.recv, 12)).endswith(b"502")
     assert replicas.reuses, "some of them came on connections that were kept"
 
 
 async def early_hints_change_nothing(run_dir: Path) -> None:
-    replicas, node = await Replicas().start(), Node(run_dir)
-    await node.join(site(compress=True))
+    replicas, node = await Replicas().start(), await on_trial(run_dir, site(compress=True))
     assert await asyncio.to_thread(by_http1, Request("GET", "/hints")) == ["200"]
     fatal = [Request("GET", "/hints-and-close"), Request("POST", "/hints-and-close", 3, 3)]
-    await each_gets_502_and_reaches_one_task(replicas, fatal)
+    await each_gets_502_and_reaches_one_task(node, replicas, fatal)
 
 
 @contextlib.asynccontextmanager
@@ -251,10 +283,9 @@ async def an_upload_that_a_task_refuses_is_not_repeated(run_dir: Path) -> None:
 
 
 async def a_malformed_head_gets_502_while_the_task_stays(run_dir: Path) -> None:
-    replicas, node = await Replicas().start(), Node(run_dir)
-    await node.join(site())
+    replicas, node = await Replicas().start(), await on_trial(run_dir, site())
     requests = [Request("POST", "/malformed", length, 3) for length in (3, 90)]
-    await each_gets_502_and_reaches_one_task(replicas, requests)
+    await each_gets_502_and_reaches_one_task(node, replicas, requests)
 
 
 async def a_stream_that_a_task_resets_harms_no_other(run_dir: Path) -> None:
@@ -287,8 +318,7 @@ async def a_stream_that_a_task_resets_harms_no_other(run_dir: Path) -> None:
 async def a_slow_task_and_a_client_that_leaves_are_no_502(run_dir: Path) -> None:
     http_config._GLOBAL = http_config._GLOBAL.replace(f"server {ANSWER_SECONDS}s", "server 2s")
     http_backends.ACTION = http_backends.ACTION.replace(f"{ANSWER_SECONDS - 1}s", "1s")
-    replicas, node = await Replicas().start(), Node(run_dir)
-    await node.join(site())
+    replicas, node = await Replicas().start(), await on_trial(run_dir, site())
     hanging = (Request("GET", "/hang"), Request("POST", "/hang", 3, 3))
     client, left = Http2(), (*hanging, Request("POST", "/hang", 90_000, READ_AT_MOST))
     streams = [client.send(each) for each in left]
@@ -296,9 +326,27 @@ async def a_slow_task_and_a_client_that_leaves_are_no_502(run_dir: Path) -> None
     for each in streams:
         client.cancel(each)
     await until(lambda: asyncio.sleep(0, not replicas.open))
-    assert not (await node.proxy.counts())["web", "5xx"]
+    assert await failures(node) == (0, 0)
     asking = (asyncio.to_thread(by, FINE, each) for by in (by_http1, by_http2) for each in hanging)
     assert await asyncio.gather(*asking) == [["200", "504"]] * 4
+    assert await failures(node) == (4, 4)
+
+
+async def a_client_that_leaves_before_a_task_connects_is_no_error(run_dir: Path) -> None:
+    rule = "table ip t { chain c { type filter hook prerouting priority 0; tcp dport 8080 drop; }; }"
+    subprocess.run(["nft", rule], check=True)
+    node, client = await on_trial(run_dir, site()), Http2()
+    streams = [client.send(each) for each in (FINE, Request("DELETE", "/"), Request("POST", "/", 3, 3))]
+    with socket.create_connection(("127.0.0.1", 80)) as upload:
+        upload.sendall(b"PUT / HTTP/1.1\r\nHost: web\r\nContent-Length: 9\r\n\r\nhalf")
+
+        async def all_wait() -> bool:
+            return await open_requests(node) == len(streams) + 1
+
+        await until(all_wait)
+    for each in streams:
+        client.cancel(each)
+    assert await failures(node) == (0, 0)
 
 
 async def no_connection_is_idle_when_a_server_would_close_it(run_dir: Path) -> None:
@@ -335,6 +383,7 @@ async def a_server_without_dates_gets_new_connections(run_dir: Path) -> None:
         a_malformed_head_gets_502_while_the_task_stays,
         a_stream_that_a_task_resets_harms_no_other,
         a_slow_task_and_a_client_that_leaves_are_no_502,
+        a_client_that_leaves_before_a_task_connects_is_no_error,
         no_connection_is_idle_when_a_server_would_close_it,
         a_server_without_dates_gets_new_connections,
     ],
