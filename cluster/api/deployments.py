@@ -43,7 +43,9 @@ class WantedService(_Message, frozen=True, forbid_unknown_fields=True):
 
     `DependsOn` is written as the label `shoal.depends-on`, which it overrules. A `Migration` completes before
     the services are updated; a job that another waits for is one anyway. If it is stored with the spec
-    `Written`, it keeps that. `StartsAgain`: a service whose tasks have all ended is restarted.
+    `Written`, it keeps that. Another service whose `Written` has no restart policy keeps its running policy,
+    unless an earlier release stated that policy.
+    `StartsAgain`: a service whose tasks have all ended is restarted.
     `Recreate`: its tasks are replaced even if nothing changes. `NoStart`: a service that is new or stopped
     is written, and is stopped afterwards; the flag has no effect on another service.
     Without `Pinning`, the image is used as given. `keep` takes the stack's digest for its name, and `never`

@@ -11,7 +11,6 @@ from cluster.protocol.dataplane import GAP_HELD_FOR
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
 from cluster.spec.effective import update_config
-from cluster.states import RestartCondition
 from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
 from cluster.values.stack_label import DEFAULTS, OVERLAPS
@@ -79,29 +78,6 @@ def by_hand_warning(step: DeploymentStep) -> list[str]:
     return [printable(text)] if undone else []
 
 
-def restart_warning(step: DeploymentStep) -> list[str]:
-    """Return a list with one warning if the step changes a service's restart condition from `any` to `none`.
-
-    The list is empty otherwise, and for jobs.
-    """
-    if (
-        step.before is None
-        or step.service is None
-        or step.migration
-        or mode_word(step.service).endswith("job")
-    ):
-        return []
-    if (_restarts(step.before.spec), _restarts(step.service)) != (
-        RestartCondition.ANY,
-        RestartCondition.NONE,
-    ):
-        return []
-    return [
-        f"service {step.name} will no longer be restarted when it crashes. To keep automatic restarts, set "
-        "`restart: unless-stopped`"
-    ]
-
-
 def cron_warning(step: DeploymentStep, written: ServiceSpec | None) -> list[str]:
     """Return a list with one warning if the Compose file gives a cron job unlimited restarts, or else [].
 
@@ -118,11 +94,6 @@ def cron_warning(step: DeploymentStep, written: ServiceSpec | None) -> list[str]
         'this, set `restart: "no"` or `restart: on-failure:5`'
     )
     return [text] if endless or step.changed else []
-
-
-def _restarts(spec: ServiceSpec) -> str:
-    policy = spec.task_template.restart_policy
-    return (policy.condition if policy else "") or RestartCondition.ANY
 
 
 def change_lines(changes: Sequence[FieldChange]) -> list[str]:

@@ -32,8 +32,9 @@ from manager.deployments.context import Context
 from manager.deployments.kinds import networks, payloads, pulls, volumes
 from manager.deployments.members import Member, first_members, members, needed_by, runs_once
 from manager.deployments.one_off_jobs import is_never_undone, is_one_off
-from manager.deployments.plan_text import by_hand_warning, cron_warning, restart_warning
+from manager.deployments.plan_text import by_hand_warning, cron_warning
 from manager.deployments.releases import released_steps, services_of
+from manager.deployments.restart_policies import with_kept_policies
 from manager.deployments.steps import kind_of
 from manager.deployments.writers import kept_sharing, second_writers, with_shares, written_sources
 from manager.orchestrator.readiness import CRASH, readiness
@@ -85,7 +86,7 @@ class Planner:
             replace(each, spec=self._with_host_name(self._with_stack_label(each.spec)))
             for each in wanted.services
         ]
-        own = self._with_drivers(own)
+        own = with_kept_policies(view, self._stack, self._with_drivers(own))
         if self._policy.keeps_project_settings:
             own = [replace(each, spec=self._with_project_settings(each.spec)) for each in own]
         if self._keeps_files():
@@ -289,7 +290,6 @@ class Planner:
                 step = replace(step, changes=changes)
             self.warnings += by_hand_warning(step)
             if self._policy.kind is Kind.RELEASE:
-                self.warnings += restart_warning(step)
                 self.warnings += cron_warning(step, self._written.get(step.name))
             if step.state is StepState.PENDING:
                 self.warnings += kind_of(step).apply(seen, self._context, step)

@@ -1,7 +1,7 @@
 """Answers questions about a stack's history, such as which release a rollback returns to. Pure."""
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import takewhile
 
 from cluster.extensions.autoscaling import PREFIX as AUTOSCALING
@@ -154,7 +154,12 @@ def held(releases: Sequence[Deployment]) -> set[str]:
 
 
 def released_steps(view: View, stack: str) -> dict[tuple[StepKind, str], DeploymentStep]:
-    """Return the step that last deployed each of a stack's objects, by the object's kind and name.
+    """Return the step that last deployed each of a stack's objects, by the object's kind and name."""
+    return applied_steps(view, history(view, stack))
+
+
+def applied_steps(view: View, releases: Iterable[Deployment]) -> dict[tuple[StepKind, str], DeploymentStep]:
+    """Return the step that last deployed each object in these releases, which come newest first.
 
     These steps do not count:
 
@@ -163,7 +168,7 @@ def released_steps(view: View, stack: str) -> dict[tuple[StepKind, str], Deploym
     - Steps that only record the spec of a service that a partial deployment skips (`recorded`).
     """
     steps: dict[tuple[StepKind, str], DeploymentStep] = {}
-    for release in history(view, stack):
+    for release in releases:
         back = release.status in (DeploymentStatus.ROLLED_BACK, DeploymentStatus.ROLLING_BACK)
         for step in reversed(view.steps_of(release.id)):
             stays = step.state is StepState.APPLIED or (step.state is StepState.FAILED and step.since > 0)

@@ -31,6 +31,7 @@ from manager.deployments.local_volumes import with_volume_marks
 from manager.deployments.members import Member, runs_once
 from manager.deployments.one_off_jobs import has_quit, is_never_undone, is_one_way, may_fail
 from manager.deployments.releases import needs_of
+from manager.deployments.restart_policies import sent_template
 from manager.orchestrator.jobs.job import is_job, is_undone
 from manager.orchestrator.jobs.job_outcome import silent_hosts
 from manager.orchestrator.readiness import CRASH, readiness
@@ -89,7 +90,7 @@ def draft(
         optional=member.optional if member.migration else is_dispensable,
         one_way=member.migration or runs_once(spec) or ends_by_itself,
         network_names={id: each.spec.name for id in targets if (each := unscoped(tx).get(Network, id))},
-        sent_objects=sent_objects(wanted.spec.task_template),
+        sent_objects=sent_objects(sent_template(wanted)),
         registry_auth=wanted.registry_auth,
         keeps_scale=keeps_scale,
         new_folders=context.new_folders.get(spec.name, {}),
@@ -251,7 +252,8 @@ def keeps_form(tx: Transaction, member: Member, old: Service) -> bool:
 
 def _form(tx: Transaction, member: Member, old: Service | None) -> ServiceSpec:
     written = member.wanted.written
-    return written if written and old and keeps_form(tx, member, old) else member.wanted.spec
+    keeps = member.migration and old is not None and keeps_form(tx, member, old)
+    return written if written and keeps else member.wanted.spec
 
 
 def _restarted(

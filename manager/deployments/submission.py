@@ -48,6 +48,7 @@ from manager.deployments.releases import (
     revision,
     services_of,
 )
+from manager.deployments.restart_policies import restates
 from manager.deployments.restarts import is_only_restarted
 from manager.deployments.restore_points.planning import plan_restore_point
 from manager.deployments.steps import kind_of
@@ -462,8 +463,8 @@ def check(planned: Planned) -> None:
 def unchanged(planned: Planned, now: int) -> Deployment | None:
     """Return the stack's newest release if the plan changes nothing, or None if a new release is needed.
 
-    The plan must have no writes. In addition, either the newest release has the status DEPLOYED and all
-    services are ready, or the newest release waits only for a canary to be promoted or aborted.
+    The plan must have no writes, and no restart policy to record. In addition, either the newest release has
+    the status DEPLOYED and all services are ready, or it waits only for a canary to be promoted or aborted.
     """
     last, view = newest(planned.before, planned.deployment.stack), planned.before
     if last is None or any(step.state is not StepState.APPLIED for step in planned.steps):
@@ -474,7 +475,7 @@ def unchanged(planned: Planned, now: int) -> Deployment | None:
         if is_unfinished(last)
         else not left and last.status is DeploymentStatus.DEPLOYED
     )
-    return last if same else None
+    return last if same and not restates(view, planned.deployment, planned.steps) else None
 
 
 async def submit(store: Store, planned: Planned, wanted: WantedStack, now: int) -> Deployment:

@@ -25,6 +25,7 @@ from shoal.client_side.rollout import Rollout, standings
 from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
 from shoal.deploy.preparation import NOTHING, Choices, Preparation, again
+from shoal.deploy.restarts import with_kept_restarts
 from shoal.deploy.result import Planned, Result, Status
 from shoal.earlier.older_managers import check_groups, warn_of_ignored_options
 from shoal.stack.planning import plan_lines, plan_of
@@ -90,9 +91,10 @@ class Run(Preparation):
     def _completed(self, outline: Stack) -> Stack:
         """Return the stack with its images, and with all that it keeps of the running one."""
         built = self._keep_volumes(self._keep_secrets(self._build(outline)))
-        stack, judgement = self._keep_inputs(built, self._services())
+        deployed = self._services()
+        stack, judgement = self._keep_inputs(built, deployed)
         self._conclude_inputs(judgement)
-        return stack
+        return with_kept_restarts(stack, deployed)
 
     def _specs(self) -> dict[str, SpecJson]:
         """Return the services' specs without their modes: the autoscaler's work spoils no plan."""

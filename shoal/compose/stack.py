@@ -153,6 +153,7 @@ class _Checker:
                 resolve=given.get("resolve", ""),
                 starts_again=given.get("starts_again", False),
                 host_paths=tuple(given.get("host_paths", ())),
+                restart_unset=given.get("restart_unset", False),
             )
         return made
 

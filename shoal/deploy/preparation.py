@@ -1,7 +1,7 @@
 """Every run of `shoal deploy` builds the project, shows a plan and asks."""
 
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
@@ -55,6 +55,7 @@ from shoal.deploy.notes import sift
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.refusals import check_plan
 from shoal.deploy.registries import Registries
+from shoal.deploy.restarts import restart_notes
 from shoal.deploy.result import Result, Status
 from shoal.deploy.selection import builds_for, part_of, with_counts
 from shoal.earlier import project_config
@@ -326,17 +327,20 @@ class Preparation:
         specs: list[SpecJson],
         plan: PlanJson,
         hints: Sequence[str] = (),
+        restarted: Collection[str] = (),
     ) -> None:
         """Show the result's plan of these specs, between the notes and the warnings about data.
 
-        `hints` are notes that the result has among the lines of its plan.
+        `hints` are notes that the result has among the lines of its plan. The services in `restarted` keep
+        their restarts, although their files name no policy.
         """
         result, project = self._result, self._project
         images = {spec["Name"]: spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in specs}
         left = (*self._build_notes, *self._left(stack, deployed), *self._bases(deployed, images))
         inputs = (each if each in self._inputs.kept_notes else Reminder(each) for each in self._inputs.notes)
+        of_files = (*project.notes, *restart_notes(stack, restarted, safe=self._safe))
         notes = dict.fromkeys(
-            (*map(Reminder, self._verdict.notes), *project.notes, *stack.warnings, *left, *inputs)
+            (*map(Reminder, self._verdict.notes), *of_files, *stack.warnings, *left, *inputs)
         )
         result.warnings += self._inputs.warnings
         own = [*(note for note in notes if note not in project.warnings), *self._profile_notes]

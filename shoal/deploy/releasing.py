@@ -35,6 +35,7 @@ from shoal.deploy.following import BriefNews, News, follow, no_line, stack_lines
 from shoal.deploy.notes import kept_files_notes, profile_note
 from shoal.deploy.preparation import DEPLOY, NOTHING, Choices, Preparation, again
 from shoal.deploy.refusals import note_preview, unplaced_warnings
+from shoal.deploy.restarts import kept_restarts
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.selection import selected
 from shoal.deploy.wanted import check_preview, timeout_of, wanted_stack
@@ -264,7 +265,8 @@ class Releasing(Preparation):
             hints += kept_files_notes(deployed, [each.spec for each in wanted.services])
         self._told_notes = preview.told_notes
         self._profile_notes = list(map(profile_note, preview.profiles))
-        self._present(stack, deployed, [spec_json(each.spec) for each in wanted.services], outcome, hints)
+        specs = [spec_json(each.spec) for each in wanted.services]
+        self._present(stack, deployed, specs, outcome, hints, kept_restarts(stack, deployed, preview.steps))
         self._check_data(stack, deployed, outcome)
         self._check_obstacles()
         return changes

@@ -65,6 +65,8 @@ def wanted_stack(
         if written is not None:
             template = replace(spec.task_template, restart_policy=written.task_template.restart_policy)
             written = replace(written, task_template=template)
+        elif service.restart_unset:
+            written = replace(spec, task_template=replace(spec.task_template, restart_policy=None))
         return WantedService(
             spec=spec,
             depends_on=",".join(map(str, service.depends_on.values())),

@@ -128,22 +128,7 @@ def _restart(work: Translation, name: str, given: LongService) -> None:
     if given.get("restart", "no") == "no":
         given["deploy"]["restart_policy"] = {"condition": "none"}
         given["starts_again"] = True
-        if "restart" not in given and not _runs_once(work, name):
-            work.note(
-                name,
-                work.at(name),
-                "`restart` is not set, so a task that "
-                f"{'exits' if work.safe else 'exits or whose node fails'} is not replaced until the next "
-                "deployment: write `restart: unless-stopped` for a server",
-            )
-
-
-def _runs_once(work: Translation, name: str) -> bool:
-    waits = (each.get("depends_on") for each in work.services.values())
-    return work.services[name]["deploy"].get("mode", "").endswith("job") or any(
-        isinstance(each, dict) and each.get(name, {}).get("condition") == "service_completed_successfully"
-        for each in waits
-    )
+        given["restart_unset"] = "restart" not in given
 
 
 def _process(work: Translation, name: str, given: LongService) -> None:

@@ -60,8 +60,12 @@ class Translation:
     def notes(self) -> Iterator[str]:
         """Yield the notes from the top of each file to its bottom, each with its first place."""
         first = {text: next(iter(owners.values())) for text, owners in self._notes.items()}
-        for text, node in sorted(first.items(), key=lambda each: (each[1].file, each[1].line)):
-            others = list(self._notes[text])[1:]
-            more = f" and {len(others) - _NAMED} more" if len(others) > _NAMED else ""
-            also = f" (also {', '.join(others[:_NAMED])}{more})" if others else ""
-            yield node.note(text, also)
+        for text in sorted(first, key=lambda each: (first[each].file, first[each].line)):
+            yield shared_note(text, self._notes[text])
+
+
+def shared_note(text: str, places: Mapping[str, Node]) -> str:
+    """Return one note for several services, by name: it has the first one's place, and names the others."""
+    first, *others = places
+    more = f" and {len(others) - _NAMED} more" if len(others) > _NAMED else ""
+    return places[first].note(text, f" (also {', '.join(others[:_NAMED])}{more})" if others else "")

@@ -60,6 +60,8 @@ class Service:
     """It has no restart policy, and a deployment starts it again if it has ended, as `compose up` does."""
     host_paths: tuple[str, ...] = ()
     """Compose would create these sources of its bind mounts if they were missing."""
+    restart_unset: bool = False
+    """Its file names no restart policy. The spec has no restarts, but a running service may keep its own."""
 
     @property
     def is_step(self) -> bool:

@@ -352,6 +352,7 @@ class LongService(IgnoredKeys, _Extensions, total=False):
     privileges: Special[_Privileges]
     resolve: Special[str]
     starts_again: Special[bool]
+    restart_unset: Special[bool]
     host_paths: Special[list[str]]
 
 

@@ -165,14 +165,6 @@ async def test_a_renamed_database_needs_prune(live: Live, defaults: str, told: s
         assert "--prune" not in str(plan)
 
 
-async def test_turning_restarts_off_gets_a_warning(live: Live) -> None:
-    never = service("web", Template={"RestartPolicy": {"Condition": "none"}})
-    await live.deploy(service("web"), Defaults="plain")
-    (warning,) = (await live.deploy(never, Defaults="safe"))["Warnings"]
-    assert "set `restart: unless-stopped`" in warning
-    assert not (await preview(live, never)).get("Warnings")
-
-
 async def test_a_changed_cron_job_is_not_said_to_run(live: Live) -> None:
     cron = {"Mode": {"ReplicatedJob": {}}, "Labels": {SCHEDULE: "0 3 1 1 *"}}
     await live.deploy(service("cron", Spec=cron))

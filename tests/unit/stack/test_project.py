@@ -15,6 +15,7 @@ from cluster.validation.size import check_service_size
 from shoal.compose.project.loading import load_project
 from shoal.compose.project.variables import parse_env, substitute
 from shoal.compose.syntax.node import Remarks
+from shoal.deploy.restarts import restart_notes
 from tests.unit.stack.project_folder import Folder, files, mounts
 
 
@@ -42,7 +43,7 @@ def test_limits_move_under_deploy(folder: Folder) -> None:
 )
 def test_a_service_restarts_only_if_it_says_so(folder: Folder, web: str, condition: str) -> None:
     assert folder.task(web)["RestartPolicy"]["Condition"] == condition
-    assert any("is not replaced" in note for note in folder.load(web).notes) == (not web)
+    assert len(list(restart_notes(folder.load(web).stack({}), (), safe=False))) == (not web)
 
 
 def test_a_file_may_ask_for_its_defaults(folder: Folder) -> None:
@@ -57,7 +58,7 @@ def test_a_file_may_ask_for_its_defaults(folder: Folder) -> None:
 
 def test_with_safe_defaults_a_lost_node_and_the_scale_are_the_clusters_matter(folder: Folder) -> None:
     folder.safe = True
-    (note,) = folder.load("").notes
+    (note,) = restart_notes(folder.load("").stack({}), (), safe=True)
     assert "a task that exits is not replaced" in note
     mode = folder.load("").stack({}).services[0].spec.mode
     assert mode == ServiceMode(replicated=ReplicatedMode(replicas=None))
