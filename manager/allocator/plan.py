@@ -45,7 +45,6 @@ Key = tuple[type[StoreObject], str]
 ALLOCATED = "pending task scheduling"
 WAITING = "waiting for the allocation of addresses and ports"
 DNSRR = "dnsrr"
-Target = tuple[Network, NetworkAttachmentConfig]
 
 
 def to_allocate(task: Task) -> bool:
@@ -192,10 +191,8 @@ class Plan:
         configs = task.spec.networks or service.spec.networks or ()
         before = {attachment.network_id: attachment for attachment in task.networks}
         attachments = []
-        targets = self._targets(configs, endpoint.spec, meshed=_is_meshed(service.spec, endpoint.ports))
-        if endpoint.ports:
-            targets = self._with_entrance(targets)
-        for network, config in targets:
+        meshed = _is_meshed(service.spec, endpoint.ports)
+        for network, config in self._targets(configs, endpoint.spec, meshed=meshed):
             held = before.get(network.id)
             given = held.addresses[0] if held is not None and held.addresses else None
             if given is None and network.id in kept:
@@ -219,9 +216,9 @@ class Plan:
 
     def _targets(
         self, configs: Iterable[NetworkAttachmentConfig], spec: EndpointSpec, *, meshed: bool
-    ) -> list[Target]:
+    ) -> list[tuple[Network, NetworkAttachmentConfig]]:
         """The networks that are meant, each once; first the ingress network if the tasks are in the mesh."""
-        targets: dict[str, Target] = {}
+        targets: dict[str, tuple[Network, NetworkAttachmentConfig]] = {}
         if meshed and spec.mode != DNSRR:
             ingress = self._current(self._ingress)
             if ingress is None:
@@ -236,13 +233,6 @@ class Plan:
                 raise InvalidArgument(f"network {config.target} not found")
             targets.setdefault(network.id, (network, config))
         return list(targets.values())
-
-    def _with_entrance(self, targets: list[Target]) -> list[Target]:
-        """Add the ingress network if all are internal, because a host-mode port leads into none of those."""
-        ingress = self._current(self._ingress)
-        if ingress is None or {network.spec.internal for network, _ in targets} != {True}:
-            return targets
-        return [(ingress, NetworkAttachmentConfig(target=ingress.id)), *targets]
 
     def _address(self, network: Network, held: str | None, service_id: str = "") -> str:
         """The address that is held already, or the next free one; for a task of a service, or something else.

@@ -259,12 +259,14 @@ class PathTracer:
             if network_id not in self._networks() and self._has(network_id, address)
         ]
         if foreign:
-            name = scene.network_name(foreign[0])
+            name, record = scene.network_name(foreign[0]), scene.records.networks.get(foreign[0])
             walk.bad(
                 "way",
                 f"{address} is in network {name}, {self._source.title} in {scene.names(self._networks())}: "
                 "networks don't reach each other",
-                f"put both into one network, for example `docker network connect {name} CONTAINER`",
+                policy.AROUND_INGRESS
+                if record is not None and record.ingress
+                else f"put both into one network, for example `docker network connect {name} CONTAINER`",
             )
             return
         sandbox = self._source.sandbox
@@ -272,7 +274,7 @@ class PathTracer:
             whose = "its" if self._source.elsewhere is not None else "this"
             self._beyond(f"{address} is in no network of Shoal's: {whose} node's routes decide")
             return
-        if policy.stays_inside(walk, self._source, address):
+        if policy.stays_inside(walk, self._source, f"{address} is outside"):
             return
         leading = (default_interface6 if ":" in address else default_interface)(sandbox.interfaces)
         if leading is None:

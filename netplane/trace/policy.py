@@ -8,6 +8,10 @@ from netplane.rules.walls import has_walls
 from netplane.trace.progress import Walk
 from netplane.trace.source import Source
 
+AROUND_INGRESS = (
+    "connect to a published port of a node, or use the service's name in a network that both are in"
+)
+
 
 def lets_in(walk: Walk, source: Source, endpoint: EndpointRecord, port: int) -> bool:
     """Record the policy that decides on a connection to a task, if any; return whether it is allowed."""
@@ -18,7 +22,7 @@ def lets_in(walk: Walk, source: Source, endpoint: EndpointRecord, port: int) -> 
             "policy",
             f"{source.title} does not reach {endpoint.task_name} through the ingress network, which only "
             "carries published ports and HTTP routes",
-            "connect to a published port of a node, or use the service's name in a network that both are in",
+            AROUND_INGRESS,
         )
         return False
     service = records.service((endpoint.network_id, endpoint.service_id))
@@ -73,13 +77,13 @@ def meets_wall(walk: Walk, source: Source, other: SandboxRecord, segment: Segmen
     return True
 
 
-def stays_inside(walk: Walk, source: Source, address: str) -> bool:
-    """Record and return whether an internal container is kept from an address outside its networks."""
+def stays_inside(walk: Walk, source: Source, goal: str) -> bool:
+    """Record and return whether the source is internal. `goal` says what it asks for beyond its networks."""
     if source.sandbox is None or not is_internal(source.sandbox.interfaces):
         return False
     walk.bad(
         "way",
-        f"{address} is outside, and there is no route out of {walk.scene.names(source.resolvable)}",
+        f"{goal}, and there is no route out of {walk.scene.names(source.resolvable)}",
         "they are internal: add a network that is not",
     )
     return True

@@ -34,15 +34,17 @@ async def to_this_node(walk: Walk, sender: Source, address: str) -> Target | Non
         own = walk.target.address or host in (service.name, service.service_id)
         if own and published.protocol == walk.protocol and port in _numbers(walk, published):
             by_ipv4 = here == "::1" or not scene.records.networks[service_network].subnets6
-            is_open, reached = not published.at or any(_at(each, here) for each in published.at), published
+            is_open, reached = _is_open(walk, published, here), published
             if ":" in here and by_ipv4 and published.protocol in RELAYED_PROTOCOLS and is_open:
                 here = _passed_on(walk, LIMITED_UPSTREAM) if published.at else _passed_on(walk)
                 reached = replace(published, at=())
             await _mesh(walk, sender, service_network, service, reached, here)
             return Target(here, published.published)
     elsewhere: dict[str, str] = {}
+    services = {service.service_id for _, service in scene.services(host)}
     for record, mapped in _host_ports(walk):
         named = host in (scene.title(record), record.sandbox.id[:12], record.spec.hostname)
+        named = named or record.spec.service_id in services
         if (walk.target.address or named) and mapped.protocol == walk.protocol and port == mapped.published:
             if record.sandbox.id in scene.closed:
                 walk.bad(
@@ -158,7 +160,7 @@ async def _mesh(
 ) -> None:
     scene = walk.scene
     title = f"port {port.published}/{port.protocol} of every node routes to service {service.name}"
-    if port.at and walk.target.address and not any(_at(place, here) for place in port.at):
+    if walk.target.address and not _is_open(walk, port, here):
         walk.bad(
             "balance",
             f"{title}, but only at {', '.join(port.at)} (label shoal.publish), and not at {here}",
@@ -219,6 +221,13 @@ async def _mesh(
     way = PathTracer(walk, Source("this node"))
     for each in held[:_MAX_BACKENDS]:
         await way.to(each, port.target)
+
+
+def _is_open(walk: Walk, port: PublishedPort, address: str) -> bool:
+    """Return whether a port is open at an address of this node. A range leaves out networks' gateways."""
+    segments = (each for each in walk.scene.segments.values() if each.resolves_names)
+    is_gateway = any(address in (each.gateway, each.gateway6) for each in segments)
+    return not port.at or any(_at(each, address) for each in port.at if not (is_gateway and "/" in each))
 
 
 def _at(place: str, address: str) -> bool:

@@ -5,7 +5,7 @@ import socket
 from collections.abc import Sequence
 
 from cluster.protocol.dataplane import ServiceRecord
-from netplane.names.zones import links_of
+from netplane.names.zones import links_of, servers_of
 from netplane.trace import policy
 from netplane.trace.model import Kernel, Scene, Target, Trace, listens
 from netplane.trace.path import PathTracer
@@ -143,7 +143,7 @@ def _resolve(walk: Walk, sender: Source) -> list[str]:
             "run it in a network that you made: `docker network create NAME`, then --network NAME",
         )
         return []
-    others = sender.sandbox.spec.dns.servers or scene.host_servers if sender.sandbox is not None else ()
+    others = servers_of(sender.sandbox, tuple(scene.host_servers)) if sender.sandbox is not None else ()
     servers = ", ".join(others)
     walk.bad(
         "name",
@@ -167,7 +167,8 @@ async def _onwards(walk: Walk, sender: Source, address: str, way: PathTracer) ->
     if of_node and policy.keeps_from_metrics(walk, sender, address):
         return
     if own:
-        if own_host(walk, sender, address) or policy.stays_inside(walk, sender, address):
+        goal = f"the published ports and routes at {address} lead to other networks"
+        if own_host(walk, sender, address) or policy.stays_inside(walk, sender, goal):
             return
         await to_this_node(walk, sender, address)
         return

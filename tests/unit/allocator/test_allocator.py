@@ -336,20 +336,3 @@ async def test_the_last_good_version_keeps_its_networks_and_ports_during_a_rollo
     await world.change(Service, "s", rollout=None)
     assert world.vips("s").keys() == {"ingress", "new"}
     assert [each.published_port for each in world.service("s").endpoint.ports] == [9090]
-
-
-@pytest.mark.parametrize("mode", ["vip", "dnsrr"])
-async def test_a_host_mode_port_enters_an_internal_task_by_the_ingress_network(
-    world: World, mode: str
-) -> None:
-    await world.create(network("inside", internal=True), network("open"))
-    ports = [port(80, 8080, "host")]
-    services = (
-        service("internal", "", "inside", ports=ports, mode=mode),
-        service("mixed", "", "inside", "open", ports=[port(80, 8081, "host")], mode=mode),
-        service("closed", "", "inside", mode=mode),
-    )
-    await world.create(*services, *(task(f"of-{each.id}", each) for each in services))
-    assert list(world.addresses("of-internal")) == ["ingress", "inside"]
-    assert list(world.addresses("of-mixed")) == ["inside", "open"]
-    assert list(world.addresses("of-closed")) == ["inside"]
