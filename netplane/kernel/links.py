@@ -68,6 +68,8 @@ def rtnetlink(what: str) -> Iterator[Any]:
         raise KernelRefused(f"{what}: {reason}", int(error.code)) from error
 
 
+OVERLAY_PREFIX, LOCAL_PREFIX = "sho", "shb"
+"""The names of the bridges of overlay networks, and of a user's local networks, begin with these."""
 NO_SOURCE = "0.0.0.0"
 """A VXLAN device with this local address sends from the one that the route gives."""
 
@@ -440,7 +442,7 @@ def address_at(places: Sequence[str]) -> str:
 
 def addresses_at(places: Sequence[str]) -> list[str]:
     """Return the host's addresses that match the places (addresses, subnets, interfaces), in their order.
-    IPv6 link-local addresses are left out."""
+    IPv6 link-local addresses are left out, and a subnet does not match the gateway of a user's network."""
     with rtnetlink("looking for an address") as route:
         held = [
             (ipaddress.ip_address(each.get_attr("IFA_LOCAL") or each.get_attr("IFA_ADDRESS")), each["index"])
@@ -452,7 +454,9 @@ def addresses_at(places: Sequence[str]) -> list[str]:
         for address, index in held:
             if address.version == 6 and address.is_link_local:
                 continue
-            if place == name_of(index) or (subnet is not None and address in subnet):
+            name = name_of(index)
+            is_meant = "/" not in place or not is_generated(name, OVERLAY_PREFIX, LOCAL_PREFIX)
+            if place == name or (subnet is not None and address in subnet and is_meant):
                 addresses[str(address)] = None
     return list(addresses)
 

@@ -34,7 +34,7 @@ from netplane.networks.underlay import Underlay
 
 log = logging.getLogger("shoal.netplane")
 
-BRIDGE_PREFIX = "sho"
+BRIDGE_PREFIX = links.OVERLAY_PREFIX
 VXLAN_PREFIX = "shx"
 _ENOENT, _ENODEV = 2, 19
 

@@ -164,8 +164,11 @@ class Filters:
         bridges = (
             way for each in sandbox.interfaces if not each.kind for way in (each.gateway, each.gateway6)
         )
+        known = filter(None, map(self._records.networks.get, sandbox.networks))
+        subnets = (subnet for each in known if each.internal for subnet in (*each.subnets, *each.subnets6))
+        internal = (bare(each.gateway) for each in subnets)  # the sandbox has no route by these
         own = (self._tasks(each, sandbox.spec.service_id) for each in sandbox.networks)
-        return self._both(ingress, nodes).union(filter(None, bridges), *own)
+        return self._both(ingress, nodes).union(filter(None, (*bridges, *internal)), *own)
 
     def _named(self, sandbox: SandboxRecord, stack: str, rule: Rule) -> frozenset[str]:
         return frozenset().union(

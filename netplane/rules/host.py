@@ -201,6 +201,7 @@ def _frame(family: str) -> str:
   chain into_networks {{
     {family} saddr {_LOOPBACK[family]} masquerade
     ct status dnat {family} saddr @subnets masquerade
+    {internal.entering(family)} masquerade
   }}
   chain postrouting {{
     type nat hook postrouting priority 100
@@ -226,6 +227,7 @@ def _frame(family: str) -> str:
     {internal.ONLY_ANSWERS}
     ct state established,related accept
     counter name iifname map @internal drop
+    {internal.entering(family)} accept
     counter name oifname map @internal drop
     iifname @bridges {control} counter name iifname map @to_host reject with tcp reset
     {family} daddr @nodes {metrics} counter name iifname map @to_host reject with tcp reset

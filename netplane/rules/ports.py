@@ -17,6 +17,7 @@ from netplane.model import HostPort, PortKey, Published
 from netplane.relays.datagrams import DATAGRAMS, redirect_address
 from netplane.relays.ipv4_relay import LIMITED, LIMITED_DATAGRAMS, LIMITED_UPSTREAM, RELAY, RELAY_VIA
 from netplane.rules.host import ASKED, FAMILIES, TABLE
+from netplane.rules.internal import ENTRANCES
 
 RulesOf = Callable[[Published], list[str]]
 _NOT_FROM_RELAY = f"ip saddr . ip daddr != {{ 127.0.0.1 . {LIMITED_UPSTREAM} }}"
@@ -35,6 +36,7 @@ HOST_PORTS = (
     "host_ports",
     "host_ports_at",
     "routed_ports",
+    ENTRANCES,
     "relayed_host_ports",
     "datagrams_host_ports",
     *VIA_MAPS,
@@ -240,7 +242,7 @@ def _rules(family: str, published: Published) -> list[str]:
 
 
 def _elsewhere(family: str, places: Sequence[str]) -> list[str] | None:
-    """The rule that leaves packets to other places than these to the host itself; None if all are of the
+    """The rules that leave packets to other places than these to the host itself; None if all are of the
     other family. What the host sends has come in by no interface: the condition on those lets it pass."""
     subnets = [each for each in places if not is_interface(each) and "%" not in each]  # a zone is any text
     addresses = [_subnet(each) for each in subnets if FAMILIES[version(each) == 6] == family]
@@ -249,7 +251,13 @@ def _elsewhere(family: str, places: Sequence[str]) -> list[str] | None:
         return None
     conditions = [f"{family} daddr != {{ {', '.join(addresses)} }}"] if addresses else []
     conditions += [f"iifname != {{ {', '.join(interfaces)} }}"] if interfaces else []
-    return [f"{' '.join(conditions)} return"] if conditions else []
+    rules = [f"{' '.join(conditions)} return"] if conditions else []
+    if any("/" in each for each in addresses):
+        # A range such as 10.0.0.0/8 also has the gateways of container networks, which nobody means by it.
+        named = ", ".join(each for each in addresses if "/" not in each)
+        unnamed = f" {family} daddr != {{ {named} }}" if named else ""
+        rules.insert(0, f"{family} daddr @gateways{unnamed} return")
+    return rules
 
 
 def _subnet(place: str) -> str:

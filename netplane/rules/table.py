@@ -35,8 +35,8 @@ from netplane.networks import gateway_modes
 from netplane.networks.overlay import device_names
 from netplane.relays.datagrams import redirect_address
 from netplane.rules import host as host_rules
+from netplane.rules import internal, renewal, transit, udp_ports, walls
 from netplane.rules import ports as port_rules
-from netplane.rules import renewal, transit, udp_ports, walls
 from netplane.rules import routes as route_rules
 from netplane.rules.host import ADVERTISED, FAMILIES, NOTHING, TABLE, Contents
 
@@ -507,11 +507,13 @@ def _open(record: SandboxRecord) -> str:
     ports = record.sandbox.ports
     addresses = gateway_modes.translated(record.interfaces, *entry(record))
     direct = gateway_modes.open_ports("add", record.interfaces, ports)
-    return port_rules.open_host_ports(*addresses, ports) + direct
+    entrances = internal.entrances("add", record, addresses)
+    return port_rules.open_host_ports(*addresses, ports) + direct + entrances
 
 
 def _close(record: SandboxRecord) -> str:
     ports = record.sandbox.ports
     addresses = gateway_modes.translated(record.interfaces, *entry(record))
     direct = gateway_modes.open_ports("delete", record.interfaces, ports)
-    return port_rules.close_host_ports(*addresses, ports) + direct
+    entrances = internal.entrances("delete", record, addresses)
+    return port_rules.close_host_ports(*addresses, ports) + direct + entrances

@@ -12,7 +12,7 @@ from netplane.networks.drivers import addressing
 from netplane.networks.drivers.driver import Draft
 from netplane.networks.pool import is_pair
 
-PREFIX = "shb"
+PREFIX = links.LOCAL_PREFIX
 DEFAULT_DEVICE = "shoal0"
 
 

@@ -21,8 +21,8 @@ from cluster.values.ports import Protocol
 from netplane.model import DNS, Attachment, HostPort, SandboxSpec
 from netplane.rules.host import link_local_of
 from tests.host.netplane.lab_cluster import APP, INGRESS, INGRESS6, OUTSIDE, PORT, VIP, six_underlay
-from tests.host.netplane.lab_stacks import DROPPED, Stacks, both_paths, meets
-from tests.support.network_lab import Host, Lab, await_file
+from tests.host.netplane.lab_stacks import DROPPED, REFUSED, Stacks, both_paths, meets
+from tests.support.network_lab import Host, Lab, PlaneError, await_file
 
 pytestmark = pytest.mark.host
 
@@ -153,6 +153,52 @@ def test_a_port_on_loopback_is_closed_to_neighbours_that_route_there(lab: Lab) -
             assert lab.peer(pid, "ask", "127.0.0.1", port, 1, "tcp", 0, 0.2, netns=netns) == [DROPPED]
     assert arrivals(lab, host.pid, web) == 0
     assert meets(host, "", "127.0.0.1", PORT) == meets(host, "", "127.0.0.1", 9090) == "web"
+
+
+def test_a_port_on_a_range_is_closed_at_the_gateways_in_that_range(lab: Lab) -> None:
+    cluster = Apart(lab)
+    host = cluster.hosts[0]
+    host.run("ip address add 10.9.0.1/24 dev eth0")
+    cluster.publish("web", PublishedPort(Protocol.TCP, PORT, 80, at=("10.0.0.0/8", "10.0.2.1")))
+    cluster.task("web", 1, 10, host_ports=(HostPort(Protocol.TCP, 9090, 80, at=("10.0.0.0/8",)),))
+    cluster.task("near", 1, 11, "db")
+    cluster.task("worker", 1, 12, "worker", network=BACK)
+    for gateway in ("10.0.0.101", "10.0.0.102", "10.0.1.1"):
+        assert cluster.meets("near", gateway, PORT) == REFUSED
+    assert not cluster.trace("near", f"10.0.0.101:{PORT}")["Arrives"]
+    assert cluster.meets("near", "10.9.0.1", PORT) == cluster.meets("worker", "10.0.2.1", PORT) == "web"
+    assert cluster.meets("near", "10.9.0.1", 9090) == "web"
+    with pytest.raises(PlaneError):
+        cluster.task("other", 2, 13, host_ports=(HostPort(Protocol.TCP, 9090, 80, at=("10.0.0.0/8",)),))
+
+
+def test_a_host_mode_port_leads_into_an_internal_network_and_nothing_leads_out(lab: Lab) -> None:
+    cluster = Apart(lab)
+    host = cluster.hosts[0]
+    cluster.services[INSIDE, "vault"] = replace(cluster.services[INSIDE, "vault"], allow="81=*")
+    cluster.tell(cluster.all())
+    ports = tuple(HostPort(Protocol(kind), 9090, 80) for kind in KINDS)
+    vault = cluster.task("vault", 1, 10, "vault", network=INSIDE, ingress=False, host_ports=ports)
+    cluster.task("web", 2, 11)
+    cluster.task("inner", 1, 12, "other", network=INSIDE, ingress=False)
+    plain = (Attachment(INSIDE, "10.0.3.13/24"),)
+    alone = host.create(SandboxSpec("alone", attachments=plain, host_ports=(HostPort(Protocol.TCP, 91, 80),)))
+    lab.serve(host.pid, "alone", alone["netns"])
+
+    def answers(port: int, kind: str = "tcp", patience: float = 3) -> str:
+        return lab.peer(cluster.client, "ask", "192.0.2.1", port, 1, kind, 0, patience)[0].split()[0]
+
+    assert answers(9090) == answers(9090, "udp") == cluster.meets("web", "192.0.2.1", 9090) == "vault"
+    assert answers(91, patience=0.2) == DROPPED
+    assert cluster.dropped("inner", "10.0.3.1", 9090)
+    assert cluster.meets("vault", CLIENT) == UNREACHABLE
+    host.run("ip route add default via 10.0.3.1", vault)
+    assert cluster.dropped("vault", CLIENT)
+    host.kill_plane()
+    cluster.restart(host, 1)
+    assert answers(9090) == "vault"
+    host.call("remove", "vault-box")
+    assert "elements" not in host.run("nft list set ip shoal internal_entrances")
 
 
 @both_paths
