@@ -24,6 +24,7 @@ from worker.replicated_volumes.own_disks.restore import files_of
 from worker.replicated_volumes.ownership import Ownership
 from worker.replicated_volumes.point_in_time import PointInTimeViews
 from worker.volumes import claimed, refill
+from worker.volumes.folder_identity import FolderIdentity, identity_of
 from worker.volumes.places import place_of
 
 
@@ -159,7 +160,7 @@ async def _while_heard(link: Link, work: Coroutine[Any, Any, list[Captured]]) ->
     return task.result()
 
 
-def _identity(folder: Path) -> tuple[int, int] | None:
+def _identity(folder: Path) -> tuple[int, FolderIdentity] | None:
     with suppress(FileNotFoundError):
-        return (status := folder.stat()).st_dev, status.st_ino
+        return folder.stat().st_dev, identity_of(folder)
     return None

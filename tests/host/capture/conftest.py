@@ -7,10 +7,11 @@ from worker.replicated_volumes.capture import changes, reader
 
 @pytest.fixture
 def disk(tmp_path):
-    """Yield a folder on an ext4 of its own."""
+    """Yield a folder on an ext4 of its own. With one block group, a new file gets the lowest free inode."""
     image, folder = tmp_path / "image", tmp_path / "disk"
     folder.mkdir()
-    subprocess.run(("mkfs.ext4", "-q", "-m0", "-N", "20000", image, "160M"), check=True, capture_output=True)
+    command = ("mkfs.ext4", "-q", "-m0", "-b4096", "-N20000", image, "128M")
+    subprocess.run(command, check=True, capture_output=True)
     subprocess.run(("mount", "-o", "loop", image, folder), check=True)
     (folder / "volume").mkdir()
     yield folder

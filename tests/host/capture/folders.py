@@ -1,5 +1,6 @@
 """Random changes to a folder, and a capture of it without shoald."""
 
+import asyncio
 import contextlib
 import errno
 import hashlib
@@ -8,15 +9,20 @@ import os
 import random
 import shutil
 import stat
-import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from cluster.libc import check, libc
+from tests.host.replicated_volumes.nodes import End
 from worker.replicated_volumes import archive
-from worker.replicated_volumes.capture import index, removed
+from worker.replicated_volumes.capture import index
 from worker.replicated_volumes.capture.members import END
 from worker.replicated_volumes.capture.reader import Reader
+from worker.replicated_volumes.copying.link import Link
+from worker.replicated_volumes.copying.pipes import PIECE
 
 NAMES = (b"a", b"a.b", b"a b", b"b", b"-c\n", b"\xff\xfe", "é".encode() + b"x" * 100, b"d-wal")
+_RENAME_EXCHANGE = 2
 ACL = bytes.fromhex(
     "02000000 01000600ffffffff 0200040007000000 04000400ffffffff 10000400ffffffff 20000000ffffffff"
 )
@@ -110,6 +116,14 @@ class Application:
     def delete_folder(self):
         shutil.rmtree(self.rng.choice(self._all(stat.S_ISDIR)[-3:]))
 
+    def replace_by_new_file(self):
+        self.rng.choice((self.delete, self.delete_folder))()
+        self.create()
+
+    def exchange(self):
+        one, other = (self.rng.choice(self._all(stat.S_ISDIR)) for _ in range(2))
+        check(libc.renameat2(-1, one, -1, other, _RENAME_EXCHANGE), "exchange")
+
     def link(self):
         os.link(self._file(), self._new())
 
@@ -129,13 +143,50 @@ class Application:
         *(create, make_folder) * 3,
         *(overwrite_and_keep_the_time, make_hole, map_file, write_to_mapping, write_to_mapping, unmap),
         *(rename, rename, delete, delete_folder, link, symlink, make_pipe, change_rights),
+        *(replace_by_new_file, exchange),
     )
+
+
+class Server:
+    """It does to a data folder what PostgreSQL does. `seen` has each (path, digest) that `base` ever had."""
+
+    def __init__(self, folder, seed):
+        self.folder, self.rng, self.seen = folder, random.Random(seed), set()
+        self.logs = self.reused = 0
+        for name in ("base", "pg_wal"):
+            (folder / name).mkdir(parents=True)
+        for name in ("PG_VERSION", "postmaster.pid"):
+            (folder / name).write_text(name)
+
+    def create_database(self):
+        (database := self.folder / "base" / str(len(self.seen))).mkdir()
+        for name in range(self.rng.randrange(4)):
+            (database / str(name)).write_bytes(self.rng.randbytes(700))
+        self.seen |= {(path, content_of(entry)) for path, entry in tree(self.folder / "base").items()}
+
+    def drop_database(self):
+        """Delete a folder, and begin files of the log until they have its inode numbers."""
+        database = self.rng.choice(sorted((self.folder / "base").iterdir()))
+        numbers = {each.stat().st_ino for each in (database, *database.iterdir())}
+        shutil.rmtree(database)
+        number = 0
+        while number < max(numbers):  # a file that the capture has open keeps its number
+            self.logs += 1
+            (log := self.folder / "pg_wal" / str(self.logs)).write_text(f"log {self.logs}")
+            number = log.stat().st_ino
+            self.reused += number in numbers
+
+
+def content_of(entry):
+    """Return the digest of a file in a `tree`, or None for a folder."""
+    return entry[3] and entry[3][0]
 
 
 class Night:
     """One capture. `meanwhile` is called between its steps, and now and then within them."""
 
-    def __init__(self, folder, scratch, meanwhile=lambda: None, earlier=None):
+    def __init__(self, folder, scratch, meanwhile=lambda: None, earlier=None, *, holds=False):
+        self._holds, self.held = holds, ()
         self.meanwhile, self.earlier, self._output = meanwhile, earlier, bytearray()
         self.reader = Reader(folder, scratch, self._write, [os.getpid()])
         self.layers, self.index, self.written = [], b"", 0
@@ -157,14 +208,15 @@ class Night:
 
     def approach(self):
         if not self.reader.is_small:
-            self._step(self.reader.walk, [self.earlier.index] if self.earlier else [])
+            found = self._step(self.reader.walk, [self.earlier.index] if self.earlier else [])
+            self.held = found.databases if self._holds else ()
             self.after_the_walk()
-            self._step(self.reader.second_pass, (), [os.getpid()])
-        self._step(self.reader.catch_up, (), [os.getpid()], is_frozen=False)
+            self._step(self.reader.second_pass, self.held, [os.getpid()])
+        self._step(self.reader.catch_up, self.held, [os.getpid()], is_frozen=False)
         self.meanwhile()
 
     def moment(self):
-        return self.reader.catch_up((), [os.getpid()], is_frozen=True)
+        return self.reader.catch_up(self.held, [os.getpid()], is_frozen=True)
 
     def finish(self, *, is_flat=False):
         """Return the reply of the last layer, and the archive that a restore would get."""
@@ -181,10 +233,18 @@ class Night:
 
 
 def unpacked(content: bytes, folder: Path) -> Path:
-    """Unpack an archive as an import does."""
+    """Unpack an archive with the code of imports and restores."""
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
-    command = ("tar", "--extract", "--same-permissions", *archive._KEPT, "-C", folder)
-    subprocess.run(command, input=content, check=True, capture_output=True)
-    removed.apply(folder)
+
+    async def unpack():
+        queue = asyncio.Queue()
+        link = Link(end := End(queue, queue), end)  # it hears what it sends
+        for at in range(0, len(content), PIECE):
+            await link.send(content[at : at + PIECE])
+        await link.end()
+        assert await archive.read(link, folder) == ()
+
+    with ThreadPoolExecutor() as pool:  # the caller's thread may have a loop
+        pool.submit(asyncio.run, unpack()).result()
     return folder

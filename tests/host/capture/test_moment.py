@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from tests.host.capture.folders import Application, Night, tree, unpacked
+from tests.host.capture.folders import Application, Night, Server, content_of, tree, unpacked
 from worker.replicated_volumes import disk as disks
 from worker.replicated_volumes.capture import changes, index, reader, removed
 from worker.syscalls import mount
@@ -62,6 +62,55 @@ def test_every_night_is_restored_as_it_was_at_its_moment(disk, tmp_path, monkeyp
         assert list(restored) == list(expected)
         for path, entry in expected.items():
             assert restored[path] == entry, path
+    application.close()
+
+
+@pytest.mark.parametrize("seed", SEEDS[: len(SEEDS) // 2])
+@pytest.mark.parametrize("way", ["layers", "one archive", "without a watch"])
+def test_a_hold_never_takes_a_new_file_for_a_deleted_one(disk, tmp_path, monkeypatch, large, way, seed):
+    """The log repairs `base`, so each path in it may be of any time. It must not be another file."""
+    if way == "without a watch":
+        monkeypatch.setattr(changes, "Watch", unsupported)
+    (disk / "volume/files").mkdir()
+    server, application = Server(disk / "volume/pg", seed), Application(disk / "volume/files", seed)
+    application.work(40)
+    night = None
+
+    def work():
+        application.work(3)
+        server.create_database()
+        server.drop_database()
+
+    for _ in range(3):
+        for _ in range(3):
+            server.create_database()
+        settle()
+        at_first, earlier = tree(server.folder / "base"), night if night and night.index else None
+        night = Night(
+            disk / "volume", tmp_path, lambda: server.rng.random() < 0.03 and work(), earlier, holds=True
+        )
+        night.approach()
+        assert night.held
+        reused = server.reused
+        work()
+        assert server.reused > reused
+        night.moment()
+        expected, lasting = tree(disk / "volume"), at_first.keys() & tree(server.folder / "base").keys()
+        work()
+        try:
+            last, archive = night.finish(is_flat=way == "one archive")
+        except removed.InTheWay:
+            assert way == "one archive"
+            continue
+        finally:
+            night.reader.close()
+        assert not last.has_changed
+        restored = tree(unpacked(archive, tmp_path / "restored"))
+        base = tree(tmp_path / "restored/pg/base")
+        assert {(path, content_of(entry)) for path, entry in base.items()} - server.seen == set()
+        assert lasting - base.keys() == set()
+        for path in restored.keys() | expected.keys():
+            assert path.startswith(b"/pg/base") or restored.get(path) == expected.get(path), path
     application.close()
 
 

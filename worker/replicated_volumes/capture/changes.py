@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from cluster.seams import SECOND
-from worker.replicated_volumes.capture.index import Row
+from worker.replicated_volumes.capture.identity import Identities
 from worker.replicated_volumes.capture.tree import Tree, order
 from worker.replicated_volumes.capture.watch import Change, Changes, Watch
 from worker.replicated_volumes.copying.stamps import CTIME_LAG
@@ -38,6 +38,7 @@ class ChangeFinder:
             with contextlib.suppress(OSError):
                 self._watch = Watch(self._folder, with_links=True)
                 self._watch.in_use(pids)  # which notes the files that are open under a deleted name
+        self.identities = Identities(tree.device if self._watch else None)
         self._synced_at = self._sync() if synced_at is None else synced_at
         self._began = self._synced_at
         self._in_use: Changes = {}
@@ -93,13 +94,11 @@ class ChangeFinder:
             self._watch.close()
             self._watch = None
 
-    def find(
-        self, rows: Iterable[Row], late: Iterable[bytes], pids: Collection[int], *, is_frozen: bool
-    ) -> Changes:
+    def find(self, known: Iterator[tuple[bytes, int]], pids: Collection[int], *, is_frozen: bool) -> Changes:
         """Return the paths that have changed since the last call, with the kind of change.
 
-        `rows` describe the files as the first walk found them, and `late` are the paths already known to have
-        changed since. Both are used only if there is no fanotify watch, and the folder must be walked again.
+        `known` yields the paths that the capture has, with their inode numbers, in walk order. It is used
+        only if there is no fanotify watch, and the folder must be walked again.
         """
         if self._is_still:
             return {}
@@ -112,24 +111,25 @@ class ChangeFinder:
             self.stop_watching()
         if not is_frozen:
             self._synced_at = self._sync()
-        return dict.fromkeys(late, Change.OPEN) | dict(self._compared(iter(rows)))
+        return dict(self._compared(known))
 
-    def _compared(self, rows: Iterator[Row]) -> Iterator[tuple[bytes, Change]]:
-        row, self.walked = next(rows, None), 0
+    def _compared(self, known: Iterator[tuple[bytes, int]]) -> Iterator[tuple[bytes, Change]]:
+        ahead, self.walked = next(known, None), 0
         for entry in self._tree.walk():
             self.walked += 1
-            while row is not None and row.path != entry.path and order(row.path) < order(entry.path):
-                yield row.path, Change.MODIFIED
-                row = next(rows, None)
-            is_same = False
-            if row is not None and row.path == entry.path:
-                is_same, row = row.inode == self._tree.inode(entry.status), next(rows, None)
+            while ahead is not None and ahead[0] != entry.path and order(ahead[0]) < order(entry.path):
+                yield ahead[0], Change.MODIFIED
+                ahead = next(known, None)
+            inode = None
+            if ahead is not None and ahead[0] == entry.path:
+                inode, ahead = ahead[1], next(known, None)
             if self.is_recent(entry.status):
                 yield entry.path, Change.OPEN
-            elif not is_same and not stat.S_ISSOCK(entry.status.st_mode):
+            # This file is older than the capture, so no other file has had its number since the start.
+            elif inode != self._tree.inode(entry.status) and not stat.S_ISSOCK(entry.status.st_mode):
                 yield entry.path, Change.FOUND
-        for gone in (row, *rows) if row else ():
-            yield gone.path, Change.MODIFIED
+        for path, _ in (ahead, *known) if ahead else ():
+            yield path, Change.MODIFIED
 
     def _sync(self) -> int:
         now = time.time_ns()

@@ -13,6 +13,8 @@ from typing import IO
 
 import msgspec
 
+from worker.replicated_volumes.capture.identity import UNKNOWN, Identity
+
 _LENGTH_BYTES = 4
 MAX_LAYERS = 8
 """The most earlier layers that a backup reuses.
@@ -29,7 +31,9 @@ class Row(msgspec.Struct, array_like=True, omit_defaults=True, gc=False):
 
     `stamp` is a hash of the file's times and size, or 0 if later backups must not reuse this member. A member
     without content, such as a directory, is in no layer until the capture ends. Its bytes are in `header`
-    instead.
+    instead. A regular file has an `identity` during the capture, which is not stored.
+
+    `inode` only helps the stamp to notice that the path has another file now.
     """
 
     path: bytes
@@ -40,6 +44,7 @@ class Row(msgspec.Struct, array_like=True, omit_defaults=True, gc=False):
     length: int = 0
     header: bytes = b""
     is_directory: bool = False
+    identity: Identity = UNKNOWN
 
 
 class Layer(msgspec.Struct):

@@ -5,6 +5,7 @@ import os
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
+from worker.replicated_volumes.capture.identity import Identity
 from worker.replicated_volumes.capture.index import Row
 from worker.replicated_volumes.capture.members import Metadata
 from worker.replicated_volumes.capture.stage import Copy
@@ -25,6 +26,7 @@ class LateFile:
     """
 
     inode: int
+    identity: Identity
     metadata: Metadata
     copy: Copy | None = None
     trusted_before: int = 0
@@ -71,16 +73,30 @@ class LatePaths:
         if is_whole:
             node.is_whole, node.children = True, {}
 
-    def paths(self) -> Iterator[bytes]:
-        """Yield the late paths that exist."""
-        return (path for path, node in self._nodes() if node.member is not None)
+    def current(self, rows: Iterable[Row]) -> Iterator[tuple[bytes, int]]:
+        """Yield each path that the capture now has, with its inode number, in walk order."""
+        return ((path, member.inode) for path, member, _ in self.merged(rows) if member is not None)
 
     def merged(self, rows: Iterable[Row]) -> Iterator[tuple[bytes, Member | None, Row | None]]:
         """Merge the first walk's `rows` with the late paths, and yield (path, member, old row) in walk order.
 
         The member is the path's current state, or None if it was deleted. The old row is the first walk's row
         if a change has superseded it, or else None.
+
+        The members always form a tree, so that they can be unpacked. Paths that a database hold covers were
+        seen at different times, and one that has no directory above it counts as deleted.
         """
+        folders: dict[int, bytes] = {}
+        for path, member, old in self._merged(rows):
+            depth = path.count(b"/")
+            if path and folders.get(depth) != path.rpartition(b"/")[0]:
+                yield path, None, old or (member if isinstance(member, Row) else None)
+                continue
+            if isinstance(member, Row) and member.is_directory:
+                folders[depth + bool(path)] = path
+            yield path, member, old
+
+    def _merged(self, rows: Iterable[Row]) -> Iterator[tuple[bytes, Member | None, Row | None]]:
         nodes = ((order(path), path, node) for path, node in self._nodes() if node.is_known)
         ahead = next(nodes, None)
         hidden: bytes | None = None
@@ -121,32 +137,32 @@ class HardLinks:
     """Tracks all names of hard-linked files. The kernel reports only the name that a write went through."""
 
     def __init__(self) -> None:
-        self._names: dict[int, list[bytes]] = {}
-        self._inodes: dict[bytes, int] = {}
+        self._names: dict[Identity, list[bytes]] = {}
+        self._files: dict[bytes, Identity] = {}
         self._sorted: list[bytes] = []
 
-    def first(self, inode: int) -> bytes | None:
-        """Return the first path that was added for this inode, or None."""
-        return next(iter(self._names.get(inode, ())), None)
+    def first(self, file: Identity) -> bytes | None:
+        """Return the first path that was added for this file, or None."""
+        return next(iter(self._names.get(file, ())), None)
 
-    def add(self, path: bytes, inode: int) -> None:
-        """Record `path` as one of the names of the hard-linked file `inode`."""
-        if path not in self._inodes:
+    def add(self, path: bytes, file: Identity) -> None:
+        """Record `path` as one of the names of a hard-linked file."""
+        if path not in self._files:
             bisect.insort(self._sorted, path, key=order)
-        if self._inodes.get(path) != inode:
-            self._inodes[path] = inode
-            self._names.setdefault(inode, []).append(path)
+        if self._files.get(path) != file:
+            self._files[path] = file
+            self._names.setdefault(file, []).append(path)
 
     def spread(self, changes: Changes) -> None:
         """Add the other names of each changed hard-linked file to `changes`, in place."""
-        inodes: dict[int, Change] = {}
+        files: dict[Identity, Change] = {}
         for path, change in changes.items():
             at = bisect.bisect_left(self._sorted, order(path), key=order)
             while at < len(self._sorted) and is_below(name := self._sorted[at], path):
                 if name != path and change != Change.REPLACED:
                     break
-                inode, at = self._inodes[name], at + 1
-                inodes[inode] = max(inodes.get(inode, change), change)
-        for inode, change in inodes.items():
-            for name in self._names[inode]:
+                file, at = self._files[name], at + 1
+                files[file] = max(files.get(file, change), change)
+        for file, change in files.items():
+            for name in self._names[file]:
                 changes[name] = max(changes.get(name, Change.OPEN), min(change, Change.MODIFIED))

@@ -93,7 +93,7 @@ class LayerWriter:
         layer.add(row.offset, row.offset + row.length)
         if row.stamp:
             layer.reusable += row.length
-            self._rows.append(row)
+            self._rows.append(Row(row.path, row.inode, row.stamp, row.layer, row.offset, row.length))
 
     def write_index(self) -> tuple[tuple[int, ...], int]:
         """Write the index, and return (reused layers, size).

@@ -11,6 +11,7 @@ from pathlib import Path
 from worker.replicated_volumes.capture import databases, members, removed
 from worker.replicated_volumes.capture.changes import ChangeFinder
 from worker.replicated_volumes.capture.databases import Cover
+from worker.replicated_volumes.capture.identity import UNKNOWN
 from worker.replicated_volumes.capture.index import NO_LAYER, Row, Rows
 from worker.replicated_volumes.capture.late import HardLinks, LateFile, LatePaths, Member
 from worker.replicated_volumes.capture.layers import LayerWriter
@@ -69,11 +70,13 @@ class Reader:
         """
         self._tree = Tree(folder)
         self._changes = ChangeFinder(self._tree, pids, synced_at)
+        self._identity_of = self._changes.identities.of
         self._stage = Stage((Path(f"/proc/self/fd/{self._tree.root}"), scratch) if synced_at is None else ())
         self._layers, self._rows = LayerWriter(write, scratch), Rows(scratch)
         self._scratch = scratch
         self._late, self._links = LatePaths(), HardLinks()
         self._late_files: dict[int, LateFile] = {}
+        """For each inode number, this has the last late file that had the number."""
         self._pending: Changes = {}
         self._databases: list[Database] = []
         self._covers: list[Cover] = []
@@ -118,20 +121,23 @@ class Reader:
                 self._databases.append(found)
                 covered = databases.covered_path(found)
             is_linked = is_file and status.st_nlink > 1 and covered is None
+            identity = self._identity_of(status, entry.parent, entry.name) if is_linked or row else UNKNOWN
             if not is_file:
                 row = self._row_without_content(entry)
             elif self._changes.is_recent(status) or entry.name.endswith(_ALWAYS_LATE):
                 row = None
-            elif is_linked and (first := self._links.first(inode)) is not None:
-                row = Row(path, inode, header=members.hard_link(path, status, first))
-            elif row is None and covered is None:
+            elif is_linked and (first := self._links.first(identity)) is not None:
+                row = Row(path, inode, header=members.hard_link(path, status, first), identity=identity)
+            elif row is not None:
+                row.identity = identity
+            elif covered is None:
                 row = self._write_now(entry)
             if row is None:
                 self._pending[path] = Change.MODIFIED
                 continue
             self._rows.append(row)
             if is_linked:
-                self._links.add(path, inode)
+                self._links.add(path, row.identity)
         self._rewrite_files_of(self._layers.outdated())
         spare = self._stage.spare()
         return Reply(databases=tuple(each for each in self._databases if databases.needs_hold(each, spare)))
@@ -221,9 +227,8 @@ class Reader:
 
     def _find(self, pids: Collection[int], *, is_frozen: bool) -> Changes:
         changes, self._pending = self._pending, {}
-        for path, change in self._changes.find(
-            self._rows, self._late.paths(), pids, is_frozen=is_frozen
-        ).items():
+        known = self._late.current(self._rows)
+        for path, change in self._changes.find(known, pids, is_frozen=is_frozen).items():
             changes[path] = max(change, changes.get(path, change))
         return changes
 
@@ -255,8 +260,6 @@ class Reader:
         if entry.status.st_dev != self._tree.device:
             self._changes.stop_watching()
         member = take(entry, change) if stat.S_ISREG(mode) else self._row_without_content(entry)
-        if isinstance(member, Row) and member.header:
-            member.inode = 0  # a late file that is deleted may have had this number
         self._late.put(entry.path, member, is_whole=member is None or not stat.S_ISDIR(mode))
 
     def _staged(self, entry: Entry, change: Change) -> LateFile | None:
@@ -265,7 +268,7 @@ class Reader:
                 return None
             descriptor, status = file
             if status.st_nlink > 1:
-                self._links.add(entry.path, self._tree.inode(status))
+                self._links.add(entry.path, self._identity_of(status, descriptor))
             is_database = any(is_below(entry.path, databases.covered_path(each)) for each in self._databases)
             is_quiet = not (is_database or self._changes.is_recent(status))
             return self._copied(entry.path, descriptor, status, change, is_quiet=is_quiet)
@@ -279,14 +282,22 @@ class Reader:
         again. Quiet files share a limited part of the stage. Otherwise, renaming a large folder could fill
         the stage, because all files in that folder then count as changed.
         """
-        inode = self._tree.inode(status)
+        inode, identity = self._tree.inode(status), self._identity_of(status, file)
         late = self._late_files.get(inode)
-        if late is not None and stamp_of(late.metadata.status) == stamp_of(status):
+        if (
+            late is not None
+            and late.identity == identity
+            and stamp_of(late.metadata.status) == stamp_of(status)
+        ):
             is_proven = change in (Change.OPEN, Change.FOUND) and status.st_ctime_ns < late.trusted_before
             if is_proven or late.round == self._round:
                 return late
         metadata = members.metadata_of(file, status)
-        late = self._late_files.setdefault(inode, LateFile(inode, metadata))
+        if late is None or late.identity != identity:
+            earlier, late = late, LateFile(inode, identity, metadata)
+            self._late_files[inode] = late
+            if earlier is not None:  # that file is gone, so its room on the stage is free
+                late.copy, earlier.copy = earlier.copy, None
         late.metadata, late.round = metadata, self._round
         late.may_hide_writes = self._changes.may_hide_writes(path, status)
         late.trusted_before, room = self._changes.trusted_before(), _room_of(status)
@@ -307,7 +318,9 @@ class Reader:
                 return None
             descriptor, status = file
             stamp = 0 if self._changes.is_recent(status) else stamp_of(status)
-            row = Row(entry.path, self._tree.inode(status), stamp)
+            row = Row(
+                entry.path, self._tree.inode(status), stamp, identity=self._identity_of(status, descriptor)
+            )
             return self._layers.write_file(row, members.metadata_of(descriptor, status), descriptor)
 
     def _row_without_content(self, entry: Entry) -> Row | None:
@@ -326,11 +339,12 @@ class Reader:
         self._layers.begin()
         for path in (*added, removed.NAME):  # a list that was unpacked by hand must never be applied
             self._late.put(path, None, is_whole=True)
-        first_names: dict[int, bytes] = {}
+        first_names: dict[LateFile, bytes] = {}
         outdated, worst = removed.Outdated(self._second_layer if is_flat else set()), (False, 0, b"")
         for path, member, old in self._late.merged(self._rows):
             if isinstance(member, Row):  # the file may have changed through another name
-                member = self._late_files.get(member.inode, member)
+                late = self._late_files.get(member.inode)
+                member = late if late is not None and late.identity == member.identity else member
             if is_flat and path not in added:
                 outdated.note(path, member, old)
             if isinstance(member, Row):
@@ -340,12 +354,12 @@ class Reader:
                     self._layers.keep(member)
             elif member is not None:
                 status = member.metadata.status
-                if (first := first_names.get(member.inode)) is not None:
+                if (first := first_names.get(member)) is not None:
                     self._layers.write(members.hard_link(path, status, first))
                     continue
                 is_written, is_right = self._write_late(path, member)
                 if is_written and status.st_nlink > 1:
-                    first_names[member.inode] = path
+                    first_names[member] = path
                 is_at_risk = member.copy is None and self._changes.was_in_use(path, status)
                 if not is_right or is_at_risk:
                     worst = max(worst, (not is_right, status.st_size, path))
@@ -378,9 +392,8 @@ class Reader:
                 descriptor, status = file
                 self._layers.write_file(Row(path, 0), members.metadata_of(descriptor, status), descriptor)
                 is_unchanged = stamp_of(os.fstat(descriptor)) == stamp_of(late.metadata.status)
-                return True, is_unchanged and self._tree.inode(
-                    status
-                ) == late.inode and not late.may_hide_writes
+                is_same = self._identity_of(status, descriptor) == late.identity
+                return True, is_same and is_unchanged and not late.may_hide_writes
 
 
 def _room_of(status: os.stat_result) -> int:

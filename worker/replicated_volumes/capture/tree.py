@@ -47,9 +47,9 @@ class Tree:
         self.device = os.fstat(self.root).st_dev
 
     def inode(self, status: os.stat_result) -> int:
-        """Return a number that identifies a file across its hard links.
+        """Return a file's inode number, which is negative for a file on another file system.
 
-        It is negative for a file on another file system.
+        No other file has the number now, but a later one may. See `identity`.
         """
         return status.st_ino if status.st_dev == self.device else -abs(hash((status.st_dev, status.st_ino)))
 

@@ -32,7 +32,10 @@ _MARK_ADD, _MARK_FILE_SYSTEM = 0x1, 0x100
 _EVENT = struct.Struct("IBBHQii")
 _INFO = struct.Struct("BBH8x")
 _HANDLE = struct.Struct("Ii")
-_OF_FILE, _WITH_NAME, _MAX_HANDLE, _FOLLOW = 1, 2, 128, 0x400
+_OF_FILE, _WITH_NAME, _MAX_HANDLE, _EMPTY_PATH = 1, 2, 128, 0x1000
+_BLANK_HANDLE = _HANDLE.pack(_MAX_HANDLE, 0) + bytes(_MAX_HANDLE)
+_HandleBuffer = ctypes.c_char * len(_BLANK_HANDLE)
+_UNUSED_MOUNT_ID = ctypes.byref(ctypes.c_int())
 _STATX = struct.Struct("28xH106xII112x")
 """Unpacks the mode, and the major and minor device numbers from a `struct statx`."""
 _DONT_SYNC, _BASIC_STATS = 0x4000, 0x7FF
@@ -58,7 +61,7 @@ class Change(IntEnum):
     Its ctime may miss writes after the first since a sync.
     """
     FOUND = 2
-    """A later walk has found a path that the first walk had not seen. A watch never reports this kind."""
+    """A later walk has found a file that the capture lacks at this path. A watch never reports this kind."""
     MODIFIED = 3
     REPLACED = 4
     """The name was created, deleted or renamed, so all paths below it have changed too."""
@@ -129,19 +132,15 @@ class Watch:
         """
         found: Changes = {}
         device, seen = os.fstat(self._folder).st_dev, set()
-        handle, mount = ctypes.create_string_buffer(_HANDLE.size + _MAX_HANDLE), ctypes.c_int()
         for link, change in (each for pid in pids for each in _files_of(pid)):
             with _pinned(device, link) as file:
                 if file is None or not (status := os.fstat(file)).st_nlink:
                     continue
-                ours = b"/proc/self/fd/%d" % file
-                is_relinked = status.st_nlink > 1 or os.readlink(ours).endswith(b" (deleted)")
-                if (status.st_ino, change, is_relinked) in seen:
+                own, name = handle_of(file), os.readlink(b"/proc/self/fd/%d" % file)
+                is_relinked = status.st_nlink > 1 or name.endswith(b" (deleted)")
+                if (own, change, is_relinked) in seen:
                     continue
-                _HANDLE.pack_into(handle, 0, _MAX_HANDLE, 0)
-                check(libc.name_to_handle_at(-1, ours, handle, ctypes.byref(mount), _FOLLOW), "handle")
-                seen.add((status.st_ino, change, is_relinked))
-                own = handle.raw[: _HANDLE.size + _HANDLE.unpack_from(handle)[0]]
+                seen.add((own, change, is_relinked))
                 path = self._resolve(own)  # which is any of its names, also a deleted one
                 with self._lock:
                     self._note_file(own, is_relinked=is_relinked)
@@ -233,6 +232,16 @@ class Watch:
             return
         with closing_fd(file):
             yield file if os.fstat(file).st_nlink else None
+
+
+def handle_of(descriptor: int, name: bytes = b"") -> bytes:
+    """Return the kernel's handle of an open file, or of `name` in an open directory. Raises OSError.
+
+    No later file gets the same handle (name_to_handle_at(2)). A symlink is not followed.
+    """
+    handle = _HandleBuffer.from_buffer_copy(_BLANK_HANDLE)
+    check(libc.name_to_handle_at(descriptor, name, handle, _UNUSED_MOUNT_ID, _EMPTY_PATH), "handle")
+    return handle.raw[: _HANDLE.size + _HANDLE.unpack_from(handle)[0]]
 
 
 def _open_by_handle(folder: int, handle: bytes) -> int:

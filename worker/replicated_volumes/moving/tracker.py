@@ -148,5 +148,6 @@ def _above(path: bytes) -> Iterator[bytes]:
 
 
 def _identity(folder: Path) -> tuple[int, int]:
+    """The watch keeps the folder open, so no other folder can get its inode number."""
     status = folder.stat()
     return status.st_dev, status.st_ino
