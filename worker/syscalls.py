@@ -30,14 +30,18 @@ RESOLVE_IN_ROOT = 0x10
 # The numbers of system calls since Linux 5.1 are the same on every architecture.
 _SYS_OPEN_TREE = 428
 _SYS_MOVE_MOUNT = 429
+_SYS_FSOPEN, _SYS_FSCONFIG, _SYS_FSMOUNT = 430, 431, 432
 _SYS_OPENAT2 = 437
 _SYS_MOUNT_SETATTR = 442
 _SYS_SETGROUPS = {"x86_64": 116, "aarch64": 159, "riscv64": 159, "ppc64le": 81, "s390x": 206, "armv7l": 206}
+_SYS_PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}
 _AT_FDCWD = -100
 _AT_SYMLINK_NOFOLLOW = 0x100
 _AT_EMPTY_PATH = 0x1000
 _AT_RECURSIVE = 0x8000
 _OPEN_TREE_CLONE = 1
+_FS_CLOEXEC, _FSCONFIG_CMD_CREATE = 1, 6
+_PERF_FLAG_FD_CLOEXEC = 8
 _RENAME_EXCHANGE = 2
 _SYNC_FILE_RANGE_WRITE = 2
 _STATX_BTIME, _STATX_BTIME_OFFSET, _STATX_BYTES = 0x800, 80, 256
@@ -93,6 +97,13 @@ def copied_mount(path: str, *, recursive: bool = False) -> int:
     followed. `recursive` includes the mounts below."""
     flags = _OPEN_TREE_CLONE | _AT_SYMLINK_NOFOLLOW | os.O_CLOEXEC | (_AT_RECURSIVE if recursive else 0)
     return check(libc.syscall(_SYS_OPEN_TREE, _AT_FDCWD, os.fsencode(path), flags), f"open_tree {path}")
+
+
+def new_mount(kind: str) -> int:
+    """Return a descriptor of a detached mount of a file system that needs no source (fsmount(2))."""
+    with closing_fd(check(libc.syscall(_SYS_FSOPEN, kind.encode(), _FS_CLOEXEC), kind)) as context:
+        check(libc.syscall(_SYS_FSCONFIG, context, _FSCONFIG_CMD_CREATE, None, None, 0), kind)
+        return check(libc.syscall(_SYS_FSMOUNT, context, _FS_CLOEXEC, 0), kind)
 
 
 def attach_mount(descriptor: int, target: str) -> None:
@@ -183,6 +194,14 @@ def inotify_init() -> int:
 def inotify_watch(descriptor: int, path: str, mask: int) -> int:
     """Watch a path, and return the watch descriptor."""
     return check(libc.inotify_add_watch(descriptor, os.fsencode(path), mask), f"watch {path}")
+
+
+def open_perf_event(attributes: bytes, processor: int) -> int:
+    """Return a descriptor of an event of all processes on one processor (perf_event_open(2))."""
+    if (number := _SYS_PERF_EVENT_OPEN.get(machine())) is None:
+        raise OSError(errno.ENOSYS, "this kind of processor is not supported")
+    buffer, flags = ctypes.create_string_buffer(attributes), ctypes.c_ulong(_PERF_FLAG_FD_CLOEXEC)
+    return check(libc.syscall(number, buffer, -1, processor, -1, flags), "perf_event_open")
 
 
 def release_at_least(major: int, minor: int) -> bool:

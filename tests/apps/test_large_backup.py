@@ -9,7 +9,7 @@ import pytest
 
 from tests.apps.large.host import DATABASE, SQLITE, wal_segment_bytes
 from tests.apps.large.scenario import FIRST, SECOND, SMALL, Scenario, scale_or
-from worker.replicated_volumes.capture.databases import QUICKLY_COMPARED
+from worker.replicated_volumes.capture.reader import SMALL_BYTES
 
 pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(1500)]
 
@@ -39,8 +39,8 @@ def test_a_large_library_is_restored_and_its_pauses_ignore_unchanged_files(
     requests = max(len(scenario.steps[night].requests) for night in (FIRST, SECOND))
     small = {each.volumes: each for each in scenario.steps[SMALL].captures}
     assert len(small) == 2, "the application's two volumes are captured together"
-    # The SQLite file changes too. Up to a limit, it is compared whole.
-    sqlite = scenario.sizes[SQLITE] if scenario.sizes[SQLITE] <= QUICKLY_COMPARED else 0
+    # The SQLite file changes too. In a small volume, it is compared whole.
+    sqlite = scenario.sizes[SQLITE] if scenario.sizes[SQLITE] <= SMALL_BYTES else 0
     segments = WAL_SEGMENTS * wal_segment_bytes(scenario.scale)
     for night in (FIRST, SECOND):
         large = {each.volumes: each for each in scenario.steps[night].captures}

@@ -73,6 +73,7 @@ from worker.images.oci.manifest import Index, Platform, choose, decode_document
 from worker.images.tar.decompress import decompressed
 from worker.images.tar.tarstream import TarReader
 from worker.logs.format import Joiner, parse_line
+from worker.replicated_volumes.capture import sqlite_journal
 
 NOW = 1_700_000_000 * SECOND
 _CA = create_root_ca(NOW)
@@ -354,6 +355,20 @@ def _project(data: bytes) -> object:
         return load_project(Path(folder), name="s", environ={"HOME": folder})
 
 
+def _repair_journal(data: bytes) -> None:
+    with tempfile.TemporaryDirectory() as folder:
+        (Path(folder) / "db").write_bytes(bytes(512))
+        (Path(folder) / "db-journal").write_bytes(data)
+        sqlite_journal.play_back_all(Path(folder))
+
+
+def _sound_repair_journal() -> bytes:
+    with tempfile.TemporaryFile(buffering=0) as file:
+        records = sqlite_journal.Region(file.fileno(), 0, file.write(sqlite_journal.record(1, bytes(512))))
+        status: Any = SimpleNamespace(st_size=1024, st_mtime_ns=SECOND)
+        return b"".join(sqlite_journal.content(status, 512, records, records)[1])
+
+
 def _devices(data: bytes) -> None:
     found = cdi.parse(data.decode(errors="replace"))
     known = cdi.known([cdi.SpecFile("f", 0, found)])
@@ -548,5 +563,6 @@ TARGETS: dict[str, Target] = {
         ),
     ),
     "upload": Target(lambda data: Chunks().split(memoryview(data)), (), (b"\r\n2\r\nOK\r\n0\r\n\r\n",)),
+    "repair-journal": Target(_repair_journal, (OSError,), (_sound_repair_journal(),)),
     "container-log": Target(_container_log, (), (_LOG,)),
 }

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from cluster.cancellation import whole
 from cluster.errors import InvalidArgument
-from worker.replicated_volumes.capture import removed
+from worker.replicated_volumes.capture import removed, sqlite_journal
 from worker.replicated_volumes.copying.link import Link
 from worker.replicated_volumes.copying.pipes import CopyFailed, pipe
 from worker.runtime.spawn import find_program
@@ -74,6 +74,7 @@ async def read(link: Link, folder: Path) -> tuple[str, ...]:
     if not filters and (source.length % _BLOCK or not source.tail.endswith(_END)):
         raise InvalidArgument("the archive is cut short, or is no tar file: it lacks the blocks that end one")
     await whole(asyncio.to_thread(removed.apply, folder))
+    await whole(asyncio.to_thread(sqlite_journal.play_back_all, folder))
     return tuple(
         f"{loss}; the first case: {first[1]}"
         for loss, line in _LOSSES.items()

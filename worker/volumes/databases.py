@@ -94,7 +94,10 @@ def _search(source: Path, subpath: str) -> str:
             if not queue:
                 break
             path, depth = queue.popleft()
-            with suppress(OSError), closing_fd(root.open_beneath(path, os.O_DIRECTORY)) as folder:
+            with (
+                suppress(OSError),
+                closing_fd(root.open_beneath(path, os.O_DIRECTORY | os.O_NOATIME)) as folder,
+            ):
                 with os.scandir(folder) as listing:
                     entries = {each.name: each for each in islice(listing, MAX_ENTRIES)}
                 if name := server_in(folder, entries):
@@ -116,7 +119,7 @@ def server_in(folder: int, entries: "dict[str, os.DirEntry[str]]") -> str:
     def header(name: str) -> bytes:
         if not entries[name].is_file(follow_symlinks=False):
             return b""
-        with closing_fd(os.open(name, os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)) as file:
+        with closing_fd(os.open(name, os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOATIME, dir_fd=folder)) as file:
             return os.read(file, 8)
 
     engine = engine_of_files(entries, exists, header)

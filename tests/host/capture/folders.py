@@ -9,19 +9,21 @@ import os
 import random
 import shutil
 import stat
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from cluster.libc import check, libc
 from tests.host.replicated_volumes.nodes import End
 from worker.replicated_volumes import archive
-from worker.replicated_volumes.capture import index
+from worker.replicated_volumes.capture import changes, index
 from worker.replicated_volumes.capture.members import END
 from worker.replicated_volumes.capture.reader import Reader
 from worker.replicated_volumes.copying.link import Link
 from worker.replicated_volumes.copying.pipes import PIECE
 
 NAMES = (b"a", b"a.b", b"a b", b"b", b"-c\n", b"\xff\xfe", "é".encode() + b"x" * 100, b"d-wal")
+SEEDS = range(int(os.environ.get("SHOAL_CAPTURE_SEEDS", "6")))
 _RENAME_EXCHANGE = 2
 ACL = bytes.fromhex(
     "02000000 01000600ffffffff 0200040007000000 04000400ffffffff 10000400ffffffff 20000000ffffffff"
@@ -46,6 +48,14 @@ def tree(folder):
         attributes = {e: os.getxattr(path, e) for e in os.listxattr(path, follow_symlinks=False)}
         found[path[len(top) :]] = status.st_mode, status.st_uid, status.st_mtime_ns, content, attributes
     return found
+
+
+def settle():
+    time.sleep(2 * changes.CTIME_LAG / 1e9)  # until the files' ctimes count as earlier than the capture
+
+
+def unsupported(folder, **_):
+    raise OSError(errno.EXDEV, "as on a Btrfs subvolume")
 
 
 class Application:
@@ -230,6 +240,19 @@ class Night:
         listed = index.layers_in(self.index.partition(b"\n")[0])
         pairs = zip(listed, self.layers, strict=True)
         return last, b"".join(data[a:b] for layer, data in pairs for a, b in layer.current) + END
+
+
+def capture(folder, scratch, earlier=None, before_the_moment=lambda: None, after_it=lambda: None):
+    night = Night(folder, scratch, earlier=earlier)
+    try:
+        night.approach()
+        before_the_moment()
+        night.paused = night.moment()
+        after_it()
+        night.last, night.archive = night.finish()
+    finally:
+        night.reader.close()
+    return night
 
 
 def unpacked(content: bytes, folder: Path) -> Path:

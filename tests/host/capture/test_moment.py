@@ -1,27 +1,29 @@
 """A capture has a folder as it was at the moment, whatever happens to it before and after."""
 
-import errno
 import os
 import shutil
-import time
 
 import pytest
 
-from tests.host.capture.folders import Application, Night, Server, content_of, tree, unpacked
+from cluster.files import closing_fd
+from tests.host.capture.folders import (
+    SEEDS,
+    Application,
+    Night,
+    Server,
+    capture,
+    content_of,
+    settle,
+    tree,
+    unpacked,
+    unsupported,
+)
 from worker.replicated_volumes import disk as disks
 from worker.replicated_volumes.capture import changes, index, reader, removed
-from worker.syscalls import mount
+from worker.syscalls import inotify_init, inotify_watch, mount
 
 pytestmark = pytest.mark.host
-SEEDS = range(int(os.environ.get("SHOAL_CAPTURE_SEEDS", "6")))
-
-
-def settle():
-    time.sleep(2 * changes.CTIME_LAG / 1e9)  # until the files' ctimes count as earlier than the capture
-
-
-def unsupported(folder, **_):
-    raise OSError(errno.EXDEV, "as on a Btrfs subvolume")
+ALL_BUT_READS = 0xFCE
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -121,19 +123,6 @@ def uploads(folder, count, first=0):
     settle()
 
 
-def capture(folder, scratch, earlier=None, before_the_moment=lambda: None, after_it=lambda: None):
-    night = Night(folder, scratch, earlier=earlier)
-    try:
-        night.approach()
-        before_the_moment()
-        night.paused = night.moment()
-        after_it()
-        night.last, night.archive = night.finish()
-    finally:
-        night.reader.close()
-    return night
-
-
 def test_the_pause_and_the_room_do_not_grow_with_the_unchanged_files(disk, tmp_path, large):
     folder, work = disk / "volume", []
     for count in (30, 3000):
@@ -221,3 +210,15 @@ def test_a_list_of_deleted_files_that_was_unpacked_by_hand_deletes_nothing_later
     uploads(folder := disk / "volume", 20)
     (folder / ".shoal-removed").write_bytes(removed._HEADING + b"0/0\0")
     assert (unpacked(capture(folder, tmp_path).archive, tmp_path / "restored") / "0/0").exists()
+
+
+def test_a_program_that_watches_its_folder_sees_no_change(disk, tmp_path, large):
+    uploads(folder := disk / "volume", 3)
+    for each in (paths := [folder, *folder.rglob("*")]):
+        os.utime(each, (1, 2))
+    with closing_fd(inotify_init()) as events:
+        inotify_watch(events, str(folder), ALL_BUT_READS)
+        assert capture(folder, tmp_path, None, lambda: (folder / "0/0").write_text("new")).paused.staged
+        with pytest.raises(BlockingIOError):
+            os.read(events, 4096)
+    assert {each: each.stat().st_atime for each in paths} == dict.fromkeys(paths, 1)

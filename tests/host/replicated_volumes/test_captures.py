@@ -9,10 +9,10 @@ import sqlite3
 import subprocess
 import sys
 import tarfile
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
@@ -28,26 +28,27 @@ from shoal.backup.restic import Repository, Stored
 from shoal.backup.run import Run
 from shoal.backup.settings import open_store
 from shoal.backup.storing import Inventory, Source
-from tests.host.capture.folders import tree, unpacked
+from tests.host.capture.folders import Server, tree, unpacked
 from tests.support.restic_keys import lower_key_cost
 from tests.unit.backup.runs import HOUR, STORE, Contents, confirm
 from worker.replicated_volumes import disk, freezer
 from worker.replicated_volumes.capture import changes, holds, reader, session
 from worker.replicated_volumes.capture.child import Child
-from worker.replicated_volumes.capture.messages import CatchUp
+from worker.replicated_volumes.capture.messages import CatchUp, SecondPass
 from worker.replicated_volumes.copying.pipes import CopyFailed
 
 pytestmark = pytest.mark.host
 REPOSITORY = Path(__file__).parents[3]
 WRITER = """
-import sqlite3, sys
-database = sqlite3.connect(sys.argv[1], isolation_level=None)
-database.execute("PRAGMA wal_autocheckpoint=10")
+import os, sqlite3, sys
+file = sys.argv[1]
 for line in sys.stdin:
-    for _ in range(20):
-        database.execute("UPDATE rows SET data = randomblob(2000) WHERE rowid = ?", [_ % 9])
-        database.execute("INSERT INTO rows VALUES (randomblob(2000), ?)", [line])
-    print(flush=True)
+    database = sqlite3.connect(file, timeout=0, isolation_level=None)
+    database.execute("UPDATE rows SET data = randomblob(2000) WHERE rowid = abs(random() % 9)")
+    (is_blocked, _, _) = database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
+    database.execute("INSERT INTO rows VALUES (randomblob(2000), ?)", [line])
+    database.close()
+    print(is_blocked, os.listdir(os.path.dirname(file)), flush=True)
 """
 
 
@@ -166,36 +167,56 @@ async def test_an_export_with_room_is_a_plain_archive_of_one_moment(node, monkey
         assert sorted(archive.getnames()) == sorted([".", *(f"./{each.name}" for each in data.iterdir())])
 
 
-@pytest.mark.parametrize("is_given_up", [False, True])
-async def test_sqlite_is_saved_while_it_checkpoints(node, backups, monkeypatch, is_given_up):
-    """A hold needs no room for a copy. If its log grows too much, it gives way to a copy."""
-    a = node("a", size="190M" if is_given_up else "128M")
+async def test_sqlite_is_saved_without_room_for_a_copy_and_notices_nothing(node, backups, monkeypatch):
+    """At each step of the backup, no checkpoint waits, and a closed file has no log beside it."""
+    a = node("a", size="128M")
     file = a.store.create("db").path / "a file?.db"
     with closing(sqlite3.connect(file, isolation_level=None)) as database:
         database.execute("PRAGMA journal_mode=WAL")
         database.execute("CREATE TABLE rows (data, round)")
         database.executemany("INSERT INTO rows VALUES (zeroblob(?), 0)", [[2000]] * 9 + [[1 << 20]] * 70)
-    assert (disk.spare(file.parent) > file.stat().st_size) == is_given_up
-    rounds = []
+    assert disk.spare(file.parent) < file.stat().st_size
+    rounds, seen = [], set()
     with subprocess.Popen((sys.executable, "-c", WRITER, file), stdin=-1, stdout=-1, text=True) as writer:
 
         def write(command):
             rounds.append(command)
             print(len(rounds), file=writer.stdin, flush=True)
-            writer.stdout.readline()
+            seen.add(writer.stdout.readline())
 
         pretend_a_container_writes(a, monkeypatch)
         at_each_command(monkeypatch, write)
-        if is_given_up:
-            monkeypatch.setattr(session, "_ROOM_INTERVAL", 1_000_000)
-            monkeypatch.setattr(holds, "check_room", Mock(side_effect=[None, CopyFailed("no room")]))
         (part,) = (await backups.take(Volumes(a, ("db",)))).volumes
+    assert seen == {f"0 {[file.name]}\n"}
     moment = next(at for at, each in enumerate(rounds, 1) if getattr(each, "is_frozen", False))
     assert part.inconsistent == ""
-    assert bool(rounds[moment - 1].held) != is_given_up
-    with closing(sqlite3.connect(await backups.restore(part) / file.name)) as database:
+    restored = await backups.restore(part)
+    assert os.listdir(restored) == [file.name]
+    with closing(sqlite3.connect(restored / file.name)) as database:
         assert database.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
         assert database.execute("SELECT max(round + 0) FROM rows").fetchone() == (moment,)
+
+
+async def test_a_hold_whose_log_would_fill_the_disk_gives_way_to_a_copy(node, backups, monkeypatch):
+    a = node("a")
+    await make_large(folder := a.store.create("db").path)
+    server, hold, held = Server(folder / "pg", 0), AsyncMock(), []
+    hold.finish_reading.return_value = {b"pg/backup_label": b"label"}
+
+    def work(command):
+        if isinstance(command, SecondPass | CatchUp):
+            held.append(bool(command.held))
+            server.create_database()
+
+    pretend_a_container_writes(a, monkeypatch)
+    at_each_command(monkeypatch, work)
+    monkeypatch.setattr(holds, "hold", lambda *_: nullcontext(hold))
+    monkeypatch.setattr(session, "_ROOM_INTERVAL", 1_000_000)
+    monkeypatch.setattr(holds, "check_room", Mock(side_effect=[None, CopyFailed("no room")]))
+    (part,) = (await backups.take(Volumes(a, ("db",)))).volumes
+    assert (held[0], held[-1], part.inconsistent) == (True, False, "")
+    hold.give_up.assert_awaited_once()
+    assert tree(await backups.restore(part)) == tree(folder)
 
 
 @pytest.mark.parametrize("cause", ["no room", "too slow"])

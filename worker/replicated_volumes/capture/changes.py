@@ -123,11 +123,10 @@ class ChangeFinder:
             inode = None
             if ahead is not None and ahead[0] == entry.path:
                 inode, ahead = ahead[1], next(known, None)
-            if self.is_recent(entry.status):
-                yield entry.path, Change.OPEN
-            # This file is older than the capture, so no other file has had its number since the start.
-            elif inode != self._tree.inode(entry.status) and not stat.S_ISSOCK(entry.status.st_mode):
+            if inode != self._tree.inode(entry.status) and not stat.S_ISSOCK(entry.status.st_mode):
                 yield entry.path, Change.FOUND
+            elif self.is_recent(entry.status):  # as is every file that has inherited its number meanwhile
+                yield entry.path, Change.OPEN
         for path, _ in (ahead, *known) if ahead else ():
             yield path, Change.MODIFIED
 
@@ -135,3 +134,10 @@ class ChangeFinder:
         now = time.time_ns()
         sync_file_system(str(self._folder))
         return now
+
+
+def is_replaced(path: bytes, changes: Changes) -> bool:
+    """Return whether a path, or a directory above it, was created, deleted or renamed."""
+    while path and changes.get(path) != Change.REPLACED:
+        path = os.path.dirname(path)
+    return bool(path)

@@ -1,4 +1,4 @@
-"""Implements database holds, during which PostgreSQL or SQLite discards none of its write-ahead log.
+"""Implements database holds, during which PostgreSQL discards none of its write-ahead log.
 
 A hold is a connection to the database, so it ends if shoald dies. The containers keep running during a hold.
 """
@@ -6,15 +6,12 @@ A hold is a connection to the database, so it ends if shoald dies. The container
 import asyncio
 import os
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, suppress
+from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
-from typing import Protocol
 
-from cluster.children import python
 from cluster.databases.scripts import POSTGRES_SESSION
 from cluster.databases.table import POSTGRES
 from cluster.errors import NotFound
-from cluster.system import oom_scores
 from worker.replicated_volumes import disk
 from worker.replicated_volumes.capture.messages import Database
 from worker.replicated_volumes.copying.pipes import CopyFailed
@@ -52,61 +49,29 @@ SELECT encode(convert_to(labelfile, 'UTF8'), 'hex') FROM pg_stop_backup(false, f
 _HAS_LOG = "SELECT restart_lsn IS NOT NULL FROM pg_replication_slots WHERE slot_name = :'slot_name';"
 
 
-class Hold(Protocol):
-    """An active database hold. Its methods raise CopyFailed if the hold has ended unexpectedly."""
-
-    async def finish_reading(self) -> dict[bytes, bytes]:
-        """Tell the database that its data files have been read.
-
-        Return extra files for the archive, as content by path.
-        """
-
-    async def check(self) -> None:
-        """Raise CopyFailed unless the database has kept its log from the start of the hold until now."""
-
-    async def give_up(self) -> None:
-        """End the hold early, so that the database may delete its log. Never raises an error."""
-
-
-def hold(
-    local: LocalVolumes, name: str, folder: Path, database: Database
-) -> AbstractAsyncContextManager[Hold]:
-    """Return a context manager that makes a database keep its write-ahead log during the block.
-
-    The database is in the volume `name`, whose files are in `folder`. Entering raises ShoalError or OSError.
-    """
-    return _postgres(local, name, database) if database.kind == "postgres" else _sqlite(folder, database)
-
-
-def check_room(folder: Path, database: Database) -> None:
+def check_room(folder: Path) -> None:
     """Raise CopyFailed if the disk is too full to let a held database's write-ahead log grow further. Blocks.
 
     Shoal normally keeps a reserve free on each disk (see `disk.spare`). The capture's temporary copies may
-    have taken all other space, so the log may use half of that reserve. The disk is too full if its free
-    space is:
-
-    - less than half of the reserve; or
-    - for SQLite, less than the log's size, because that log does not shrink while the database is open.
+    have taken all other space, so the log may use half of that reserve.
     """
     status = os.statvfs(folder)
-    needed = -disk.spare(folder)
-    if database.kind == "sqlite":
-        with suppress(FileNotFoundError, NotADirectoryError):
-            needed = max(needed, os.lstat(os.fsencode(folder) + b"/" + database.path + b"-wal").st_size)
-    if status.f_blocks and status.f_bavail * status.f_frsize < needed:
+    if status.f_blocks and status.f_bavail * status.f_frsize < -disk.spare(folder):
         raise CopyFailed("the volume's disk has too little room for the database's log")
 
 
-class _Postgres:
-    """A hold on PostgreSQL: a non-exclusive base backup in a psql session.
+class Hold:
+    """An active hold: a non-exclusive base backup in a psql session.
 
-    See "Using the Low Level API" in PostgreSQL's manual.
+    See "Using the Low Level API" in PostgreSQL's manual. The methods raise CopyFailed if the hold has ended
+    unexpectedly.
     """
 
     def __init__(self, session: Session, output: AsyncIterator[tuple[int, bytes]], path: bytes) -> None:
         self._session, self._output, self._path = session, output, path
 
     async def ask(self, statements: str) -> bytes:
+        """Run statements in the session, and return what they print."""
         await self._session.write(f"{statements}\n\\echo {_DONE.decode()}".encode())
         answer = complaint = b""
         with suppress(TimeoutError):
@@ -119,21 +84,25 @@ class _Postgres:
         raise CopyFailed(self._session.failure or _last_line(complaint) or "PostgreSQL does not answer")
 
     async def finish_reading(self) -> dict[bytes, bytes]:
+        """Tell the server that its data files have been read. Return extra files, as content by path."""
         try:
             return {os.path.join(self._path, b"backup_label"): bytes.fromhex((await self.ask(_END)).decode())}
         except ValueError as error:
             raise CopyFailed("PostgreSQL's answer can't be read") from error
 
     async def check(self) -> None:
+        """Raise CopyFailed unless the server has kept its log from the start of the hold until now."""
         if await self.ask(_HAS_LOG) != b"t":
             raise CopyFailed("PostgreSQL has deleted its log, because of max_slot_wal_keep_size")
 
     async def give_up(self) -> None:
+        """End the hold early, so that the server may delete its log. Never raises an error."""
         await self._session.close_input()
 
 
 @asynccontextmanager
-async def _postgres(local: LocalVolumes, name: str, database: Database) -> AsyncIterator[Hold]:
+async def hold(local: LocalVolumes, name: str, database: Database) -> AsyncIterator[Hold]:
+    """Make a database in the volume `name` keep its log during the block. Raises ShoalError, OSError."""
     id, data, programs = await blocking(_server_of, local, local.running(name), database)
     await local.runtime.exec_turn(id)
     command = ("sh", "-c", POSTGRES_SESSION, "sh", data, programs)
@@ -141,7 +110,7 @@ async def _postgres(local: LocalVolumes, name: str, database: Database) -> Async
     session = local.runtime.open_exec(id, command, user=f"{database.uid}:{database.gid}", cwd="/", stdin=True)
     try:
         async with aclosing(session.output()) as output:
-            postgres = _Postgres(session, output, database.path)
+            postgres = Hold(session, output, database.path)
             await postgres.ask(_BEGIN)
             yield postgres
     finally:
@@ -174,47 +143,6 @@ def processes_of(local: LocalVolumes, id: str) -> set[int]:
         hierarchies, path = local.runtime.cgroup(id)
         return hierarchies.processes(path) - {0}
     return set()
-
-
-class _Sqlite:
-    """A hold on SQLite: an open read transaction, which keeps it from overwriting its log.
-
-    See sqlite.org/wal.html.
-    """
-
-    def __init__(self, reader: asyncio.subprocess.Process) -> None:
-        self._reader = reader
-
-    async def finish_reading(self) -> dict[bytes, bytes]:
-        return {}
-
-    async def check(self) -> None:
-        if self._reader.returncode is not None:
-            raise CopyFailed("the read transaction on SQLite's file has ended")
-
-    async def give_up(self) -> None:
-        with suppress(ProcessLookupError):
-            self._reader.kill()
-
-
-@asynccontextmanager
-async def _sqlite(folder: Path, database: Database) -> AsyncIterator[Hold]:
-    program = "worker.replicated_volumes.capture.sqlite_reader"
-    pipe = asyncio.subprocess.PIPE
-    command = python(program, str(folder), os.fsdecode(database.path), str(database.inode))
-    reader = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, stderr=pipe)
-    try:
-        oom_scores.expose(reader.pid)
-        assert reader.stdout
-        assert reader.stderr
-        async with asyncio.timeout(ANSWER_SECONDS):
-            if not await reader.stdout.readline():
-                raise CopyFailed(_last_line(await reader.stderr.read(_MAX_ANSWER)))
-        yield _Sqlite(reader)
-    finally:
-        with suppress(ProcessLookupError):
-            reader.kill()
-        await reader.communicate(b"")
 
 
 def _last_line(said: bytes) -> str:

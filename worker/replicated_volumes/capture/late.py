@@ -66,12 +66,21 @@ class LatePaths:
 
         With `is_whole`, everything below the path counts as deleted, except for what later calls record.
         """
+        node = self._known(path)
+        node.member = member
+        if is_whole:
+            node.is_whole, node.children = True, {}
+
+    def include(self, path: bytes) -> None:
+        """Make `merged` yield a path that the first walk lacks, even if the path does not exist."""
+        self._known(path)
+
+    def _known(self, path: bytes) -> _Node:
         node = self._root
         for name in path.split(b"/") if path else ():
             node = node.children.get(name) or node.children.setdefault(name, _Node())
-        node.member, node.is_known = member, True
-        if is_whole:
-            node.is_whole, node.children = True, {}
+        node.is_known = True
+        return node
 
     def current(self, rows: Iterable[Row]) -> Iterator[tuple[bytes, int]]:
         """Yield each path that the capture now has, with its inode number, in walk order."""

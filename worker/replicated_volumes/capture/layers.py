@@ -6,7 +6,7 @@ from pathlib import Path
 
 from worker.replicated_volumes.capture import index, members
 from worker.replicated_volumes.capture.index import Layer, Row, Rows
-from worker.replicated_volumes.capture.members import Metadata
+from worker.replicated_volumes.capture.members import Metadata, Observe
 from worker.replicated_volumes.capture.tree import order
 
 
@@ -74,13 +74,15 @@ class LayerWriter:
         self._open.size += len(data)
         self._write(data)
 
-    def write_file(self, row: Row, metadata: Metadata, file: int, at: int = 0) -> Row:
+    def write_file(
+        self, row: Row, metadata: Metadata, file: int, at: int = 0, observe: Observe | None = None
+    ) -> Row:
         """Append a regular file to the current layer, and return `row` with its layer, offset and length set.
 
-        The content is read from the descriptor `file`, from the offset `at` on.
+        The content is read from the descriptor `file`, from the offset `at` on. See `members.write_file`.
         """
         row.layer, row.offset = self._open.number, self._open.size
-        members.write_file(self.write, row.path, metadata, file, at)
+        members.write_file(self.write, row.path, metadata, file, at, observe)
         row.length = self._open.size - row.offset
         return row
 

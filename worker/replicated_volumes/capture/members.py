@@ -34,6 +34,7 @@ They are not archived, because an archive may be unpacked into a different volum
 _ACLS = {"system.posix_acl_access": "SCHILY.acl.access", "system.posix_acl_default": "SCHILY.acl.default"}
 _ACL_ENTRY = struct.Struct("<HHI")
 _ACL_TAGS = {1: "user:", 2: "user:{}", 4: "group:", 8: "group:{}", 16: "mask:", 32: "other:"}
+Observe = Callable[[int, bytes], None]
 
 
 class Metadata(NamedTuple):
@@ -108,11 +109,17 @@ def text_file(path: bytes, content: bytes, owner: os.stat_result) -> bytes:
 
 
 def write_file(
-    write: Callable[[bytes], None], path: bytes, metadata: Metadata, file: int, at: int = 0
+    write: Callable[[bytes], None],
+    path: bytes,
+    metadata: Metadata,
+    file: int,
+    at: int = 0,
+    observe: Observe | None = None,
 ) -> None:
     """Write the tar member of a regular file whose content starts at offset `at` of the descriptor `file`.
 
-    A file that has shrunk meanwhile is padded with zeros, so that the archive stays readable.
+    A file that has shrunk meanwhile is padded with zeros, so that the archive stays readable. `observe`
+    gets the offset and the bytes of each piece that is written.
     """
     info, size = _info(path, metadata), metadata.status.st_size
     stretches, head = [(0, size)], b""
@@ -136,8 +143,22 @@ def write_file(
         while start < end:
             wanted = min(_PIECE, end - start)
             write(piece := os.pread(file, wanted, at + start) or bytes(wanted))
+            if observe:
+                observe(start, piece)
             start += len(piece)
     write(bytes(-info.size % BLOCK))
+
+
+def write_pieces(
+    write: Callable[[bytes], None], path: bytes, metadata: Metadata, size: int, pieces: Iterator[bytes]
+) -> None:
+    """Write the tar member of a regular file whose `size` bytes are `pieces`, and not what is on disk."""
+    info = _info(path, metadata)
+    info.size = size
+    write(_bytes(info))
+    for piece in pieces:
+        write(piece)
+    write(bytes(-size % BLOCK))
 
 
 def _aligned(stretches: Iterator[tuple[int, int]], size: int) -> Iterator[tuple[int, int]]:

@@ -11,7 +11,6 @@ import msgspec
 
 FRAME = struct.Struct("!cI")
 DATA, MESSAGE = b"d", b"m"
-DatabaseKind = Literal["postgres", "sqlite"]
 
 
 class _Command(msgspec.Struct, frozen=True, tag=True):
@@ -42,15 +41,16 @@ class Walk(_Command, frozen=True):
 
 
 class Database(msgspec.Struct, frozen=True):
-    """A database that was found in a volume. `path` is PostgreSQL's data folder, or SQLite's main file."""
+    """A PostgreSQL that was found in a volume. The fields describe its data folder."""
 
-    kind: DatabaseKind
     path: bytes
     device: int
     inode: int
     uid: int
     gid: int
-    size: int
+    kind: Literal["postgres"] = "postgres"
+    size: int = 0
+    """Nothing reads the last two, but a shoald of 0.5.0 needs them from its child during an upgrade."""
 
 
 class SecondPass(_Command, frozen=True):

@@ -8,15 +8,17 @@ from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 
-from worker.replicated_volumes.capture import databases, members, removed
-from worker.replicated_volumes.capture.changes import ChangeFinder
-from worker.replicated_volumes.capture.databases import Cover
-from worker.replicated_volumes.capture.identity import UNKNOWN
+from worker.replicated_volumes.capture import databases, members, removed, sqlite_files
+from worker.replicated_volumes.capture.changes import ChangeFinder, is_replaced
+from worker.replicated_volumes.capture.identity import UNKNOWN, Identity
 from worker.replicated_volumes.capture.index import NO_LAYER, Row, Rows
 from worker.replicated_volumes.capture.late import HardLinks, LateFile, LatePaths, Member
 from worker.replicated_volumes.capture.layers import LayerWriter
+from worker.replicated_volumes.capture.members import Metadata, Observe
 from worker.replicated_volumes.capture.messages import Database, Reply
-from worker.replicated_volumes.capture.stage import Stage
+from worker.replicated_volumes.capture.sqlite_files import FollowedFile, SqliteFiles
+from worker.replicated_volumes.capture.sqlite_journal import Region
+from worker.replicated_volumes.capture.stage import Stage, place_for
 from worker.replicated_volumes.capture.tree import Entry, Tree, is_below, opened, order, reopened, stamp_of
 from worker.replicated_volumes.capture.watch import Change, Changes
 
@@ -27,7 +29,7 @@ FLAT_BYTES, FLAT_PATHS = 1 << 30, 50_000
 
 The archive of a fully staged volume contains no file twice, and no deleted file.
 """
-_ALWAYS_LATE = (*databases.SQLITE_LOGS, removed.NAME)
+_ALWAYS_LATE = (*sqlite_files.LOGS, removed.NAME)
 """Name endings of files that are always staged.
 
 A single archive must not contain such files if they are gone at the moment.
@@ -46,6 +48,12 @@ class _RoundStats:
     size: int = 0
     most: int = 0
     largest: bytes = b""
+
+    def add(self, path: bytes, size: int) -> None:
+        """Count the bytes that were copied or compared of one file."""
+        self.size += size
+        if size > self.most:
+            self.most, self.largest = size, path
 
 
 class Reader:
@@ -71,7 +79,9 @@ class Reader:
         self._tree = Tree(folder)
         self._changes = ChangeFinder(self._tree, pids, synced_at)
         self._identity_of = self._changes.identities.of
-        self._stage = Stage((Path(f"/proc/self/fd/{self._tree.root}"), scratch) if synced_at is None else ())
+        self._stage = Stage((place_for(self._tree.root), scratch) if synced_at is None else ())
+        self._sqlite = SqliteFiles(self._tree, self._changes, self._stage)
+        self._is_live, self._has_sqlite = synced_at is None, False
         self._layers, self._rows = LayerWriter(write, scratch), Rows(scratch)
         self._scratch = scratch
         self._late, self._links = LatePaths(), HardLinks()
@@ -79,7 +89,7 @@ class Reader:
         """For each inode number, this has the last late file that had the number."""
         self._pending: Changes = {}
         self._databases: list[Database] = []
-        self._covers: list[Cover] = []
+        self._held: list[Database] = []
         self._second_layer: set[bytes] = set()
         self._round, self._work = 0, _RoundStats()
         most_bytes, most_paths = SMALL_BYTES, SMALL_PATHS
@@ -94,7 +104,7 @@ class Reader:
     def close(self) -> None:
         """Stop the watch, delete the stage and the temporary files, and close the volume's folder."""
         self._changes.stop_watching()
-        for each in (self._stage, self._layers, self._rows):
+        for each in (self._sqlite, self._stage, self._layers, self._rows):
             each.close()
         os.close(self._tree.root)
 
@@ -117,13 +127,15 @@ class Reader:
             row = self._layers.unchanged(path, inode, stamp_of(status)) if is_file else None
             if covered is not None and not is_below(path, covered):
                 covered = None
-            if covered is None and (found := databases.database_at(entry, is_unchanged=row is not None)):
+            if covered is None and (found := databases.database_at(entry)):
                 self._databases.append(found)
                 covered = databases.covered_path(found)
             is_linked = is_file and status.st_nlink > 1 and covered is None
             identity = self._identity_of(status, entry.parent, entry.name) if is_linked or row else UNKNOWN
             if not is_file:
                 row = self._row_without_content(entry)
+            elif row is None and self._is_live and sqlite_files.is_large_database(entry):
+                self._has_sqlite = True
             elif self._changes.is_recent(status) or entry.name.endswith(_ALWAYS_LATE):
                 row = None
             elif is_linked and (first := self._links.first(identity)) is not None:
@@ -139,8 +151,7 @@ class Reader:
             if is_linked:
                 self._links.add(path, row.identity)
         self._rewrite_files_of(self._layers.outdated())
-        spare = self._stage.spare()
-        return Reply(databases=tuple(each for each in self._databases if databases.needs_hold(each, spare)))
+        return Reply(databases=tuple(self._databases))
 
     def _rewrite_files_of(self, layers: Collection[int]) -> None:
         """Copy unchanged files from the volume to the new layer, if they are in one of the old `layers`.
@@ -160,21 +171,26 @@ class Reader:
         """Write the second layer: the databases' data files, and changed files too many or large to stage.
 
         To stage a file is to make a temporary copy of it, which `catch_up` does later. The data files of the
-        `held` databases are always written here. Of the other files, these are left for `catch_up`:
+        `held` databases, and large SQLite files, are always written here. Of the other files, these are left
+        for `catch_up`:
 
         - files that are still changing, or have hard links, and SQLite's log files;
         - the first `SMALL_PATHS` other changed files outside databases, up to a total of `SMALL_BYTES`.
         """
         self._layers.begin()
-        self._covers = [Cover(self._tree, each) for each in held]
-        if not (self._databases or self._changes.is_watched):
+        self._held = list(held)
+        if not (self._databases or self._has_sqlite or self._changes.is_watched):
             return Reply()  # the walk for changes would take longer than it saves
         tops, left = [databases.covered_path(each) for each in self._databases], _RoundStats()
+        covered, unread = [databases.covered_path(each) for each in held], set[bytes]()
 
         def take(entry: Entry, change: Change) -> Member | None:
             path, status = entry.path, entry.status
-            if any(is_below(path, each.path) for each in self._covers):
+            if any(is_below(path, top) for top in covered):
                 is_left = False
+            elif self._is_live and self._sqlite.add(entry):
+                unread.add(path)
+                return None
             elif (
                 status.st_nlink > 1
                 or entry.name.endswith(_ALWAYS_LATE)
@@ -195,7 +211,25 @@ class Reader:
         changes = self._find(pids, is_frozen=False)
         self._links.spread(changes)
         self._examine(changes, take)
+        in_use = [path for path, change in changes.items() if change < Change.FOUND]
+        self._follow(unread, [path for path in in_use if not any(is_below(path, top) for top in covered)])
         return Reply()
+
+    def _follow(self, unread: Collection[bytes], in_use: Iterable[bytes]) -> None:
+        """Begin to follow the large SQLite files, and write those that no layer has as they are now.
+
+        The `unread` files were added already. An unchanged file that is `in_use` may be written at any time.
+        """
+        for path in in_use:
+            with self._tree.entry(path) as entry:
+                if entry is not None:
+                    self._sqlite.add(entry)
+        self._sqlite.begin()
+        for path, file in self._sqlite.files.items():
+            if path in unread or self._changes.is_recent(file.metadata.status):
+                self._second_layer.add(path)
+                row = self._written(path, file.descriptor, file.metadata, file.note_read)
+                self._late.put(path, row, is_whole=True)
 
     def catch_up(self, held: Collection[Database], pids: Collection[int], *, is_frozen: bool) -> Reply:
         """Update the temporary copies (the stage) of the files that have changed since the last round.
@@ -203,14 +237,17 @@ class Reader:
         If the containers are paused (`is_frozen`), the copies then have the state that the capture will
         output.
         """
-        for cover in [each for each in self._covers if each.database not in held or each.is_broken()]:
-            self._covers.remove(cover)
-            self._pending[cover.path] = Change.REPLACED
+        for each in [e for e in self._held if e not in held or not databases.is_in_place(self._tree, e)]:
+            self._held.remove(each)
+            self._pending[databases.covered_path(each)] = Change.REPLACED
         found = self._find(pids, is_frozen=is_frozen)
-        self._covers = [each for each in self._covers if not _is_replaced(each.path, found)]
-        changes = {path: e for path, e in found.items() if not any(c.hides(path, e) for c in self._covers)}
-        self._links.spread(changes)
+        self._held = [each for each in self._held if not is_replaced(databases.covered_path(each), found)]
+        changes = {
+            path: e for path, e in found.items() if not any(databases.hides(d, path, e) for d in self._held)
+        }
         self._round, self._work = self._round + 1, _RoundStats()
+        self._sqlite.update(changes, self._work.add)
+        self._links.spread(changes)
         self._examine(changes, self._staged)
         for handle in self._changes.relinked():
             with reopened(handle) as file:
@@ -283,18 +320,14 @@ class Reader:
         the stage, because all files in that folder then count as changed.
         """
         inode, identity = self._tree.inode(status), self._identity_of(status, file)
-        late = self._late_files.get(inode)
-        if (
-            late is not None
-            and late.identity == identity
-            and stamp_of(late.metadata.status) == stamp_of(status)
-        ):
+        late = self._late_file(inode, identity)
+        if late is not None and stamp_of(late.metadata.status) == stamp_of(status):
             is_proven = change in (Change.OPEN, Change.FOUND) and status.st_ctime_ns < late.trusted_before
             if is_proven or late.round == self._round:
                 return late
         metadata = members.metadata_of(file, status)
-        if late is None or late.identity != identity:
-            earlier, late = late, LateFile(inode, identity, metadata)
+        if late is None:
+            earlier, late = self._late_files.get(inode), LateFile(inode, identity, metadata)
             self._late_files[inode] = late
             if earlier is not None:  # that file is gone, so its room on the stage is free
                 late.copy, earlier.copy = earlier.copy, None
@@ -307,21 +340,25 @@ class Reader:
             self._quiet_allowance -= room
         late.copy = self._stage.copy(file, status, late.copy)
         if late.copy is not None:
-            self._work.size += room
-            if room > self._work.most:
-                self._work.most, self._work.largest = room, path
+            self._work.add(path, room)
         return late
+
+    def _late_file(self, inode: int, identity: Identity) -> LateFile | None:
+        late = self._late_files.get(inode)
+        return late if late is not None and late.identity == identity else None
 
     def _write_now(self, entry: Entry) -> Row | None:
         with opened(entry) as file:
             if file is None:
                 return None
             descriptor, status = file
-            stamp = 0 if self._changes.is_recent(status) else stamp_of(status)
-            row = Row(
-                entry.path, self._tree.inode(status), stamp, identity=self._identity_of(status, descriptor)
-            )
-            return self._layers.write_file(row, members.metadata_of(descriptor, status), descriptor)
+            return self._written(entry.path, descriptor, members.metadata_of(descriptor, status))
+
+    def _written(self, path: bytes, file: int, metadata: Metadata, observe: Observe | None = None) -> Row:
+        status = metadata.status
+        stamp = 0 if self._changes.is_recent(status) else stamp_of(status)
+        row = Row(path, self._tree.inode(status), stamp, identity=self._identity_of(status, file))
+        return self._layers.write_file(row, metadata, file, 0, observe)
 
     def _row_without_content(self, entry: Entry) -> Row | None:
         header = members.header_of(entry)
@@ -336,15 +373,22 @@ class Reader:
         `added` has extra files to include, as content by path. With `is_flat`, raises `removed.InTheWay`.
         """
         self._changes.stop_watching()
+        self._sqlite.stop_tracing()
         self._layers.begin()
+        # A server's label belongs only to files that its log has covered to the end.
+        folders = {each.path for each in self._held}
+        added = {path: content for path, content in added.items() if os.path.dirname(path) in folders}
+        repairs = self._sqlite.needed_journals()
+        for path in repairs:
+            self._late.include(path)
         for path in (*added, removed.NAME):  # a list that was unpacked by hand must never be applied
             self._late.put(path, None, is_whole=True)
         first_names: dict[LateFile, bytes] = {}
         outdated, worst = removed.Outdated(self._second_layer if is_flat else set()), (False, 0, b"")
         for path, member, old in self._late.merged(self._rows):
-            if isinstance(member, Row):  # the file may have changed through another name
-                late = self._late_files.get(member.inode)
-                member = late if late is not None and late.identity == member.identity else member
+            if isinstance(member, Row) and path not in self._sqlite.files:
+                # The file may have changed through another name.
+                member = self._late_file(member.inode, member.identity) or member
             if is_flat and path not in added:
                 outdated.note(path, member, old)
             if isinstance(member, Row):
@@ -357,12 +401,16 @@ class Reader:
                 if (first := first_names.get(member)) is not None:
                     self._layers.write(members.hard_link(path, status, first))
                     continue
-                is_written, is_right = self._write_late(path, member)
+                is_written, is_right = self._write_late(path, member, repairs.get(path))
                 if is_written and status.st_nlink > 1:
                     first_names[member] = path
                 is_at_risk = member.copy is None and self._changes.was_in_use(path, status)
                 if not is_right or is_at_risk:
                     worst = max(worst, (not is_right, status.st_size, path))
+                if is_written:
+                    continue
+            if path in repairs:
+                self._write_repair(path, repairs[path], repairs[path].metadata, None)
         for path, content in {**added, **(outdated.as_file() if is_flat else {})}.items():
             with self._tree.entry(os.path.dirname(path)) as folder:
                 owner = folder.status if folder else os.fstat(self._tree.root)
@@ -374,14 +422,22 @@ class Reader:
         reused, size = self._layers.write_index()
         return Reply(reused=reused, size=size)
 
-    def _write_late(self, path: bytes, late: LateFile) -> tuple[bool, bool]:
+    def _write_late(self, path: bytes, late: LateFile, repaired: FollowedFile | None) -> tuple[bool, bool]:
         """Write a file that changed during the capture to the last layer, and return (written, consistent).
 
         `written` is False if the file has no staged copy, and is gone. `consistent` says whether the written
-        content is known to be what the file had when the containers were paused.
+        content is known to be what the file had when the containers were paused. If the file is the
+        journal of the SQLite file `repaired`, it becomes part of that file's repair journal.
         """
+
+        def write(metadata: Metadata, file: int, offset: int) -> None:
+            if repaired is None:
+                self._layers.write_file(Row(path, late.inode), metadata, file, offset)
+            else:
+                self._write_repair(path, repaired, metadata, Region(file, offset, metadata.status.st_size))
+
         if late.copy is not None:
-            self._layers.write_file(Row(path, late.inode), late.metadata, late.copy.file, late.copy.offset)
+            write(late.metadata, late.copy.file, late.copy.offset)
             return True, True
         with self._tree.entry(path) as entry:
             if entry is None:
@@ -390,18 +446,14 @@ class Reader:
                 if file is None:
                     return False, False
                 descriptor, status = file
-                self._layers.write_file(Row(path, 0), members.metadata_of(descriptor, status), descriptor)
+                write(members.metadata_of(descriptor, status), descriptor, 0)
                 is_unchanged = stamp_of(os.fstat(descriptor)) == stamp_of(late.metadata.status)
                 is_same = self._identity_of(status, descriptor) == late.identity
                 return True, is_same and is_unchanged and not late.may_hide_writes
 
+    def _write_repair(self, path: bytes, file: FollowedFile, metadata: Metadata, own: Region | None) -> None:
+        members.write_pieces(self._layers.write, path, metadata, *file.repair_journal(own))
+
 
 def _room_of(status: os.stat_result) -> int:
     return min(status.st_size, status.st_blocks * 512)
-
-
-def _is_replaced(path: bytes, changes: Changes) -> bool:
-    """Return whether a path, or a directory above it, was created, deleted or renamed."""
-    while path and changes.get(path) != Change.REPLACED:
-        path = os.path.dirname(path)
-    return bool(path)

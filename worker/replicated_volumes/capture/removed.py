@@ -11,7 +11,7 @@ from collections.abc import Iterator, Set
 from pathlib import Path
 
 from worker.replicated_volumes.capture.index import NO_LAYER, Row
-from worker.replicated_volumes.capture.tree import Tree, is_below, opened, order
+from worker.replicated_volumes.capture.tree import Entry, Tree, is_below, opened, order
 
 NAME = b".shoal-removed"
 _HEADING = b"These paths were deleted while Shoal wrote this archive. Each ends with a zero byte.\n"
@@ -84,15 +84,15 @@ def apply(folder: Path) -> None:
                 paths = content.read()[len(_HEADING) :].split(b"\0")
         for path in (*reversed(paths), NAME):
             if {b"", b".", b".."}.isdisjoint(path.split(b"/")):
-                _remove(tree, path)
+                with tree.entry(path) as entry:
+                    if entry is not None:
+                        remove(entry)
     finally:
         os.close(tree.root)
 
 
-def _remove(tree: Tree, path: bytes) -> None:
-    with tree.entry(path) as entry:
-        if entry is None:
-            return
-        before = os.fstat(entry.parent)
-        (os.rmdir if stat.S_ISDIR(entry.status.st_mode) else os.unlink)(entry.name, dir_fd=entry.parent)
-        os.utime(entry.parent, ns=(before.st_atime_ns, before.st_mtime_ns))
+def remove(entry: Entry) -> None:
+    """Delete a file or an empty directory, and keep the times of the directory above. Raises OSError."""
+    before = os.fstat(entry.parent)
+    (os.rmdir if stat.S_ISDIR(entry.status.st_mode) else os.unlink)(entry.name, dir_fd=entry.parent)
+    os.utime(entry.parent, ns=(before.st_atime_ns, before.st_mtime_ns))

@@ -179,11 +179,11 @@ class Session:
     async def _hold(self, subject: Subject) -> None:
         for database in subject.databases if self._local.writing(subject.name) else ():
             try:
-                await blocking(holds.check_room, subject.folder, database)
-                holding = holds.hold(self._local, subject.name, subject.folder, database)
+                await blocking(holds.check_room, subject.folder)
+                holding = holds.hold(self._local, subject.name, database)
                 subject.holds[database] = await subject.holding.enter_async_context(holding)
             except (ShoalError, OSError) as error:
-                _note_unheld(subject, database, error)
+                _note_unheld(subject, error)
 
     async def _second_pass(self, subject: Subject) -> None:
         if not subject.is_small:
@@ -197,9 +197,9 @@ class Session:
             await self._clock.sleep(_ROOM_INTERVAL)
             for each, database in [(subject, held) for subject in self._live for held in subject.holds]:
                 try:
-                    await blocking(holds.check_room, each.folder, database)
+                    await blocking(holds.check_room, each.folder)
                 except (ShoalError, OSError) as error:
-                    _note_unheld(each, database, error)
+                    _note_unheld(each, error)
                     await each.holds.pop(database).give_up()
 
     async def _reach_the_moment(self) -> None:
@@ -328,9 +328,9 @@ def _effort(subject: Subject) -> tuple[bool, int]:
     return not subject.last_round.is_watched, subject.last_round.size
 
 
-def _note_unheld(subject: Subject, database: Database, error: Exception) -> None:
+def _note_unheld(subject: Subject, error: Exception) -> None:
     log.info("a database is copied without its help", extra={"volume": subject.name, "why": str(error)})
-    subject.unheld = verdicts.not_held(database, error)
+    subject.unheld = verdicts.not_held(error)
 
 
 @contextmanager

@@ -5,17 +5,22 @@ It uses unnamed files, which containers can't see and a crash can't leave behind
 
 import contextlib
 import errno
+import fcntl
 import os
+import struct
 from collections.abc import Sequence
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster.files import closing_fd
 from worker.replicated_volumes import disk
 from worker.replicated_volumes.copying import snapshot, sparse
 
 _OWN_FILE = 256 << 10
 """A copy larger than this many bytes gets its own file, in which later rounds rewrite only what differs."""
-_FULL = (errno.ENOSPC, errno.EDQUOT)
+_FS_IOC_GETFLAGS, _FS_NOCOW_FL = 0x80086601, 0x800000  # ioctl_iflags(2)
+_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EMFILE)
 
 
 class Copy(NamedTuple):
@@ -69,15 +74,51 @@ class Stage:
                 else:
                     made = self._copy_small(source, status.st_size, place)
             except OSError as error:
-                if error.errno not in (*_FULL, errno.EMFILE):
+                if error.errno not in _FULL:
                     raise
             if made:
                 break
-        if own and not made:
+        if made is None:
+            self.remove(own)
+        else:
+            self.size += made.room - (own.room if own else 0)
+        return made
+
+    def write(self, own: Copy | None, data: bytes, offset: int) -> Copy | None:
+        """Write into a file on the stage, which is made if `own` is None, and return that file.
+
+        If there is no room, delete the file and return None.
+        """
+        try:
+            if own is None and self._packs:
+                place = max(self._packs, key=disk.spare)
+                own = Copy(_nameless(place), 0, 0, place)
+                self._files.add(own.file)
+            if own is not None:
+                growth = max(0, offset + len(data) - own.room)
+                has_room = not growth or growth <= disk.spare(own.place)
+                if has_room and os.pwrite(own.file, data, offset) == len(data):
+                    self.size += growth
+                    return Copy(own.file, 0, own.room + growth, own.place)
+        except OSError as error:
+            if error.errno not in _FULL:
+                raise
+        self.remove(own)
+        return None
+
+    def remove(self, own: Copy | None) -> None:
+        """Delete a copy that has a file of its own."""
+        if own is not None:
             self._files.remove(own.file)
             os.close(own.file)
-        self.size += (made.room if made else 0) - (own.room if own else 0)
-        return made
+            self.size -= own.room
+
+    def can_clone(self, source: int) -> bool:
+        """Return whether a copy of the open file would share that file's blocks."""
+        for place in islice(self._packs, 1):
+            with contextlib.suppress(OSError), closing_fd(_nameless(place)) as file:
+                return snapshot.clone(source, file)
+        return False
 
     def _copy_small(self, source: int, size: int, place: Path) -> Copy | None:
         if disk.spare(place) < size:
@@ -100,6 +141,27 @@ class Stage:
             undo.pop_all()
             self._files.add(file)
             return Copy(file, 0, room, place)
+
+
+def place_for(volume: int) -> Path:
+    """Return a folder for the stage on the disk of a volume's open folder.
+
+    inotify reports even unnamed files to a program that watches their folder. So the place is the folder
+    above, unless that is on another disk, or Btrfs could not clone the volume's files into it.
+    """
+    own = Path(f"/proc/self/fd/{volume}")
+    with contextlib.suppress(OSError), closing_fd(os.open(own / "..", os.O_DIRECTORY)) as above:
+        if os.fstat(above).st_dev == os.fstat(volume).st_dev and _is_nocow(above) == _is_nocow(volume):
+            os.close(_nameless(own / ".."))
+            return own / ".."
+    return own
+
+
+def _is_nocow(folder: int) -> bool:
+    with contextlib.suppress(OSError):  # the file system has no such flags
+        (flags,) = struct.unpack_from("I", fcntl.ioctl(folder, _FS_IOC_GETFLAGS, bytes(8)))
+        return bool(flags & _FS_NOCOW_FL)
+    return False
 
 
 def _nameless(place: Path) -> int:

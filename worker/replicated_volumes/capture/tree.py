@@ -67,10 +67,11 @@ class Tree:
                 pass
             yield found
 
-    def walk(self, path: bytes = b"") -> Iterator[Entry]:
+    def walk(self, path: bytes = b"", ending: bytes = b"") -> Iterator[Entry]:
         """Yield the entries at and below `path`, sorted by `order`.
 
-        Entries that are deleted meanwhile may be omitted.
+        Entries that are deleted meanwhile may be omitted. With an `ending`, the walk is quicker, because it
+        omits the files whose names end otherwise.
         """
         with self.entry(path) as top:
             if top is None:
@@ -78,7 +79,7 @@ class Tree:
             levels: list[tuple[bytes, int, Iterator[bytes]]] = []
             try:
                 yield top
-                _enter(levels, top)
+                _enter(levels, top, ending)
                 while levels:
                     prefix, parent, names = levels[-1]
                     for name in names:
@@ -87,7 +88,7 @@ class Tree:
                         except GONE:
                             continue
                         yield entry
-                        if _enter(levels, entry):
+                        if _enter(levels, entry, ending):
                             break
                     else:
                         os.close(levels.pop()[1])
@@ -96,7 +97,7 @@ class Tree:
                     os.close(descriptor)
 
 
-def _enter(levels: list[tuple[bytes, int, Iterator[bytes]]], entry: Entry) -> bool:
+def _enter(levels: list[tuple[bytes, int, Iterator[bytes]]], entry: Entry, ending: bytes) -> bool:
     """If `entry` is a directory, open it and push it onto the walk's stack `levels`.
 
     Return whether it was pushed.
@@ -104,11 +105,14 @@ def _enter(levels: list[tuple[bytes, int, Iterator[bytes]]], entry: Entry) -> bo
     if not stat.S_ISDIR(entry.status.st_mode):
         return False
     try:
-        directory = os.open(entry.name, _DIRECTORY, dir_fd=entry.parent)
+        directory = _open_unnoticed(entry.name, _DIRECTORY, entry.parent)
     except GONE:
         return False
     try:
-        names = sorted(os.listdir(b"/proc/self/fd/%d" % directory))
+        with os.scandir(directory) as listing:
+            text = os.fsdecode(ending)
+            wanted = (e.name for e in listing if e.name.endswith(text) or e.is_dir(follow_symlinks=False))
+            names = sorted(map(os.fsencode, wanted))
     except GONE:
         names = []
     levels.append((entry.path + b"/" if entry.path else b"", directory, iter(names)))
@@ -136,13 +140,16 @@ def reopened(handle: int) -> Iterator[tuple[int, os.stat_result] | None]:
     if not stat.S_ISREG((status := os.fstat(handle)).st_mode):
         yield None
         return
-    # Without O_NOATIME, the first backup of each day would write to every inode.
-    try:
-        file = os.open(b"/proc/self/fd/%d" % handle, os.O_RDONLY | os.O_NOATIME)
-    except PermissionError:  # as on a file server
-        file = os.open(b"/proc/self/fd/%d" % handle, os.O_RDONLY)
-    with closing_fd(file):
+    with closing_fd(_open_unnoticed(b"/proc/self/fd/%d" % handle, os.O_RDONLY)) as file:
         yield file, status
+
+
+def _open_unnoticed(path: bytes, flags: int, parent: int | None = None) -> int:
+    """Open a file or a directory so that reading it leaves its access time alone."""
+    try:
+        return os.open(path, flags | os.O_NOATIME, dir_fd=parent)
+    except PermissionError:  # as on a file server
+        return os.open(path, flags, dir_fd=parent)
 
 
 def stamp_of(status: os.stat_result) -> int:

@@ -7,7 +7,7 @@ import os
 
 from cluster.quotas.measures import size_text
 from worker.replicated_volumes import freezer
-from worker.replicated_volumes.capture.messages import Database, Reply
+from worker.replicated_volumes.capture.messages import Reply
 
 _BY_DUMP = (
     "save its database as a dump: in x-shoal, set backup.exclude, and either backup.auto-dump or "
@@ -42,13 +42,12 @@ def not_frozen(error: Exception) -> str:
     return f"{error}. Try again while the node's disk is less busy"
 
 
-def not_held(database: Database, error: Exception) -> str:
+def not_held(error: Exception) -> str:
     """Return a remark in parentheses that says why a database's online backup (its hold) has failed.
 
     The other functions of this module take the remark as `unheld`, and insert it into their messages.
     """
-    engine = "PostgreSQL" if database.kind == "postgres" else "SQLite"
-    return f" ({engine}'s online backup would avoid this, but it has failed: {error})"
+    return f" (PostgreSQL's online backup would avoid this, but it has failed: {error})"
 
 
 def near_limit(moment: Reply, last_layer: Reply, paused_seconds: float, unheld: str) -> str:
