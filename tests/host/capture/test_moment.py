@@ -20,6 +20,7 @@ from tests.host.capture.folders import (
 )
 from worker.replicated_volumes import disk as disks
 from worker.replicated_volumes.capture import changes, index, reader, removed
+from worker.replicated_volumes.capture.late import LatePaths
 from worker.syscalls import inotify_init, inotify_watch, mount
 
 pytestmark = pytest.mark.host
@@ -114,6 +115,15 @@ def test_a_hold_never_takes_a_new_file_for_a_deleted_one(disk, tmp_path, monkeyp
         for path in restored.keys() | expected.keys():
             assert path.startswith(b"/pg/base") or restored.get(path) == expected.get(path), path
     application.close()
+
+
+def test_a_file_without_a_folder_above_it_is_left_out():
+    """A hold hides the change that would have put the two views of `a` right."""
+    late = LatePaths()
+    for path in (b"a", b"a/b", b"c/d", b"e"):
+        late.put(path, index.Row(path, 1), is_whole=True)
+    rows = [index.Row(b"", 2, is_directory=True)]
+    assert [path for path, _ in late.current(rows)] == [b"", b"a", b"e"]
 
 
 def uploads(folder, count, first=0):

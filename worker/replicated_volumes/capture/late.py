@@ -95,14 +95,15 @@ class LatePaths:
         The members always form a tree, so that they can be unpacked. Paths that a database hold covers were
         seen at different times, and one that has no directory above it counts as deleted.
         """
-        folders: dict[int, bytes] = {}
+        folders = [b""]
         for path, member, old in self._merged(rows):
-            depth = path.count(b"/")
-            if path and folders.get(depth) != path.rpartition(b"/")[0]:
-                yield path, None, old or (member if isinstance(member, Row) else None)
-                continue
-            if isinstance(member, Row) and member.is_directory:
-                folders[depth + bool(path)] = path
+            above = path.rpartition(b"/")[0]
+            while above != folders[-1] and not is_below(above, folders[-1]):
+                folders.pop()
+            if above != folders[-1]:
+                member, old = None, old or (member if isinstance(member, Row) else None)
+            elif isinstance(member, Row) and member.is_directory:
+                folders.append(path)
             yield path, member, old
 
     def _merged(self, rows: Iterable[Row]) -> Iterator[tuple[bytes, Member | None, Row | None]]:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from worker.replicated_volumes.capture import index, members
+from worker.replicated_volumes.capture.identity import UNKNOWN
 from worker.replicated_volumes.capture.index import Layer, Row, Rows
 from worker.replicated_volumes.capture.members import Metadata, Observe
 from worker.replicated_volumes.capture.tree import order
@@ -95,7 +96,8 @@ class LayerWriter:
         layer.add(row.offset, row.offset + row.length)
         if row.stamp:
             layer.reusable += row.length
-            self._rows.append(Row(row.path, row.inode, row.stamp, row.layer, row.offset, row.length))
+            row.identity = UNKNOWN  # which is valid only during this capture
+            self._rows.append(row)
 
     def write_index(self) -> tuple[tuple[int, ...], int]:
         """Write the index, and return (reused layers, size).
