@@ -25,16 +25,15 @@ TRUSTED = "trusted"
 class Shape:
     """A shape is what a filter's rules are made of; it stays while tasks come and go.
 
-    `wall`: the number of the link in the ingress network, or 0. `rules`: none leaves all ports open.
-    `entrances`: the links, by number, through which a sender outside `subnets` can only have come by a
-    published port.
+    `rules`: none leaves all ports open. `entrances`: the links, by number, through which a sender outside
+    `subnets` can only have come by a published port. `wall`: the link in the ingress network, or 0.
     """
 
-    wall: int = 0
     rules: tuple[Rule, ...] = ()
     entrances: tuple[int, ...] = ()
     subnets: tuple[str, ...] = ()
     ipv6: bool = False
+    wall: int = 0
 
 
 @dataclass(frozen=True)
@@ -114,13 +113,13 @@ class Filters:
         ipv6 = any(each.address6 for each in sandbox.interfaces)
         wall, sets = (0, {}) if ingress is None else (ingress.index, self._wall(sandbox, ingress.network_id))
         if not policy:
-            return Filter(Shape(wall, ipv6=ipv6), sets)
+            return Filter(Shape(ipv6=ipv6, wall=wall), sets)
         sets[TRUSTED] = self._trusted(sandbox, "" if ingress is None else ingress.network_id)
         for number, rule in enumerate(policy):
             if EVERYBODY not in rule.callers:
                 sets[callers_set(number)] = self._named(sandbox, stack, rule)
         subnets = (cidr for each in sandbox.interfaces for cidr in (each.cidr, each.cidr6, *each.neighbours))
-        return Filter(Shape(wall, policy, self._entrances(sandbox), tuple(filter(None, subnets)), ipv6), sets)
+        return Filter(Shape(policy, self._entrances(sandbox), tuple(filter(None, subnets)), ipv6, wall), sets)
 
     def teams(self, sandboxes: Iterable[SandboxRecord]) -> frozenset[str]:
         """Return the addresses from which teams' tasks reach this node: all of those among its `sandboxes`,

@@ -33,7 +33,7 @@ def whole(wanted: Filter | None, *, had_ipv6: bool) -> list[bytes]:
         messages.append(nft.table(TABLE, family))
         for name, addresses in wanted.sets.items():
             kind = _kind(name, family)
-            messages.append(nft.plain_set(TABLE, name, len(messages), family, kind))
+            messages.append(nft.plain_set(TABLE, name, len(messages), family, holds=kind))
             messages += nft.note(TABLE, name, _packed(addresses, kind), family)
         if wanted.shape.wall:
             messages += _wall(wanted.shape.wall, family)

@@ -148,10 +148,10 @@ def address_set(table_name: str, name: str, size: int, number: int, family: int 
     )
 
 
-def plain_set(table_name: str, name: str, number: int, family: int, holds: int) -> bytes:
-    """Build the message that creates an unbounded set for addresses of the family `holds`. `number` is its
-    unique id in the batch."""
-    kind, length = _TYPES["ipv4_addr" if holds == IP else "ipv6_addr"]
+def plain_set(table_name: str, name: str, number: int, family: int = IP, *, holds: int = 0) -> bytes:
+    """Build the message that creates an unbounded set for addresses of the table's family, or of the family
+    `holds`. `number` is its unique id in the batch."""
+    kind, length = _TYPES["ipv4_addr" if (holds or family) == IP else "ipv6_addr"]
     return _set(table_name, name, 0, number, family, n32(4, kind), n32(5, length))
 
 

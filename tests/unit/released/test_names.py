@@ -27,9 +27,7 @@ ADVICE = """Code that was written for a release would break:
 
 {faults}
 
-Put a new parameter or field last and give it a default, and keep the old names of parameters and members.
-If that can't be, or a name has moved, add a line to cluster/released.txt, whose header shows how.
-Don't edit names.txt: it says what the releases had."""
+Keep a name that docs/reference/python.md offers. Take any other name that is gone out of names.txt."""
 
 MAY_LOSE = {"1", "2"}
 """Only names of these releases may be listed as removed or changed."""
