@@ -39,6 +39,9 @@ class System:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         shutil.copytree(ROOT / "setup", folder / "setup")
+        # The scripts add the machine's sbin folders to the PATH, and a real haproxy may be there.
+        with (folder / "setup/steps.sh").open("a") as steps:
+            steps.write(f"PATH={folder / 'bin'}\n")
         (folder / "shoal").mkdir()
         (folder / "shoal/needs.txt").write_text(LIST.replace("FOLDER", str(folder)))
         (folder / "bin").mkdir()
