@@ -1,4 +1,4 @@
-"""A network policy, and the wall around a team, go from the API to the packets of running tasks."""
+"""A network policy, and the wall on ingress, go from the API to the packets of running tasks."""
 
 import pytest
 
@@ -11,7 +11,7 @@ pytestmark = pytest.mark.playground
 SERVER = ("--", "httpd", "-f", "-p", "80", "-h", "/etc")
 
 
-def test_labels_and_users_decide_who_connects_without_a_restart(cluster: Cluster) -> None:
+def test_labels_decide_who_connects_without_a_restart(cluster: Cluster) -> None:
     cluster.docker("network", "create", "-d", "overlay", "shared")
     of_a, of_b = (("--network", "shared", "--label", f"{STACK}={stack}") for stack in "ab")
     (db,) = cluster.run("a_db", *of_a, "--label", "shoal.allow=80=api", "--publish", "8081:80", *SERVER)
@@ -29,15 +29,7 @@ def test_labels_and_users_decide_who_connects_without_a_restart(cluster: Cluster
     change = ("service", "update", "--detach", "--no-resolve-image", "--label-add")
     assert "is no rule" in cluster.refused(*change, "shoal.allow=api", "a_db")
     cluster.update("a_db", "--label-add", "shoal.allow=80=stack:b")
-    eventually("the named stack connects", lambda: reaches("other", own(db, "ingress")))
-
-    user = {"Name": "bob", "Role": "deployer", "Stacks": ["b"], "Token": True}
-    assert cluster.curl("host1", "POST", "/shoal/users/create", user)[0] == 201
-    try:
-        eventually("ingress is closed to the team", lambda: not reaches("other", own(db, "ingress")))
-        assert reaches("other", "a_db")
-        assert reaches("other", f"{cluster.address('host1')}:8081")
-    finally:
-        cluster.curl("host1", "DELETE", "/shoal/users/bob")
-    eventually("ingress is open again", lambda: reaches("other", own(db, "ingress")))
+    eventually("the named stack connects", lambda: reaches("other", "a_db"))
+    assert not reaches("other", own(db, "ingress")), "a rule opens a common network, and never ingress"
+    assert reaches("other", f"{cluster.address('host1')}:8081")
     assert [task["ID"] for task in cluster.tasks_in("a_db", "running")] == [db["ID"]]
