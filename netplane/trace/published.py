@@ -25,17 +25,31 @@ async def to_this_node(walk: Walk, sender: Source, address: str) -> Target | Non
     the node's, or "" if the target names a service by its published port or the container's."""
     scene, port = walk.scene, walk.target.port
     host, here = walk.target.host, address or "127.0.0.1"
-    if here not in await walk.kernel.addresses():
+    addresses = await walk.kernel.addresses()
+    if here not in addresses:
         _elsewhere(walk, here)
         return None
+    # A name stands for every address of the node, but another machine can't call a loopback address.
+    meant = [
+        each
+        for each in ([address] if address else sorted(addresses))
+        if not (sender.outside and ipaddress.ip_address(each).is_loopback)
+    ]
+    if not meant:
+        walk.bad("way", f"{here} can't be reached from outside", "connect to another address of the node")
+        return None
+    called = address or ("an address that other machines can call" if sender.outside else "this node")
     if not sender.is_host and not changed.as_made(walk, SYSCTLS):
         return None
     for service_network, service, published in _mesh_ports(walk):
         own = walk.target.address or host in (service.name, service.service_id)
         if own and published.protocol == walk.protocol and port in _numbers(walk, published):
+            if not any(_is_open(walk, published, each) for each in meant):
+                _closed(walk, service, published, called)
+                return None
             by_ipv4 = here == "::1" or not scene.records.networks[service_network].subnets6
-            is_open, reached = _is_open(walk, published, here), published
-            if ":" in here and by_ipv4 and published.protocol in RELAYED_PROTOCOLS and is_open:
+            reached = published
+            if ":" in here and by_ipv4 and published.protocol in RELAYED_PROTOCOLS:
                 here = _passed_on(walk, LIMITED_UPSTREAM) if published.at else _passed_on(walk)
                 reached = replace(published, at=())
             await _mesh(walk, sender, service_network, service, reached, here)
@@ -53,7 +67,7 @@ async def to_this_node(walk: Walk, sender: Source, address: str) -> Target | Non
                     "see what its readiness check says (labels shoal.ready.*)",
                 )
                 return None
-            if mapped.host_ip in ("", "::" if ":" in here else "0.0.0.0", here) or named:
+            if any(mapped.host_ip in ("", "::" if ":" in each else "0.0.0.0", each) for each in meant):
                 walk.good(
                     "balance",
                     f"port {port}/{mapped.protocol} of {mapped.host_ip or 'all addresses'} is forwarded to "
@@ -87,7 +101,7 @@ async def to_this_node(walk: Walk, sender: Source, address: str) -> Target | Non
         walk.bad(
             "balance",
             f"port {port} is published for {', '.join(dict.fromkeys(elsewhere.values()))} at {places} only, "
-            f"not at {here}",
+            f"not at {called}",
             f"connect to {places}, or publish it at all addresses",
         )
         return None
@@ -95,11 +109,23 @@ async def to_this_node(walk: Walk, sender: Source, address: str) -> Target | Non
     known += sorted({f"{each.published}/{each.protocol} (this node only)" for _, each in _host_ports(walk)})
     walk.bad(
         "balance",
-        f"{walk.target} is no published port"
+        f"{walk.target} is no published port of this node"
         + (f"; there are {', '.join(known)}" if known else "; there are none"),
-        "publish it: `docker service update --publish-add PUBLISHED:TARGET SERVICE`, or name the right one",
+        "trace a port with `mode: host` on its task's node; or publish the port: "
+        "`docker service update --publish-add PUBLISHED:TARGET SERVICE`",
     )
     return None
+
+
+def _closed(walk: Walk, service: ServiceRecord, port: PublishedPort, called: str) -> None:
+    has_range = any("/" in each for each in port.at)
+    walk.bad(
+        "balance",
+        f"port {port.published}/{port.protocol} routes to service {service.name}, but only at "
+        f"{', '.join(port.at)} (label shoal.publish), and not at {called}"
+        + ("; a range leaves out the gateways of container networks" if has_range else ""),
+        "connect to a node at one of those addresses, or change the label",
+    )
 
 
 def _passed_on(walk: Walk, upstream: str = "127.0.0.1") -> str:
@@ -160,13 +186,6 @@ async def _mesh(
 ) -> None:
     scene = walk.scene
     title = f"port {port.published}/{port.protocol} of every node routes to service {service.name}"
-    if walk.target.address and not _is_open(walk, port, here):
-        walk.bad(
-            "balance",
-            f"{title}, but only at {', '.join(port.at)} (label shoal.publish), and not at {here}",
-            "connect to one of those addresses, or change the label",
-        )
-        return
     if holder := scene.holder(port, here):
         walk.bad(
             "balance",

@@ -145,6 +145,8 @@ def _resolve(walk: Walk, sender: Source) -> list[str]:
         return []
     others = servers_of(sender.sandbox, tuple(scene.host_servers)) if sender.sandbox is not None else ()
     servers = ", ".join(others)
+    if "." in name and not servers and policy.stays_inside(walk, sender, f"{name} is no name in the cluster"):
+        return []
     walk.bad(
         "name",
         f"nobody is called {name} in the networks {scene.names(asked)} or any other that this node knows"

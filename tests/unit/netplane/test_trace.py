@@ -12,8 +12,10 @@ from cluster.networks.encryption import tunnel_address
 from cluster.objects import Subnet, TakenPort
 from cluster.protocol.dataplane import (
     DataplaneChanges,
+    PublishedPort,
     address6_for,
 )
+from cluster.values.ports import Protocol
 from netplane.errors import InvalidNetwork
 from netplane.firewalls.ruleset import Chain, Condition, Rule, Table, Verdict
 from netplane.networks.devices import SYSCTLS
@@ -139,6 +141,23 @@ async def test_ports_published_at_some_addresses_only() -> None:
         )
     assert "at 0.0.0.0 only" in stops(await walked("outside", "[2001:db8::1]:9000", at=at("0.0.0.0")))
     assert (await walked("outside", "192.0.2.1:9000", at=at("127.0.0.1", "192.0.2.1"))).arrives
+    assert (await walked("outside", "alone:9000", at=at("192.0.2.1"))).arrives
+    assert (await walked("host", "alone:9000", at=at("127.0.0.1"))).arrives
+    for target in ("alone:9000", "127.0.0.1:9000"):
+        assert not (await walked("outside", target, at=at("127.0.0.1"))).arrives
+
+
+@pytest.mark.parametrize(
+    ("place", "from_outside", "from_host"),
+    [("127.0.0.1", False, True), ("10.0.0.0/8", False, False), ("192.0.2.0/24", True, True)],
+)
+async def test_a_services_name_means_the_addresses_that_the_source_can_call(place, from_outside, from_host):
+    at = scene()
+    port = PublishedPort(Protocol.TCP, 8080, 80, at=(place,))
+    service = msgspec.structs.replace(at.records.service(("ing", "s")), ports=(port,))
+    at.records.apply(DataplaneChanges(services=(service,)))
+    assert (await walked("outside", "web:8080", at=at)).arrives == from_outside
+    assert (await walked("host", "web:8080", at=at)).arrives == from_host
 
 
 async def test_foreign_firewalls() -> None:
@@ -204,7 +223,7 @@ async def test_published_ports() -> None:
         found = await walked(source, target)
         assert found.arrives, found.summary
         assert "port 8080/tcp of every node routes to service web" in found.steps[1].text
-    assert "is no published port; there are 8080/tcp" in stops(await walked("outside", "192.0.2.1:81"))
+    assert "8080/tcp" in stops(await walked("outside", "192.0.2.1:81"))
     assert "is node node2, not this one" in stops(await walked("outside", "192.0.2.2:8080"))
     assert "can't be reached from outside" in stops(await walked("outside", HERE))
     assert "this node's rules don't know it" in stops(
@@ -219,6 +238,15 @@ async def test_published_ports() -> None:
     assert (
         (await walked("outside", "192.0.2.1:9000")).steps[1].text.endswith("is forwarded to alone, port 80")
     )
+
+
+async def test_an_internal_container_resolves_no_name_outside_the_cluster():
+    at = scene()
+    client = at.sandboxes["client-id"]
+    inside = tuple(msgspec.structs.replace(each, gateway="") for each in client.interfaces)
+    internal = replace(at, sandboxes={"client-id": msgspec.structs.replace(client, interfaces=inside)})
+    assert stops(await walked("client", "example.test:80", at=at)).startswith("name")
+    assert stops(await walked("client", "example.test:80", at=internal)).startswith("way")
 
 
 async def test_a_task_on_the_same_wire() -> None:
