@@ -51,6 +51,9 @@ _ABOUT_SERVER = _pattern(
 )
 _ABOUT_SUBSCRIPTION = _pattern(rb"(?:CREATE|ALTER|(?:COMMENT|SECURITY LABEL FOR NAME) ON) SUBSCRIPTION ")
 _CREATE_EXTENSION = _pattern(rb"CREATE EXTENSION ")
+_REFRESH = _pattern(rb"REFRESH MATERIALIZED VIEW ")
+_USES_DATABASE_NAME = _pattern(rb"current_(?:database|catalog)|information_schema|dblink|CREATE SERVER ")
+"""With these, a query can see the name of its database, or read a database by its name."""
 _TRANSACTION = _pattern(rb"(?:BEGIN|COMMIT);")
 _DROP = _pattern(
     rb"DROP |ALTER (?:FOREIGN )?(?:TABLE|DOMAIN) (?:IF EXISTS )?(?:ONLY )?NAME(?:\.NAME)? "
@@ -130,7 +133,8 @@ class StagedDump:
         self._server = _ServerStatements()
         self._dropped: set[bytes] = set()
         self._scratch: dict[bytes, bytes] = {}
-        self._subscriptions: list[bytes] = []  # they come last, as they keep a scratch database from its drop
+        self._after_swap: list[bytes] = []
+        self._using_their_name: set[bytes] = set()  # databases whose views are wrong under a scratch name
         self._database = b""  # the dump's name for psql's database; none before the first \connect
         self._connect = b""  # the dump's command that has opened that database
         self._encoding = b""  # the statement that sets the encoding of the roles' and databases' names
@@ -218,10 +222,14 @@ class StagedDump:
             if not self._encoding and _ENCODING.match(statement):
                 self._encoding = statement
         elif self._database in self._scratch:
+            if _USES_DATABASE_NAME.search(statement):
+                self._using_their_name.add(self._database)
             if _CREATE_EXTENSION.match(statement):
                 return sql.under_own_name(self._database, statement)
-            if _ABOUT_SUBSCRIPTION.match(statement):
-                self._subscriptions.append(self._connect + self._settings() + self._tolerant(statement))
+            needs_name = self._database in self._using_their_name and _REFRESH.match(statement)
+            # A subscription would keep a scratch database from its drop.
+            if needs_name or _ABOUT_SUBSCRIPTION.match(statement):
+                self._after_swap.append(self._connect + self._settings() + self._tolerant(statement))
                 return b""
         elif not self._is_in_transaction:
             if self._stops_at_errors and _DROP.match(statement):
@@ -271,7 +279,7 @@ class StagedDump:
                 *(sql.check_replaceable(each, needs_copy=self._needs_copy) for each in self._scratch),
                 sql.swap(self.name, b"SELECT :'shoal_roles' \\gexec\n", self._scratch.items()),
                 b"\\set ON_ERROR_STOP off\n",
-                *(each + b"\n" for each in self._subscriptions),
+                *(each + b"\n" for each in self._after_swap),
                 b'\\connect :"shoal_home"\n',
                 self._settings(),
                 sql.clean_up(sql.ANY_LOAD),  # a dump that was taken during a load has scratch databases too

@@ -115,14 +115,14 @@ def grant_membership(role: bytes, member: bytes, statement: bytes, *, only_if_ne
 
 
 def reset_role(role: bytes) -> bytes:
-    """Return PL/pgSQL that takes a role's memberships, settings and limits away, in place of its drop.
+    """Return PL/pgSQL that takes a role's password, memberships, settings and limits away, for its drop.
 
     A role can't be dropped while a database has objects of it.
     """
     return b"""DECLARE target name := %b; step text; BEGIN
 FOR step IN SELECT unnest(ARRAY(SELECT revocation FROM %b WHERE member = r.oid)
         || format('ALTER ROLE %%I RESET ALL', target)
-        || format('ALTER ROLE %%I CONNECTION LIMIT -1%%s', target,
+        || format('ALTER ROLE %%I PASSWORD NULL CONNECTION LIMIT -1%%s', target,
             CASE WHEN rolvaliduntil IS NOT NULL THEN ' VALID UNTIL ''infinity''' END))
     FROM pg_roles r WHERE rolname = target AND rolname <> session_user
 LOOP EXECUTE step; END LOOP; END;""" % (literal(role), _MEMBERSHIPS)

@@ -96,7 +96,8 @@ create event trigger ignore on sql_drop execute function ignore(); alter event t
 _LATER = r"""
 insert into orders values (8); alter role app password 'now' connection limit 5;
 alter role app set work_mem = '7MB'; alter database shop is_template true;
-revoke readers from reporter; grant admin to app; alter role admin nosuperuser;
+alter role reporter password 'later'; revoke readers from reporter; grant admin to app;
+alter role admin nosuperuser;
 grant select on orders to reporter; alter event trigger ignore owner to shop; create database later owner app;
 """
 
@@ -163,16 +164,17 @@ def test_postgres_keeps_a_database_that_it_could_not_drop_or_copy(project: Proje
     assert psql(project, "held", "select subname, count(*) from pg_subscription, orders group by 1") == "s|1"
 
 
-def test_an_extension_sees_the_name_of_its_database(project: Project) -> None:
+def test_extensions_and_views_see_the_name_of_their_database(project: Project) -> None:
     """The script of pg_cron has such a check."""
     deploy_with_dump(project, "named", POSTGRES, from_files(POSTGRES), **AUTO)
     check = "do $$ begin if current_database() <> 'shop' then raise 'not here'; end if; end $$"
     files = f"echo \"default_version = '1'\" >picky.control; echo {shlex.quote(check)} >picky--1.sql"
     run_in(project, "named", f"cd /usr/share/postgresql/*/extension && {files}")
-    psql(project, "named", "create extension picky")
+    psql(project, "named", "create extension picky; create materialized view v as select current_database()")
     present = state(project, "named")
     loaded(project, "named", run_in(project, "named", DUMP_ALL))
     assert (state(project, "named"), count(project, "named")) == (present, 1)
+    assert psql(project, "named", "table v") == "shop"
 
 
 def test_a_dump_that_drops_tables_is_one_transaction(project: Project) -> None:
