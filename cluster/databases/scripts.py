@@ -177,6 +177,28 @@ done
 """In an empty volume, an image first runs a temporary server that only local clients can reach. Its end would
 cut a load short. A server that never listens on the network gets the load after five minutes. A server
 that is up and refuses the login is not awaited."""
+_RESERVE = r"""
+room() { df -Pk "$disk" 2>/dev/null | { read -r _; read -r _ _ _ free _; echo "${free:-0}"; }; }
+reserve=$(($(room) / 2))
+[ $reserve -lt 524288 ] || reserve=524288
+is_short() { [ "$(room)" -lt $reserve ]; }
+"""
+"""`is_short` tells whether `$disk` has less than 512 MiB left, or half of its first room if that is less."""
+REHEARSE = (
+    "disk=/"
+    + _RESERVE
+    + r"""
+exec 3<&0
+sh -c "$1" <&3 &
+while kill -0 $! 2>/dev/null; do
+    ! is_short || { echo "the node's disk has no room for a second copy of the data" >&2; exit 77; }
+    sleep 0.1
+done
+wait $!
+"""
+)
+"""Runs the load script in its argument, and gives up before that fills the disk that the real server uses.
+The load then ends with its one-off."""
 
 _POSTGRES_LOGIN = (
     _SETTING
@@ -252,17 +274,16 @@ cat <&3 >/dev/null &
 trap '' HUP  # it ends only `cat`, and leaves no orphan
 """
     + _POSTGRES_LOGIN
+    + "disk=$folder/pg_wal/ is_full="
+    + _RESERVE
     + r"""
 clean_up() {
     log_in && "$@" psql -Xwq -v ON_ERROR_STOP=1 -v VERBOSITY=terse >/dev/null <<SQL
 $commands
 SQL
 }
-room() { df -Pk "$folder/pg_wal/" 2>/dev/null | { read -r _; read -r _ _ _ free _; echo "${free:-0}"; }; }
-reserve=$(($(room) / 2)) is_full=
-[ $reserve -lt 524288 ] || reserve=524288
 while kill -0 $! 2>/dev/null; do
-    if [ "$(room)" -lt $reserve ]; then
+    if is_short; then
         [ -n "$is_full" ] || echo "shoal-note: the database's disk is nearly full, so the load was stopped." \
             "It needs room for the dump's data beside the present data" >&2
         is_full=1
@@ -275,8 +296,7 @@ clean_up exec
 )
 """Runs beside a load, until its input ends or its client is gone. Its argument has the psql commands that end
 the load and remove its leftovers. It runs them at its end, and before the load fills the disk: a server that
-can't write its WAL stops, and then can't drop anything. The reserve is 512 MiB, or half of the room at the
-start if that is less."""
+can't write its WAL stops, and then can't drop anything."""
 
 # The image creates some accounts of MySQL, MariaDB and MongoDB from the service's present variables. A load
 # leaves their passwords as they are, also that of MariaDB's own health check.
@@ -338,9 +358,17 @@ print_accounts() {
         LC_ALL=C sed 's/^/-- shoal-account: /'
 }
 """
+_MARIADB_HISTORY = r"""
+can_dump_history() {
+    "$dumper" --help | grep -q -e --dump-history && [ -z "$(ask "SELECT 1 FROM information_schema.columns
+        WHERE generation_expression = 'ROW START' AND data_type = 'bigint' LIMIT 1")" ]
+}
+"""
+"""MariaDB dumps the history of versioned tables only if asked, and then fails on one by transaction IDs."""
 DUMP_MYSQL = (
     _MYSQL_LOGIN
     + _MYSQL_ACCOUNTS
+    + _MARIADB_HISTORY
     + r"""
 log_in && names=$(ask 'SHOW DATABASES') || exit
 set --
@@ -356,8 +384,9 @@ NAMES
 [ "$user" != root ] || print_accounts || exit
 [ $# != 0 ] || { echo '-- The server has no database.'; exit; }
 dumper=$(command -v mariadb-dump || echo mysqldump)
-case $("$dumper" --version) in *MariaDB*) gtid= ;; *) gtid=--set-gtid-purged=OFF ;; esac
-run "$dumper" $gtid --single-transaction --routines --events --no-tablespaces --hex-blob \
+case $("$dumper" --version) in *MariaDB*) options= ;; *) options=--set-gtid-purged=OFF ;; esac
+! can_dump_history || options=--dump-history
+run "$dumper" $options --single-transaction --routines --events --no-tablespaces --hex-blob \
     --max-allowed-packet=1G --add-drop-database --databases -- "$@"
 """
 )
@@ -396,7 +425,8 @@ fi
 [ -z "$accounts" ] || note "the dump's accounts are not restored, because root cannot log in"
 if ask 'SHOW GRANTS' | grep -qE '^GRANT .*(ALL PRIVILEGES|SUPER).* ON \*\.\* '; then load; exit; fi
 trust="Start the server with --log-bin-trust-function-creators=1"
-if [ "$(ask "SELECT @@log_bin AND NOT @@log_bin_trust_function_creators AND (
+distrusts='SELECT @@log_bin AND NOT @@log_bin_trust_function_creators'
+if [ "$(ask "$distrusts AND (
         EXISTS (SELECT 1 FROM information_schema.triggers WHERE trigger_schema <> 'sys') OR
         EXISTS (SELECT 1 FROM information_schema.routines
             WHERE routine_type = 'FUNCTION' AND routine_schema <> 'sys'))")" = 1 ]; then
@@ -408,8 +438,10 @@ start='^(/\*![0-9]+ CREATE\*/ /\*![0-9]+|/\*!50013|CREATE) DEFINER='
 name='`([^`]|``)*`'
 definers=$(mktemp /dev/shm/definers.XXXXXX || mktemp) || exit
 trap 'rm -f "$definers"' EXIT
-load -e "\\,$start$name,{" -e "w $definers" -e "s,$start$name(@$name)?,\\1 DEFINER=CURRENT_USER," -e '}' ||
-    exit
+load -e "\\,$start$name,{" -e "w $definers" -e "s,$start$name(@$name)?,\\1 DEFINER=CURRENT_USER," -e '}' || {
+    [ "$(ask "$distrusts")" != 1 ] || note "$user may not create triggers and functions. $trust"
+    exit 1
+}
 others=$(LC_ALL=C sed -E "s,$start($name(@$name)?).*,\\2," "$definers" | tr -d '`' | sort -u |
     grep -vxF "$(ask 'SELECT CURRENT_USER()')" | tr '\n' ' ')
 [ -z "$others" ] || note "the triggers, views, routines and events of ${others}now have the definer $user" \

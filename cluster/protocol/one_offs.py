@@ -37,6 +37,8 @@ class RunRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fi
     width: _Cells = 0
     slot: int = 1
     no_volumes: bool = False
+    rehearsal: bool = False
+    """The one-off has no network and none of the service's writable mounts, so a load can be tried in it."""
     for_restore: bool = False
     """A restore sets a login in the volumes that it holds. Only an admin may ask for this."""
     image: str = ""

@@ -11,6 +11,7 @@ from cluster.spec import ContainerSpec, DriverConfig, HealthConfig, Placement, R
 from cluster.states import RestartCondition, TaskState
 from cluster.template import escaped
 from cluster.validation.container import check_container
+from manager.one_offs.rehearsing import for_rehearsal
 from manager.one_offs.restoring import for_restore
 from manager.one_offs.upgrading import for_side, isolated, upgrade_of
 from manager.one_offs.volumes import with_volumes
@@ -57,6 +58,8 @@ def one_off_task(
         return isolated(task, upgrade), notes
     if wanted.for_restore:
         task = for_restore(view, task, wanted.slot)
+    if wanted.rehearsal:
+        task = for_rehearsal(view, task)
     return with_volumes(view, service, task, wanted, now)
 
 

@@ -41,7 +41,6 @@ _SCRIPTS = (
     (MYSQL, rb"-- The server has no database", rb"The server has no database\."),
 )
 """For each kind of SQL dump: its database engine, and patterns for its first lines and its last comment."""
-_USE = re.compile(rb"USE `(.*)`;")
 _NAMES_DATABASE = re.compile(
     rb"^(\\connect |USE `|-- PostgreSQL database cluster|-- The server has no)", re.M
 )
@@ -88,15 +87,6 @@ def checked(given: IO[bytes], spec: ServiceSpec) -> Iterator[Dump]:
             raise InvalidArgument(f"nothing was loaded, because {reason}")
         dump.file.seek(0)
         yield dump
-
-
-def databases_of(dump: Dump) -> set[str]:
-    """Return the applications' databases in a dump of MySQL, MariaDB or MongoDB."""
-    if dump.collections is not None:
-        return dump.collections.keys() - {"admin", "config"}
-    dump.file.seek(0)
-    uses = filter(None, map(_USE.match, dump.file))
-    return {each[1].replace(b"``", b"`").decode(errors="replace") for each in uses}
 
 
 def _first_bytes(file: IO[bytes]) -> bytes:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import tempfile
 import threading
 import time
@@ -13,7 +14,7 @@ from typing import IO
 import click
 
 from cluster.databases.dumps import dump_command, dumped_engine, load_command
-from cluster.databases.scripts import KEEP_PASSWORD, PRUNE_MONGODB, REFUSED, WATCH_POSTGRES_LOAD
+from cluster.databases.scripts import KEEP_PASSWORD, PRUNE_MONGODB, REFUSED, REHEARSE, WATCH_POSTGRES_LOAD
 from cluster.databases.table import POSTGRES
 from cluster.engine_json import Json
 from cluster.errors import FailedPrecondition, ShoalError, Unavailable
@@ -21,7 +22,7 @@ from cluster.extensions.backup import AUTO_DUMP, LOAD
 from cluster.protocol.frames import MAX_PAYLOAD, Kind
 from cluster.spec import ServiceSpec
 from cluster.values.task_output import quoted, with_quote
-from shoal.backup.dump_files import Dump, checked, databases_of
+from shoal.backup.dump_files import Dump, checked
 from shoal.backup.psql_errors import DatabaseNotEmpty, LoadErrors, StatementsFailed
 from shoal.backup.psql_scripts import HEADER, StagedDump
 from shoal.backup.psql_staging import clean_up
@@ -33,11 +34,15 @@ from shoal.cli.typed_command import shoal_line
 from shoal.client.engine.tunnel import Channel
 from shoal.client.engine.tunnel_loss import explained_tunnel
 from shoal.client.typed import typed
+from shoal.commands.backups.empty_server import empty_server
 from shoal.commands.replacing import will_ask, yes_option
 from shoal.commands.service_names import only_as_typed
 
 _NO_COPY = "--no-copy"
 _ERROR_BYTES = 500
+_MYSQL_ERROR = re.compile(rb"^ERROR \d+ .{,180}", re.MULTILINE)
+"""More lines of the failed statement may follow."""
+_REHEARSAL = "rehearsal's load"
 _NOT_PRUNED = "the dump is loaded, but its databases may still have collections that it lacks"
 
 
@@ -60,7 +65,7 @@ class _Refused(Unavailable):
 @click.command()
 @click.argument("service")
 @click.argument("file", type=click.File("rb"))
-@flag(_NO_COPY, "Don't save the present data first; what the load replaces is then lost")
+@flag(_NO_COPY, "Don't save the present data or rehearse the load; what the load replaces is then lost")
 @yes_option
 @pass_session
 def load(session: Session, service: str, file: IO[bytes], no_copy: bool, yes: bool) -> None:
@@ -69,7 +74,8 @@ def load(session: Session, service: str, file: IO[bytes], no_copy: bool, yes: bo
     The dump can replace the databases that it contains, so their present data is first dumped to a new file
     in the current folder, with mode 0600. Stop the database's clients first: the copy lacks their later
     writes. A dump that is cut short is refused before anything changes. PostgreSQL keeps its present data
-    until all of the dump is loaded, and needs room for both.
+    until all of the dump is loaded. MariaDB, MySQL and MongoDB keep theirs until an empty second server has
+    loaded the dump. Either way, the disk needs room for both.
     """
     found = only_as_typed(session, service, "shoal backup load {} FILE", session.service)
     spec = typed(found["Spec"], ServiceSpec)
@@ -90,6 +96,8 @@ def load(session: Session, service: str, file: IO[bytes], no_copy: bool, yes: bo
                 f"This can replace the data of {spec.name}, {kept}. Continue?", abort=True, err=True
             )
         copy = None if no_copy else _save_copy(session, request, spec)
+        if copy and dumped_engine(spec) not in (None, POSTGRES):
+            _rehearse(session, spec, dump)
         editor = StagedDump(needs_copy=copy is not None)
         try:
             _load(session, request, spec, dump, editor)
@@ -98,8 +106,6 @@ def load(session: Session, service: str, file: IO[bytes], no_copy: bool, yes: bo
         except ShoalError as error:
             if _is_atomic(spec, editor) and isinstance(error, _SqlFailed):
                 raise Unavailable(f"{error}\n{_as_before(spec)}") from error
-            if copy and isinstance(error, _Failed) and _went_back(session, request, spec, dump, copy):
-                raise Unavailable(f"{error}\n{_as_before(spec)} Shoal has loaded its copy back.") from error
             raise Unavailable(f"{error}\n{_ways_on(spec, editor, file, copy)}") from error
         except (KeyboardInterrupt, SystemExit):
             eprint_lines(f"shoal: the load was interrupted\n{_ways_on(spec, editor, file, copy)}")
@@ -146,23 +152,18 @@ def _as_before(spec: ServiceSpec) -> str:
     return f"{spec.name} has its data from before the load."
 
 
-def _went_back(session: Session, request: Json, spec: ServiceSpec, dump: Dump, copy: Path) -> bool:
-    """Load the copy into a server that has dropped its data first, and return whether that has worked.
-
-    The copy is not loaded if it has a database that the dump lacks: that one would lose its latest writes.
-    """
-    if dumped_engine(spec) in (None, POSTGRES):
-        return False
+def _rehearse(session: Session, spec: ServiceSpec, dump: Dump) -> None:
+    """Load the dump into an empty server, as the real one can't rename a database and so drops it first."""
+    *shell, script = load_command(spec)
+    dump.file.seek(0)
     try:
-        with copy.open("rb") as file, checked(file, spec) as saved:
-            if not databases_of(saved) <= databases_of(dump):
-                return False
-            eprint(f"the load has failed, so {spec.name} gets its earlier data back from {copy}")
-            _load(session, request, spec, saved, StagedDump())
-    except (ShoalError, OSError) as error:
-        print_warnings(f"the copy was not loaded back: {error}")
-        return False
-    return True
+        with activity("loading the dump into an empty server"), empty_server(session.engine, spec.name) as id:
+            request = {"Purpose": "exec", "Target": id, "Command": (*shell, REHEARSE, "sh", script)}
+            _run(session, request, iter(lambda: dump.file.read(MAX_PAYLOAD), b""), _REHEARSAL)
+    except _Failed as error:
+        raise Unavailable(f"{error}\n{_as_before(spec)}") from error
+    except ShoalError as error:
+        raise Unavailable(f"the load can't be rehearsed: {error}").unless(_NO_COPY) from error
 
 
 def _ways_on(spec: ServiceSpec, editor: StagedDump, file: IO[bytes], copy: Path | None) -> str:
@@ -235,12 +236,8 @@ def _run(
     with explained_tunnel(session.engine, request, "exec") as tunnel:
         sender = threading.Thread(target=_send, args=(tunnel.main, pieces), daemon=True)
         sender.start()
-        try:
-            _await_exit(tunnel.main, kind, output)
-        except _Failed:
-            tunnel.main.close()
-            sender.join()  # the caller may read the dump again
-            raise
+        _await_exit(tunnel.main, kind, output)
+    sender.join()  # the caller may read the dump again
 
 
 def _await_exit(channel: Channel, kind: str, output: IO[bytes] | None = None) -> None:
@@ -251,7 +248,9 @@ def _await_exit(channel: Channel, kind: str, output: IO[bytes] | None = None) ->
             tail = (tail + frame.payload)[-_ERROR_BYTES:]
         elif frame.kind == Kind.DATA and output is not None:
             output.write(frame.payload)
-    print_warnings(*errors.notes)
+    code = int.from_bytes(frame.payload)
+    if code or kind != _REHEARSAL:  # the real load has the same warnings
+        print_warnings(*errors.notes)
     try:
         if output is None:
             errors.check()
@@ -259,7 +258,8 @@ def _await_exit(channel: Channel, kind: str, output: IO[bytes] | None = None) ->
         hint = ". To replace existing tables, a dump must be taken with `--clean --if-exists`"
         text = with_quote(str(error), error.quote) + hint * isinstance(error, DatabaseNotEmpty)
         raise _SqlFailed(text) from error
-    if code := int.from_bytes(frame.payload):
+    if code:
+        tail = cause[0] if (cause := _MYSQL_ERROR.search(tail)) else tail
         failure = {127: _NoProgram, REFUSED: _Refused}.get(code, _Failed)
         raise failure(f"the {kind} command exited with code {code}: {quoted('it', tail)}")
 

@@ -322,6 +322,9 @@ def test_a_trigger_of_root_is_loaded_without_root(project: Project, stack: str) 
 
     restart_with("--init-file=/var/lib/mysql/init.sql")
     download_dump(project, stack)
+    # An empty server lacks that file, so it can't start.
+    assert advised_command(project.attempt(f"shoal backup load {stack}_db db.dump").output, "--no-copy")
+    restart_with("--skip-name-resolve")
     before = mysql(project, stack, "shop", "select hex(v) from notes")
     if stack.startswith("mysql"):  # with a binary log, only root may create a trigger
         refused = project.attempt(f"shoal backup load {stack}_db db.dump")
@@ -336,25 +339,43 @@ def test_a_trigger_of_root_is_loaded_without_root(project: Project, stack: str) 
 
 
 @pytest.mark.parametrize("stack", ["mariadb-secret", "mariadb-random-root", "mysql-file", "mongodb-file"])
-def test_a_server_that_drops_first_gets_its_data_back(project: Project, stack: str) -> None:
+def test_a_server_that_drops_first_is_not_touched_by_a_bad_dump(project: Project, stack: str) -> None:
     database, keys = SET_UPS[stack]
     deploy_with_dump(project, stack, database, keys, **AUTO)
     download_dump(project, stack)
-    dump = project.folder / "db.dump"
     # A document that no longer fits its archive's checksum, or a column of an unknown type.
-    broken = dump.read_bytes().replace(b"number\0\7", b"number\0\1").replace(b" int", b" absent")
-    dump.write_bytes(broken)
-    failed = project.attempt(f"shoal backup load {stack}_db db.dump")
-    assert failed.code == 1
+    dump = (project.folder / "db.dump").read_bytes()
+    broken = dump.replace(b"number\0\7", b"number\0\1").replace(b" int", b" absent")
+    (project.folder / "bad.dump").write_bytes(broken)
+    files = f"cd {database.folder} && ls -i shop/*.ibd collection-*.wt 2>/dev/null || true"
+    before = run_in(project, stack, files)
+    assert before
+    assert project.attempt(f"shoal backup load {stack}_db bad.dump").code == 1
+    assert run_in(project, stack, files) == before
     assert "7" in run_in(project, stack, database.read)
-    if stack == "mariadb-secret":  # a database that the dump lacks may have clients, and is left alone
-        mysql(project, stack, "root", "create database other; create table other.t (n int)")
-        created = "select table_id from information_schema.innodb_sys_tables where name = 'other/t'"
-        before = mysql(project, stack, "root", created)
-        failed = project.attempt(f"shoal backup load {stack}_db db.dump")
-        assert mysql(project, stack, "root", created) == before
-    project.run(advised_command(failed.output))
+    project.run(advised_command(project.run(f"shoal backup load {stack}_db db.dump")))
     assert "7" in run_in(project, stack, database.read)
+    soon(
+        "the empty servers are gone",
+        lambda: len(project.cluster.docker("ps", "--all", "--quiet").split()) == 1,
+    )
+
+
+def test_the_way_back_has_the_history_of_a_versioned_table(project: Project) -> None:
+    deploy_with_dump(project, "past", MARIADB, from_files(MARIADB), **AUTO)
+    download_dump(project, "past")
+    table = "create table h (n int) with system versioning; insert into h values (1); update h set n = 2"
+    mysql(project, "past", "root", table)
+    project.run(advised_command(project.run("shoal backup load past_db db.dump")))
+    assert mysql(project, "past", "root", "select sum(n) from h for system_time all") == "3"
+    # MariaDB can't dump this kind of history, but the rows still have to be dumped.
+    ids = "s bigint unsigned as row start, e bigint unsigned as row end, period for system_time (s, e)"
+    mysql(project, "past", "root", f"create table i (n int, {ids}) with system versioning")
+    project.run(advised_command(project.run("shoal backup load past_db db.dump")))
+    assert mysql(project, "past", "root", "select count(*) from i union all select n from h").split() == [
+        "0",
+        "2",
+    ]
 
 
 def test_a_restore_of_mongodb_has_its_users_and_roles(project: Project) -> None:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from cluster.objects import (
     AuditRecord,
     EngineDescription,
+    Network,
     Node,
     NodeDescription,
     ReplicatedVolume,
@@ -18,6 +19,7 @@ from cluster.objects import (
 from cluster.objects.task import RestartHistory
 from cluster.protocol.one_offs import RUN_TIMEOUT, SHARING_ONE_OFFS
 from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.spec import NetworkSpec
 from cluster.states import TaskState
 from cluster.template import Fields, expand
 from cluster.volumes.replicated import follows_task
@@ -140,6 +142,22 @@ async def test_it_gets_no_empty_volume_and_is_no_second_writer(api: Api) -> None
     assert spec.placement.constraints == ["node.id==n1"]
     await replica(api, service, TaskState.RUNNING)
     assert "s_data-1 is read-only" in (await api.ok("POST", RUN, {}))["Warnings"][0]
+
+
+async def test_a_rehearsal_can_reach_neither_the_data_nor_the_server(api: Api) -> None:
+    nowhere = Network(id="nowhere", spec=NetworkSpec(name="none"), driver="null", predefined=True)
+    await api.put(nowhere)
+    written = [
+        {"Type": "volume", "Source": "s_data", "Target": "/var/lib/mysql"},
+        {"Type": "bind", "Source": "/srv/sockets", "Target": "/run/mysqld"},
+        {"Type": "bind", "Source": "/srv/my.cnf", "Target": "/etc/my.cnf"},
+    ]
+    await web(
+        api, Mounts=[*written, {"Type": "bind", "Source": "/srv/tls", "Target": "/tls", "ReadOnly": True}]
+    )
+    spec = (await one_off(api, Rehearsal=True)).spec
+    assert [(each.target, each.read_only) for each in spec.mounts] == [("/etc/my.cnf", True), ("/tls", True)]
+    assert [each.target for each in spec.networks] == [nowhere.id]
 
 
 async def test_it_can_fill_a_volume_that_the_service_has_left_empty(api: Api) -> None:

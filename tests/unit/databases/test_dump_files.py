@@ -15,7 +15,7 @@ from cluster.databases.table import POSTGRES
 from cluster.errors import InvalidArgument
 from cluster.extensions.backup import DUMP, LOAD
 from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
-from shoal.backup.dump_files import checked, databases_of
+from shoal.backup.dump_files import checked
 
 IMAGES = {
     "cluster.sql": "postgres:18",
@@ -112,9 +112,3 @@ def test_a_dump_is_checked_after_any_number_of_accounts():
     assert loaded(whole, "mysql:9") == whole
     with pytest.raises(InvalidArgument):
         loaded(whole[:-50], "mysql:9")
-
-
-@pytest.mark.parametrize(("name", "database"), [("mysql.sql", "blog"), ("mongodb.dump", "shop")])
-def test_a_dump_names_its_databases(name, database):
-    with checked(io.BytesIO(sample(name)), service(IMAGES[name])) as dump:
-        assert databases_of(dump) == {database}
