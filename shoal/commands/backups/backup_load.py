@@ -40,8 +40,8 @@ from shoal.commands.service_names import only_as_typed
 
 _NO_COPY = "--no-copy"
 _ERROR_BYTES = 500
-_MYSQL_ERROR = re.compile(rb"^ERROR \d+ .{,180}", re.MULTILINE)
-"""More lines of the failed statement may follow."""
+_CAUSE = re.compile(rb"(^ERROR \d+|Failed:) .{,180}", re.MULTILINE)
+"""MySQL's client and mongorestore print more lines after this one, which says what has failed."""
 _REHEARSAL = "rehearsal's load"
 _NOT_PRUNED = "the dump is loaded, but its databases may still have collections that it lacks"
 
@@ -259,7 +259,7 @@ def _await_exit(channel: Channel, kind: str, output: IO[bytes] | None = None) ->
         text = with_quote(str(error), error.quote) + hint * isinstance(error, DatabaseNotEmpty)
         raise _SqlFailed(text) from error
     if code:
-        tail = cause[0] if (cause := _MYSQL_ERROR.search(tail)) else tail
+        tail = cause[0] if (cause := _CAUSE.search(tail)) else tail
         failure = {127: _NoProgram, REFUSED: _Refused}.get(code, _Failed)
         raise failure(f"the {kind} command exited with code {code}: {quoted('it', tail)}")
 
