@@ -15,9 +15,9 @@ from cluster.objects.formats import Format
 from shoal.tools.install.collisions import PACKAGES
 from tests.support.cluster import Cluster, eventually, playground
 
-RELEASES = ("d44a6e9", "4b1d2732", "d3b3c1fd", "179984be", "415ecba35")
+RELEASES = ("d44a6e9", "4b1d2732", "d3b3c1fd", "179984be", "415ecba35", "9285ce948")
 """The released commits, the oldest first. Each release has its own format, which names its version."""
-FIRST, SECOND, THIRD, FOURTH, FIFTH = RELEASES[:5]
+FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = RELEASES
 EARLY_FOURTH, EARLY_FIFTH = "54f37b9a", "d36179e8"
 """These ancestors of FOURTH and FIFTH call themselves 0.3.0 and 0.4.0. The first differs from FOURTH only in
 that number. The second, unlike FIFTH, neither announces nor stores a restart of shoald."""
