@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.stored.record_state import STATE
 from tests.support import namesakes
 from tests.support.cluster import Cluster, eventually, playground
 from tests.support.namesakes import EDITED, HOSTS, SHIPPED, check_data, node_ids, run_in
@@ -19,7 +20,6 @@ from tests.support.restic_keys import lower_key_cost
 from tests.support.shapes import TWO_HOSTS
 from tests.support.shoal_command import attempt, shoal
 from tests.support.upgrade_checks import state
-from tests.unit.released.record_state import STATE
 
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(600)]
 

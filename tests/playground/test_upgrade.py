@@ -286,7 +286,7 @@ def test_an_upgrade_from_a_release(
     if old.release == THIRD:
         check_the_release_beside_deployments(old, tmp_path)
     if old.release in since(FOURTH):
-        return  # CI's time is short, and tests/unit/released/test_state.py restores their backups
+        return  # CI's time is short, and tests/stored/test_state.py restores their backups
 
     for host in MANAGERS[1:]:
         old.playground.stop_daemon(host)

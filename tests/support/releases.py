@@ -26,7 +26,7 @@ FORMATS |= {EARLY_FOURTH: Format.FOURTH, EARLY_FIFTH: Format.FIFTH}
 VERSIONS = {release: format.release.split()[0] for release, format in FORMATS.items()}
 VERSIONS |= {FOURTH: "0.4.0.dev0", FIFTH: "0.5.0.dev0"}  # released after the next version's number was set
 RECORDED_BY = {release: release for release in RELEASES} | {FOURTH: EARLY_FOURTH, FIFTH: EARLY_FIFTH}
-"""For each release, the commit that wrote its data in tests/unit/released/state, and its known.json."""
+"""For each release, the commit that wrote its data in tests/stored/state, and its known.json."""
 CACHE = Path("/var/cache/shoal/releases")
 
 _ROOT = Path(__file__).parents[2]

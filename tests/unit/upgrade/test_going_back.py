@@ -22,11 +22,11 @@ from shoal.earlier.upgrade.releases import KNOWN, gone_back_to, releases
 from shoal.earlier.upgrade.unprotected import BOOKKEEPING, EFFECTS, unprotected
 from shoal.tools.upgrade import machine
 from tests.fakes.engine_api import FakeEngine
+from tests.stored.record_state import STATE
 from tests.support import releases as released
 from tests.support.released_state import PASSPHRASE
 from tests.unit.cli.conftest import Run, engine, run  # noqa: F401
 from tests.unit.released import record_known
-from tests.unit.released.record_state import STATE
 
 OLD, THIRD, LAST = releases()[0], releases()[1], releases()[-1]
 CLUSTER = Cluster(id="c")

@@ -33,9 +33,9 @@ from manager.stacks.migration import migrate
 from manager.stacks.records import all_stacks
 from manager.store import Store, Transaction, View
 from manager.store.format import cluster_format
+from tests.stored.record_state import STATE
 from tests.support.released_state import NOTICE, PAGE, PASSPHRASE, PASSWORDS, SECRET, WORDS, WORKING
 from tests.support.releases import FIFTH, FORMATS, FOURTH, RECORDED_BY, RELEASES, THIRD, since
-from tests.unit.released.record_state import STATE
 
 PLACE = ManagerAddresses("192.0.2.11:2377", "192.0.2.11")
 

@@ -1,6 +1,6 @@
 """Has a release back up a cluster of two nodes, and keeps the restic repository in `state/`.
 
-Run it as root when a release is added: `python -m tests.unit.released.record_repository RELEASE`.
+Run it as root when a release is added: `python -m tests.stored.record_repository RELEASE`.
 """
 
 import shutil
@@ -8,11 +8,11 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.stored.record_state import STATE
 from tests.support import namesakes
 from tests.support.images import build_image
 from tests.support.releases import FOURTH, released_playground, since
 from tests.support.restic_keys import lower_key_cost
-from tests.unit.released.record_state import STATE
 
 
 def record(release: str, scratch: Path) -> None:

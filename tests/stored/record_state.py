@@ -1,6 +1,6 @@
 """Has each release write a manager's state and a backup into `state/`.
 
-Run it as root when a release is added: `python -m tests.unit.released.record_state RELEASE`.
+Run it as root when a release is added: `python -m tests.stored.record_state RELEASE`.
 """
 
 import shutil
