@@ -21,6 +21,7 @@ from cluster.objects import (
     StackRemoval,
 )
 from cluster.objects.deployment import Deployment
+from cluster.objects.formats import KNOWS_NEWEST
 from cluster.objects.ingress import INGRESS_SETTINGS
 from cluster.objects.task import RELIEF
 from cluster.protocol.log_search import LOG_SEARCH
@@ -123,6 +124,7 @@ class Machine:
                 knows=tuple(
                     dict.fromkeys(
                         (
+                            KNOWS_NEWEST,
                             *LATER_KINDS,
                             VOLUME_LEASES,
                             INGRESS_SETTINGS,

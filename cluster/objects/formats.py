@@ -21,6 +21,7 @@ class Format(IntEnum):
     FOURTH = 4
     FIFTH = 5
     SIXTH = 6
+    SEVENTH = 7
 
     @property
     def release(self) -> str:
@@ -29,6 +30,8 @@ class Format(IntEnum):
 
 
 NEWEST_FORMAT = max(Format)
+PREVIOUS_FORMAT = Format(NEWEST_FORMAT - 1)
+"""An upgrade rolls from this format, and the cluster keeps it until the upgrade is finalized."""
 _RELEASES = {
     Format.FIRST: "0.1.0 (d44a6e9)",
     Format.SECOND: "0.1.0 (4b1d2732)",
@@ -36,7 +39,10 @@ _RELEASES = {
     Format.FOURTH: "0.3.0",
     Format.FIFTH: "0.4.0",
     Format.SIXTH: "0.5.0",
+    Format.SEVENTH: "0.6.0",
 }
+KNOWS_NEWEST = f"format-{NEWEST_FORMAT:d}"
+"""A node of this version has this among what it knows (`EngineDescription.knows`)."""
 
 AUDIT_LOG = "the audit log and revision history"
 CLUSTER_VOLUMES = "cluster volumes"
@@ -131,6 +137,8 @@ def format_of(description: NodeDescription) -> Format | None:
     The first two releases both call themselves 0.1.0; what they announce in `knows` tells them apart.
     """
     engine = description.engine
+    if KNOWS_NEWEST in engine.knows:
+        return NEWEST_FORMAT
     if SIDECARS in engine.knows:
         return Format.SIXTH
     if Stack.kind in engine.knows:

@@ -4,7 +4,7 @@ from random import Random
 
 from cluster.extensions.registry import NODE_FEATURES
 from cluster.objects import LATER_KINDS, SYNC_VOLUMES, VOLUME_LEASES, Deployment, Stack
-from cluster.objects.formats import SIDECARS
+from cluster.objects.formats import KNOWS_NEWEST, SIDECARS
 from cluster.objects.task import RELIEF
 
 SHARES = {
@@ -41,4 +41,4 @@ def features(parts: frozenset[str]) -> tuple[str, ...]:
     """Return what the nodes of a run with these parts announce."""
     of_part = {"sync": (SYNC_VOLUMES,), "deployments": (*NODE_FEATURES, RELIEF)}
     more = (each for part in sorted(parts) for each in of_part.get(part, ()))
-    return (*LATER_KINDS, Deployment.kind, Stack.kind, SIDECARS, VOLUME_LEASES, *more)
+    return (KNOWS_NEWEST, *LATER_KINDS, Deployment.kind, Stack.kind, SIDECARS, VOLUME_LEASES, *more)
