@@ -98,6 +98,7 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
     gc_tuning.keep_collections_short()  # while one runs, no request or heartbeat is handled
     with gc_tuning.no_collections():
         from shoal.daemon.daemon import Daemon  # after the flags, so that --help answers at once
+        from worker.migrations.chain import migrate
 
     try:
         with (
@@ -106,6 +107,7 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
             DirectoryLock(Path(config.exec_root), "--exec-root"),
         ):
             hybrid.enter(Path(config.exec_root))  # before any thread exists
+            migrate(Path(config.data_root).absolute(), Path(config.exec_root).absolute())
             report_stalls("shoald")
             asyncio.run(Daemon(config, open_files, lambda: load(given, config_file)).run())
     except ShoalError as error:

@@ -1,0 +1,1 @@
+"""Only this package knows the forms in which earlier versions of Shoal left a node's data root."""

@@ -1,0 +1,42 @@
+"""Brings a node's data root into today's form, before shoald reads it.
+
+All steps run at every start, because the previous version may have run in between. A step returns nothing
+where it finds no old form, and orders its changes so that it can go on after any of them. The previous
+version must be able to start on what a step writes.
+"""
+
+import logging
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from cluster.errors import Conflict
+from worker.migrations import last_version
+from worker.migrations.changes import Change
+
+log = logging.getLogger("shoal.migrations")
+
+Step = Callable[[Path], Sequence[Change]]
+"""A step reads the data root, and returns what is to change there."""
+
+STEPS: tuple[Step, ...] = ()
+
+
+def migrate(data_root: Path, exec_root: Path) -> None:
+    """Run all steps. The caller holds the lock of the data root.
+
+    Raises:
+        Conflict: this version can't take the node over; nothing was changed.
+        OSError: a step could not be completed; the next call goes on.
+    """
+    if why := last_version.refusal(data_root, exec_root):
+        raise Conflict(why)
+    for step in STEPS:
+        if changes := step(data_root):
+            log.info("migrating the data root", extra={"step": step.__name__, "changes": len(changes)})
+        for change in changes:
+            change.apply()
+    try:
+        for change in last_version.note_format(data_root):
+            change.apply()
+    except OSError as error:  # a full disk must not keep the node down
+        log.warning("the data root's format is not recorded: %s", error)
