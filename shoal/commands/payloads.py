@@ -10,6 +10,7 @@ from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
 from cluster.spec import ConfigSpec, DriverConfig, SecretSpec
 from cluster.values import text_file
+from cluster.values.pairs import labels as labelled
 from shoal.cli.formats import inspect_option, pretty_option
 from shoal.cli.forms import Group, flag, many, one, options
 from shoal.cli.inspecting import show_objects
@@ -21,7 +22,6 @@ from shoal.cli.text import plain
 from shoal.client.engine.requests import Json
 from shoal.client.typed import changed
 from shoal.commands.listing import lists
-from shoal.earlier.command_lines import labels as labelled
 from shoal.stack.secret_command import output_of
 
 

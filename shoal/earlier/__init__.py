@@ -3,7 +3,6 @@
 | here | for |
 |---|---|
 | `compose/`, `new_reading` | Compose files that the first release read otherwise |
-| `command_lines` | command lines that it took, or read otherwise |
 | `older_managers` | managers that lack an option or a route |
 | `upgrade/` | upgrades from earlier releases, and the way back |
 

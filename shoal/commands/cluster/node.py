@@ -3,8 +3,10 @@
 import click
 
 from cluster.api.spec_json import spec_json
+from cluster.errors import InvalidArgument
 from cluster.spec import NodeSpec
 from cluster.states import Availability, Role
+from cluster.values.pairs import labels
 from shoal.cli.formats import inspect_option, pretty_option
 from shoal.cli.forms import Group, flag, many, one
 from shoal.cli.inspecting import show_objects
@@ -14,7 +16,6 @@ from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import EngineError, Json
 from shoal.client.typed import changed, typed
 from shoal.commands.listing import lists
-from shoal.earlier.command_lines import labels, warn
 
 
 @click.group(cls=Group)
@@ -95,7 +96,7 @@ def update(
     there = (spec.labels or {}) | labels(label_add, "--label-add")
     for key in label_rm:
         if there.pop(key, None) is None:
-            warn(f"--label-rm {key}: node {name} has no such label")
+            raise InvalidArgument(f"--label-rm {key}: node {name} has no such label")
     wanted = Availability(availability) if availability else None
     if wanted is Availability.DRAIN:
         _forecast(session, current["ID"], dry_run=dry_run)

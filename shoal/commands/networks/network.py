@@ -13,7 +13,7 @@ from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
 from cluster.spec import IPAM, IPAMConfig, NetworkReference, NetworkSpec
 from cluster.values.addresses import address
-from cluster.values.pairs import pairs
+from cluster.values.pairs import labels, pairs
 from shoal.cli.filters import filter_option, filters_of
 from shoal.cli.formats import inspect_option
 from shoal.cli.forms import Group, flag, many, one, options, switch, value
@@ -25,7 +25,6 @@ from shoal.cli.session import format_option as table_or_json
 from shoal.client.engine.requests import Json
 from shoal.client.typed import changed
 from shoal.commands.listing import lists
-from shoal.earlier.command_lines import labels, warn
 
 
 @click.group(cls=Group)
@@ -36,8 +35,7 @@ def network() -> None:
 def _several(text: str) -> list[str]:
     """Docker takes these flags several times, or once with commas."""
     if not text:
-        warn("an empty --subnet, --gateway or --ip-range, which docker refuses, counts as not given")
-        return []
+        raise InvalidArgument("the value is empty")
     return [part.strip() for part in text.split(",")]
 
 

@@ -5,10 +5,8 @@ from typing import TypeVar
 
 from cluster.errors import InvalidArgument, NotFound
 from cluster.spec import ConfigReference, CredentialSpec, NetworkAttachmentConfig, SecretReference
-from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.engine.requests import Engine
 from shoal.client.typed import changed
-from shoal.commands.services.service_flags import FieldName
-from shoal.earlier.command_lines import warn
 
 R = TypeVar("R", SecretReference, ConfigReference)
 
@@ -22,21 +20,7 @@ def networks(
     engine: Engine, wanted: Iterable[NetworkAttachmentConfig]
 ) -> tuple[NetworkAttachmentConfig, ...]:
     """Return the attachments with their networks resolved to ids. Raises EngineError."""
-    return tuple(changed(each, target=_attached(engine, each.target)) for each in wanted)
-
-
-def _attached(engine: Engine, name: str) -> str:
-    if not isinstance(name, FieldName) or name == name.lower():
-        return network_id(engine, name)
-    try:
-        lower_id = network_id(engine, name.lower())
-    except EngineError as error:
-        if error.status != NotFound.status:
-            raise
-        warn(f"docker reads name={name} in lower case; there is no such network, so it is taken as typed")
-        return network_id(engine, name)
-    warn(f"name={name} means the network {name.lower()}; an older version of Shoal took it as typed")
-    return lower_id
+    return tuple(changed(each, target=network_id(engine, each.target)) for each in wanted)
 
 
 def secrets(engine: Engine, wanted: Sequence[SecretReference]) -> tuple[SecretReference, ...]:

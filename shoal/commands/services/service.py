@@ -10,7 +10,6 @@ import click
 
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument, ShoalError
-from cluster.extensions.registry import changed_options
 from cluster.spec import ContainerSpec, ServiceSpec
 from cluster.values import env_file
 from cluster.values.quantities import whole
@@ -38,8 +37,6 @@ from shoal.commands.services.references import configs, credential, network_id, 
 from shoal.commands.services.service_changes import updated
 from shoal.commands.services.service_options import create_options, update_options, wait_options
 from shoal.commands.services.stats import service_stats
-from shoal.earlier.command_lines import warn, warn_of_update, warn_of_variables
-from shoal.earlier.older_managers import warn_of_ignored_options
 from shoal.stack.planning import show
 
 _WITH_ROLLBACK = ("rollback", "detach", "quiet")
@@ -69,9 +66,7 @@ def create(session: Session, /, image: str, arguments: tuple[str, ...], **flags:
     if flags["credential_spec"] is not None:
         flags["credential_spec"], further = credential(session.engine, flags["credential_spec"])
         flags["config"] += further
-    warn_of_variables(flags["env"], "--env")
     spec = service_spec.created(whole_name(image), arguments, flags, variables, os.environ)
-    warn_of_ignored_options(session.engine, spec.labels or ())
     spec = _pinned(session, spec, flags)
     if session.planning:
         show(session, {"Services": [spec_json(spec)]})
@@ -110,8 +105,8 @@ def update(session: Session, /, name: str, **flags: Any) -> None:
     if flags["rollback"]:
         others = [name for name in flags if name not in _WITH_ROLLBACK and _given(flags[name])]
         if others:
-            ignored = ", ".join(f"--{other.replace('_', '-')}" for other in others)
-            warn(f"with --rollback, these have no effect: {ignored}")
+            given = ", ".join(f"--{other.replace('_', '-')}" for other in others)
+            raise InvalidArgument(f"--rollback does not go with {given}")
         roll_back(session, name, flags["detach"], flags["quiet"])
         return
     current = Service(named_service(session, name))
@@ -126,12 +121,7 @@ def update(session: Session, /, name: str, **flags: Any) -> None:
         flags["image"] = whole_name(flags["image"])
 
     def change(stored: Json) -> Json:
-        before = typed(stored, ServiceSpec)
-        warn_of_update(before, flags)
-        spec = updated(before, flags, os.environ)
-        warn_of_ignored_options(
-            engine, set(spec.labels or ()).intersection(changed_options(before.labels, spec.labels))
-        )
+        spec = updated(typed(stored, ServiceSpec), flags, os.environ)
         return dict(spec_json(_pinned(session, spec, flags) if flags["image"] else spec))
 
     if session.planning:

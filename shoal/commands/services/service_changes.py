@@ -18,7 +18,7 @@ from cluster.spec import (
     ServiceSpec,
     TaskSpec,
 )
-from cluster.values.pairs import pairs
+from cluster.values.pairs import labels, pairs
 from shoal.client.typed import changed
 from shoal.commands.services.service_spec import (
     Flags,
@@ -29,7 +29,6 @@ from shoal.commands.services.service_spec import (
     with_replicas,
     with_settings,
 )
-from shoal.earlier.command_lines import labels
 
 T = TypeVar("T")
 

@@ -28,7 +28,6 @@ from cluster.values.pairs import fields, pair
 from cluster.values.ports import Published, port_range, protocol, published
 from cluster.values.quantities import size, whole
 from shoal.client.typed import changed
-from shoal.earlier.command_lines import warn
 
 _MODES = ("ingress", "host")
 
@@ -61,10 +60,6 @@ def ports(text: str) -> list[PortConfig]:
     ]
 
 
-class FieldName(str):
-    """A field name is a network's name from `name=…`, which docker looks up in lower case."""
-
-
 def network(text: str) -> NetworkAttachmentConfig:
     """Parse one `--network`: a name, or `name=front,alias=web,driver-opt=KEY=VALUE`.
 
@@ -76,11 +71,9 @@ def network(text: str) -> NetworkAttachmentConfig:
     target, aliases, options = "", [], {}
     for key, given in fields(text, "--network"):
         value = (given or "").lower()
-        if key != "name" and given and value != given:
-            warn(f"--network {key}={given} is read in lower case; an older version of Shoal took it as typed")
         match key:
             case "name":
-                target = FieldName((given or "").strip())
+                target = value.strip()
             case "alias":
                 aliases.append(value.strip())
             case "driver-opt":
@@ -126,7 +119,6 @@ _RECURSIVE: dict[str, Callable[[Mount], Mount]] = {
     "readonly": _bind(read_only_force_recursive=True),
 }
 _SWITCHES = ("readonly", "ro", "volume-nocopy", "bind-create-src")
-_MAY_BE_EMPTY = ("source", "src", "bind-propagation", "volume-driver", "volume-subpath")
 
 
 def mount(text: str) -> Mount:
@@ -139,9 +131,6 @@ def mount(text: str) -> Mount:
     for key, value in fields(text, "--mount"):
         if value is None and key not in _SWITCHES:
             raise InvalidArgument(f"{key!r} needs a value: write {key}=VALUE")
-        if value == "" and key in _MAY_BE_EMPTY:
-            warn(f"--mount: {key} is empty, which docker refuses: it counts as not given")
-            continue
         if value is not None and key in _SWITCHES and value.lower() in ("true", "false"):
             value = value.lower()
         if value is not None and not value.strip():
@@ -152,11 +141,8 @@ def mount(text: str) -> Mount:
     if made.type == "bind" and not made.source:
         raise InvalidArgument("a bind mount needs source=/path")
     for kind in ("bind", "volume", "tmpfs", "image"):
-        if kind != made.type and (given := getattr(made, f"{kind}_options")) is not None:
-            refusal = f"{kind}-* options don't go with a mount of type {made.type}"
-            if given != type(given)():
-                raise InvalidArgument(refusal)
-            warn(refusal)
+        if kind != made.type and getattr(made, f"{kind}_options") is not None:
+            raise InvalidArgument(f"{kind}-* options don't go with a mount of type {made.type}")
     return made
 
 

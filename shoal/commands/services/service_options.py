@@ -12,12 +12,12 @@ from cluster.values.quantities import duration, nano_cpus, size
 from shoal.cli.forms import Count, Option, flag, many, one, options, switch, value
 from shoal.commands.services import service_flags as flags
 from shoal.commands.services.service_extensions import extension_flags
-from shoal.earlier.command_lines import split_command
+from shoal.compose.syntax import command_words
 
 _DURATION = value("duration", duration)
 _SIZE = value("bytes", size)
 _CPUS = value("decimal", nano_cpus)
-_WORDS = value("command", split_command)
+_WORDS = value("command", command_words.split)
 _ADDRESS = value("address", lambda text: str(address(text)))
 _COUNT = Count(min=0)
 

@@ -31,11 +31,10 @@ from cluster.spec import (
     effective,
     generic_resources,
 )
-from cluster.values.pairs import pair, pairs
+from cluster.values.pairs import labels, pair, pairs
 from shoal.client.api import scaled
 from shoal.client.typed import changed, typed
 from shoal.commands.services.service_extensions import with_extension_flags
-from shoal.earlier.command_lines import labels, warn
 
 Flags = Mapping[str, Any]
 """A command's flags by click's names; a flag that was not given is None, False or empty."""
@@ -117,7 +116,7 @@ def _mode(flags: Flags) -> ServiceMode:
     if replicas is not None and mode in ("global", "global-job"):
         raise InvalidArgument(f"--replicas does not go with --mode {mode}, which runs one task on every node")
     if flags["replicas_max_per_node"] and mode in ("global", "global-job"):
-        warn(f"--replicas-max-per-node has no effect with --mode {mode}")
+        raise InvalidArgument(f"--replicas-max-per-node does not go with --mode {mode}")
     if concurrent is not None and mode != "replicated-job":
         raise InvalidArgument("--max-concurrent goes with --mode replicated-job only")
     if mode.endswith("job") and any(
@@ -250,8 +249,7 @@ def _health(there: HealthConfig | None, flags: Flags) -> HealthConfig | None:
     if command is None and all(value is None for value in given.values()):
         return HealthConfig(test=["NONE"]) if flags["no_healthcheck"] else there
     if flags["no_healthcheck"]:
-        warn("--health-* has no effect with --no-healthcheck")
-        return HealthConfig(test=["NONE"])
+        raise InvalidArgument("--no-healthcheck does not go with --health-*")
     health = there or HealthConfig()
     if command is not None or health.test == ["NONE"]:
         health = changed(health, test=["CMD-SHELL", command] if command else [])

@@ -1,6 +1,5 @@
-"""The releases' commands and flags exist, and their lines are taken, with a warning where that is due."""
+"""The released commands and flags exist, and take their lines as docker does."""
 
-import json
 import shlex
 from pathlib import Path
 
@@ -14,7 +13,7 @@ from tests.unit.cli.conftest import Run
 
 RELEASED = Path(__file__).with_name("released_flags.txt")
 """Each line has a released command and its flags; one that takes a value ends with `=`."""
-CREATE, UPDATE = "service create -d --no-resolve-image", "service update -d"
+CREATE = "service create -d --no-resolve-image"
 
 
 def test_every_released_flag_is_there() -> None:
@@ -34,42 +33,6 @@ def test_every_released_flag_is_there() -> None:
         assert not set(flags.split()) - known, name
 
 
-@pytest.mark.parametrize(
-    ("line", "warning", "sent"),
-    [
-        (f"{CREATE} -l 'a b=1' i", "holds blanks", '"a b": "1"'),
-        (f"{CREATE} --mount source=,target=/x i", "source is empty", '"Target": "/x"'),
-        (f'{CREATE} --entrypoint "it\'s so" i', "split at blanks", '["it\'s", "so"]'),
-        (f"{CREATE} --entrypoint 'a \"b c\"' i", "every blank", '["a", "b c"]'),
-        (f"{CREATE} --no-healthcheck --health-cmd x i", "no effect", '["NONE"]'),
-        (f"{CREATE} --network name=front,alias=Web i", "lower case", '["web"]'),
-        (f"{CREATE} -e MINE i", "your environment", "MINE=mine"),
-        (f"{CREATE} -e NOT_SET --entrypoint 'a b' i", "", '["NOT_SET"]'),
-        (f"{UPDATE} --label-add a=1 --label-rm a web", "it is kept", '"a": "1"'),
-        (f"{UPDATE} --label-add a=1 --label-rm b web", "", '"a": "1"'),
-        (f"{UPDATE} --rollback --replicas 0 web", "no effect: --replicas", '"Name": "web"'),
-        ("network create --subnet '' new", "not given", '"Name": "new"'),
-    ],
-)
-def test_a_line_is_taken(
-    engine: FakeEngine, run: Run, monkeypatch: pytest.MonkeyPatch, line: str, warning: str, sent: str
-) -> None:
-    furnish(engine)
-    monkeypatch.setenv("MINE", "mine")
-    done = run(*shlex.split(line))
-    assert done.status == 0, done.err
-    assert warning in done.err, done.err
-    assert bool(done.err) == bool(warning), done.err
-    assert sent in json.dumps(engine.calls[-1].body)
-
-
-def test_a_network_with_capitals_is_found(engine: FakeEngine, run: Run) -> None:
-    furnish(engine)
-    engine.on("GET", "/networks/Net", {"Id": "the-id"})
-    assert "taken as typed" in run(*CREATE.split(), "--network", "name=Net", "i").err
-    assert engine.calls[-1].body["TaskTemplate"]["Networks"] == [{"Target": "the-id"}]
-
-
 @pytest.mark.parametrize("line", ["service ls", "stack services s", "network ls", "ps"])
 def test_lists_print_whole_ids(engine: FakeEngine, run: Run, line: str) -> None:
     id = "a" * 25
@@ -84,3 +47,19 @@ def test_lists_print_whole_ids(engine: FakeEngine, run: Run, line: str) -> None:
         f"{id[:12]}\n",
         f"{id}\n",
     ]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        f"{CREATE} -l 'a b=1' i",
+        f"{CREATE} --mount source=,target=/x i",
+        f'{CREATE} --entrypoint "it\'s so" i',
+        "network create --subnet '' new",
+    ],
+)
+def test_a_line_that_docker_refuses_is_refused(engine: FakeEngine, run: Run, line: str) -> None:
+    furnish(engine)
+    done = run(*shlex.split(line))
+    assert done.status == 2, done.err
+    assert [call.path for call in engine.calls if call.method != "GET"] == []

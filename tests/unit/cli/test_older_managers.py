@@ -114,38 +114,3 @@ def test_each_option_needs_the_release_that_introduced_it() -> None:
     assert introduced("shoal.http.api.path") is Format.THIRD
     fourth = ("ready.ports", "health.action", "restart.lost", "discovery.early", "job.timeout")
     assert {introduced(f"shoal.{name}") for name in fourth} == {Format.FOURTH}
-
-
-@pytest.mark.parametrize("named", [False, True])
-@pytest.mark.parametrize(
-    ("release", "ignored"),
-    [(1, "shoal.failover.after, shoal.schedule,"), (2, "shoal.failover.after, which"), (3, "")],
-)
-def test_options_that_a_manager_ignores_get_a_warning(
-    engine: FakeEngine, run: Run, release: int, ignored: str, named: bool
-) -> None:
-    nodes = [
-        {"Hostname": "m", "Role": "manager", "Format": release},
-        {"Hostname": "w", "Role": "worker", "Format": 1},
-    ]
-    engine.on("GET", FORMAT, {"Nodes": nodes} if named or release == 3 else NO_ROUTE)
-    engine.on("GET", "/shoal/overview", NO_ROUTE if release == 1 else {})
-    engine.on("POST", "/services/create", {"ID": "s1"})
-    options = ("--schedule", "0 3 * * *", "--failover-after", "1m", "--label", "shoal.publish=eth0")
-    done = run("service", "create", "-d", "--no-resolve-image", "--mode", "replicated-job", *options, "job")
-    assert done.status == 0
-    assert f"too old for {ignored}" in done.err if ignored else not done.err
-
-
-def test_an_update_warns_only_of_the_options_that_it_sets(engine: FakeEngine, run: Run) -> None:
-    spec = {
-        "Name": "web",
-        "Labels": {"shoal.rebalance": "true", "shoal.min-running": "1"},
-        "TaskTemplate": {"ContainerSpec": {"Image": "web"}},
-    }
-    engine.on("GET", "/services/web", {"ID": "s1", "Version": {"Index": 1}, "Spec": spec})
-    engine.on("POST", "/services/s1/update", {})
-    for path in (FORMAT, "/shoal/overview"):
-        engine.on("GET", path, NO_ROUTE)
-    done = run("service", "update", "-d", "--priority", "5", "--option-rm", "rebalance", "web")
-    assert "too old for shoal.priority, which" in done.err

@@ -24,14 +24,6 @@ FORGOTTEN = {
     "service update -d --image nginx:2 web",  # to pin the image, as it does in `service create`
 }
 """Lines that docker takes and does not carry out in full; shoal does."""
-TAKEN = {
-    "service create -d --no-healthcheck --health-cmd true nginx",
-    "service create -d --mode global --replicas-max-per-node 2 nginx",
-    "service update -d --no-healthcheck --health-retries 2 web",
-    "service update -d --rollback --replicas 2 web",
-    "node update --label-rm nothing host1",
-}
-"""Lines that docker refuses and shoal takes with a warning, because its first release took them."""
 MORE = {"node ls", "node ps -q"}
 """Lists with a column more, or with whole ids, as docker has them in `service ps -q`."""
 
@@ -52,9 +44,6 @@ def test_the_same_line_asks_for_the_same(
     furnish(engine)
     done = run(*words(line, tmp_path))
     expected = DOCKER["answers"][line]
-    if line in TAKEN:
-        assert (expected["fails"], done.status, done.err[:9]) == (True, 0, "warning: ")
-        return
     assert (done.status != 0) == expected["fails"], done.err
     assert (asked(line, engine.calls) == expected["requests"]) is (line not in FORGOTTEN), done.err
     if is_read(line) and not expected["fails"]:
