@@ -39,7 +39,7 @@ CLIENT := cli client commands compose deploy earlier stack tools.migrate tools.p
 UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground and not realtime" $(UNIT_TESTS)
 UNIT_TESTS = tests/unit tests/stored/test_state.py
 # These depend most on the version of Python: asyncio, TLS, processes, imports, archives and the command line.
-VERSION_SENSITIVE := ca children client daemon files images manager tunnels released/test_names.py \
+VERSION_SENSITIVE := ca children client daemon files images manager tunnels \
   cli/test_client.py cli/test_commands.py cli/test_start.py
 # The oldest and the newest Python, but for that of .venv, on which `make unit` and `make test` run.
 PYTHONS ?= $(filter-out $(shell $(BIN)/python -c 'import sys; print("%d.%d" % sys.version_info[:2])'),3.11 3.14)

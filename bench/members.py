@@ -18,11 +18,6 @@ from bench.raft_member import Birth
 from tests.fakes.raft import CLUSTER, Authority
 
 ANSWER_SECONDS = 300.0
-_AS_A_MANAGER = """import runpy, sys
-from cluster import released
-released.skip_adapters()
-runpy.run_module(sys.argv[1], run_name="__main__")"""
-"""Runs a module as a manager runs: without the wrappers for calls of earlier releases."""
 
 
 Start = Callable[[str, Sequence[str], dict[str, Any]], "subprocess.Popen[str]"]
@@ -48,7 +43,7 @@ class MemberProcess:
 
     def start(self) -> None:
         """Start the process, and wait until it has recovered what it has on disk."""
-        command = [sys.executable, "-c", _AS_A_MANAGER, "bench.raft_member"]
+        command = [sys.executable, "-m", "bench.raft_member"]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         with self._log.open("a") as log:
             self.process = self._start(self.node_id, command, pipes | {"stderr": log})

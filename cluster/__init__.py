@@ -3,9 +3,9 @@
 import os
 import sys
 
-from cluster import released
+from cluster.neighbours import share_name
 
-released.install(__name__)
+share_name(__name__, __path__)
 if sys.platform == "linux" and not (hasattr(os, "pidfd_open") and hasattr(os, "memfd_create")):
     from cluster.system import missing_calls
 

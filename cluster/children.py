@@ -35,7 +35,6 @@ def _find_ours() -> None:
 
 if __name__ == "__main__":
     _find_ours()
-    importlib.import_module("cluster.released").skip_adapters()
     _, _, module_name, *rest = sys.argv
     sys.argv[1:] = rest
     runpy.run_module(module_name, run_name="__main__", alter_sys=True)

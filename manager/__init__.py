@@ -1,5 +1,5 @@
 """The manager runs Raft, the store, the controllers, the dispatcher, the CA and the cluster's API."""
 
-from cluster import released
+from cluster.neighbours import share_name
 
-released.install(__name__)
+share_name(__name__, __path__)

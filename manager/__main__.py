@@ -2,12 +2,10 @@
 
 import sys
 
-from cluster import released
 from cluster.system import malloc
 from manager import gc_tuning
 
 if __name__ == "__main__":
-    released.forget_names()
     malloc.return_freed_memory()
     gc_tuning.keep_collections_short()  # before the imports, which are then set aside without a collection
     with gc_tuning.no_collections():

@@ -4,6 +4,6 @@
 wrong. The network plane knows no tasks, and decides nothing about the cluster (docs/concepts/networking.md).
 """
 
-from cluster import released
+from cluster.neighbours import share_name
 
-released.install(__name__)
+share_name(__name__, __path__)

@@ -10,7 +10,6 @@ from typing import NamedTuple
 import msgspec
 
 from cluster.extensions.http import HttpRoute
-from cluster.released.structs import Adaptable
 from cluster.spec import NetworkSpec
 from cluster.values.ports import Protocol
 
@@ -200,7 +199,7 @@ class Segment:
         return ((self.subnet, self.gateway), *self.more) if self.subnet is not None else self.more
 
 
-class Interface(msgspec.Struct, frozen=True, metaclass=Adaptable):
+class Interface(msgspec.Struct, frozen=True):
     """An interface is one link of a sandbox: `device` inside and, for a veth, `port` on the bridge. A macvlan
     or ipvlan link (model.Child) has a `kind` and no port. Without IPv4, `address` is "" and `prefix` 0."""
 
@@ -272,7 +271,7 @@ def behind_host(interfaces: Sequence[Interface]) -> list[Interface]:
     return [each for each in interfaces if not each.kind]
 
 
-class SandboxRecord(msgspec.Struct, frozen=True, metaclass=Adaptable):
+class SandboxRecord(msgspec.Struct, frozen=True):
     """This record keeps a sandbox's state across restarts of the daemon."""
 
     spec: SandboxSpec

@@ -11,10 +11,3 @@ def _foreign_cluster() -> str:
         return ""
     place = next(iter(spec.submodule_search_locations or ()), spec.origin or "")
     return "" if os.path.realpath(place) == os.path.realpath(f"{__path__[0]}/../cluster") else place
-
-
-# Another project's `cluster` must not run. The programs (start.py) and the client each explain a collision.
-if not _foreign_cluster() and getattr(find_spec("cluster"), "origin", None):
-    from cluster import released
-
-    released.install(__name__)

@@ -20,9 +20,6 @@ def shoal() -> None:
     try:
         try:
             collisions.refuse("shoal")
-            from cluster import released
-
-            released.skip_adapters()
             from shoal.cli.main import main
 
             main()
@@ -42,10 +39,6 @@ def shoald() -> None:
     """Run the node daemon."""
     power.hold()
     collisions.refuse("shoald")
-    from cluster import released
-
-    released.skip_adapters()
-    released.forget_names()
     from shoal.daemon.main import main
 
     main()

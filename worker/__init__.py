@@ -1,5 +1,5 @@
 """The worker runs one node's containers: agent, task state machine, runtime, images, volumes, logs."""
 
-from cluster import released
+from cluster.neighbours import share_name
 
-released.install(__name__)
+share_name(__name__, __path__)

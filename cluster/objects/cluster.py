@@ -13,7 +13,6 @@ from cluster.objects.notifications import Channel
 from cluster.objects.quota import Quota
 from cluster.objects.restore import FinishedRestore, Restore
 from cluster.objects.user import User
-from cluster.released.structs import Adaptable
 from cluster.spec import ClusterSpec
 
 
@@ -77,7 +76,7 @@ class AcmeAccount(Record, frozen=True):
     thumbprint: str = ""
 
 
-class Cluster(StoreObject, frozen=True, metaclass=Adaptable):
+class Cluster(StoreObject, frozen=True):
     """The cluster object holds settings and secrets; exactly one exists, named `default`."""
 
     kind: ClassVar[str] = "cluster"

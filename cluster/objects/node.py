@@ -9,7 +9,6 @@ from cluster.objects.data_claim import DatabaseRun, DataMark, ForgottenRun
 from cluster.objects.ingress import NodeIngress
 from cluster.objects.outdated import OutdatedProcess
 from cluster.objects.replicated_volume import ReplicatedData
-from cluster.released.structs import Adaptable
 from cluster.spec import NodeSpec, Platform, Resources
 from cluster.states import NodeState, Role
 from cluster.values.addresses import ip_or_none
@@ -175,7 +174,7 @@ class AddressChange(Record, frozen=True):
     data_path: bool = False
 
 
-class NodeDescription(Record, frozen=True, metaclass=Adaptable):
+class NodeDescription(Record, frozen=True):
     """A node reports this description of itself to the managers."""
 
     hostname: str = ""

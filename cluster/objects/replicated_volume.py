@@ -6,7 +6,6 @@ from msgspec.structs import replace
 
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.data_claim import DatabaseRun
-from cluster.released.structs import Adaptable
 from cluster.seams import SECOND
 
 VOLUME_LEASES = "volume_leases"
@@ -162,7 +161,7 @@ class Mirror(Record, frozen=True):
         return replace(self, newcomers=self.newcomers | {node_id: epoch})
 
 
-class ReplicatedVolume(StoreObject, frozen=True, metaclass=Adaptable):
+class ReplicatedVolume(StoreObject, frozen=True):
     """This record says where a replicated volume's data is. The id is the volume's name.
 
     Only one node, the owner, has the present data, and only one task may use it. `generation` rises whenever

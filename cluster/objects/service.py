@@ -4,7 +4,6 @@ from typing import ClassVar
 
 from cluster import earlier_messages
 from cluster.objects.base import Record, StoreObject
-from cluster.released.structs import Adaptable
 from cluster.spec import EndpointSpec, PortConfig, ServiceSpec
 from cluster.states import UNDER_WAY, UpdateState
 from cluster.values.logins import login_for
@@ -119,7 +118,7 @@ class StandIn(Record, frozen=True):
     access: tuple[str, ...] = ()  # the values of the labels that said who may use `secret`
 
 
-class Service(StoreObject, frozen=True, metaclass=Adaptable):
+class Service(StoreObject, frozen=True):
     """A service declares what runs. `spec_version` is the Raft index at which the spec last changed."""
 
     kind: ClassVar[str] = "service"

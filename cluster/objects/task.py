@@ -7,7 +7,6 @@ from cluster.objects.base import Record, StoreObject
 from cluster.objects.data_claim import DataMark
 from cluster.objects.node import Node
 from cluster.objects.service import Endpoint, Served
-from cluster.released.structs import Adaptable
 from cluster.spec import DriverConfig, GenericResource, Limits, PortConfig, TaskSpec
 from cluster.states import OBSTACLES, TaskReason, TaskState
 
@@ -37,7 +36,7 @@ class ContainerStatus(Record, frozen=True):
     """A process of it was killed for the node's shortage, not at its own limit."""
 
 
-class TaskStatus(Record, frozen=True, metaclass=Adaptable):
+class TaskStatus(Record, frozen=True):
     """A task status has the observed state. `message` says what happens; `error` says why it failed."""
 
     state: TaskState = TaskState.NEW
@@ -152,7 +151,7 @@ class Expectation(Record, frozen=True):
     has_followers: bool = False  # sidecars may open its ports, and may start only after it runs
 
 
-class Task(StoreObject, frozen=True, metaclass=Adaptable):
+class Task(StoreObject, frozen=True):
     """A task is one run of a service's container on a node; it is never restarted, only replaced.
 
     `slot` numbers replicas, and a job's completions, from 1; a global service's tasks have slot 0 and are

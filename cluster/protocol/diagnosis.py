@@ -8,7 +8,6 @@ import msgspec
 
 from cluster.objects.node import MissingAddress
 from cluster.protocol.registries import RegistryAnswer
-from cluster.released.structs import Adaptable
 
 Answer = Literal["full", "part", "silent", "away", "old"]
 """A node sent its report (full), only its clock (part), or nothing in an open session (silent); or it has no
@@ -95,7 +94,7 @@ class PostgresFiles(Record, frozen=True):
     traits: tuple[PostgresTrait, ...] = ()
 
 
-class NodeReport(Record, frozen=True, metaclass=Adaptable):
+class NodeReport(Record, frozen=True):
     """A report has a node's results, by node id. Sizes are bytes of IP packets that carried VXLAN."""
 
     mtu: int = 0

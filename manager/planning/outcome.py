@@ -9,7 +9,6 @@ from cluster.extensions.http import routed_names
 from cluster.extensions.registry import changed_options
 from cluster.objects import Network, Node, Service, Task
 from cluster.quotas.measures import bounds
-from cluster.released.structs import Adaptable
 from cluster.spec.differences import differences
 from cluster.spec.effective import update_config
 from cluster.spec.stored_form import with_defaults
@@ -61,7 +60,7 @@ class Misfit(_Answer):
     """The task waits for its service's dependencies, not for a node."""
 
 
-class ServiceOutcome(_Answer, metaclass=Adaptable):
+class ServiceOutcome(_Answer):
     """A service's outcome says what would happen to its tasks."""
 
     name: str
@@ -122,7 +121,7 @@ class Line(_Answer):
     service: str = ""
 
 
-class Outcome(_Answer, metaclass=Adaptable):
+class Outcome(_Answer):
     """An outcome says what a change would do. `complete` is False if the simulation ran out of time."""
 
     services: list[ServiceOutcome]

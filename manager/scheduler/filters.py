@@ -13,7 +13,6 @@ from cluster.objects import SYNC_VOLUMES, VOLUME_LEASES, ClusterImage, Deploymen
 from cluster.objects.cluster_image import names_in
 from cluster.protocol.one_offs import ONE_OFFS
 from cluster.quotas.task_limits import limits_with
-from cluster.released.structs import Adaptable
 from cluster.spec import Platform
 from cluster.volumes.replicated import has_capacity, is_sync
 from cluster.volumes.replicated import mounts as replicated_mounts
@@ -47,7 +46,7 @@ _MAX_ERRORS, _MAX_ERROR_LENGTH = 2, 160
 """How much of what nodes say is in a task's error, and how long each may be."""
 
 
-class Requirements(Struct, frozen=True, metaclass=Adaptable):
+class Requirements(Struct, frozen=True):
     """Requirements are what every task of a group asks of a node."""
 
     service_id: str

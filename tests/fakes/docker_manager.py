@@ -5,7 +5,8 @@ import struct
 from collections.abc import Iterable
 from pathlib import Path
 
-from shoal.released.commands import sealed as in_secretbox
+from nacl.secret import SecretBox
+
 from shoal.tools.migrate.manager_folder.reading import IN_CHANGE, IN_SNAPSHOT
 from shoal.tools.migrate.manager_folder.wire import content, fields
 
@@ -43,7 +44,7 @@ def changes(store: bytes, action: int = 1) -> bytes:
 
 def sealed(data: bytes, key: bytes) -> bytes:
     """A record as SwarmKit encrypts it."""
-    return field(1, 1) + field(2, in_secretbox(key, _NONCE, data)) + field(3, _NONCE)
+    return field(1, 1) + field(2, SecretBox(key).encrypt(data, _NONCE).ciphertext) + field(3, _NONCE)
 
 
 def _record(kind: int, data: bytes) -> bytes:

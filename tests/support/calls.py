@@ -6,8 +6,6 @@ from types import CodeType, FrameType
 
 ROOT = Path(__file__).parents[2]
 SOURCE = tuple(f"{ROOT / package}/" for package in ("cluster", "netplane", "worker", "manager", "shoal"))
-_ADAPTERS = f"{ROOT}/shoal/released/"
-"""These load in a test, but not in a daemon."""
 _INLINED = ("<listcomp>", "<dictcomp>", "<setcomp>")
 """These are calls in Python 3.11 only."""
 
@@ -37,6 +35,6 @@ class Calls:
         calls: Counter[str] = Counter()
         for code, count in dict(self._by_code).items():
             file = code.co_filename
-            if file.startswith(SOURCE) and not file.startswith(_ADAPTERS) and code.co_name not in _INLINED:
+            if file.startswith(SOURCE) and code.co_name not in _INLINED:
                 calls[f"{file.removeprefix(f'{ROOT}/')}:{code.co_qualname}"] += count
         return calls

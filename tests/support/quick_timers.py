@@ -51,7 +51,6 @@ def _command(module: str, *arguments: str) -> tuple[str, ...]:
 
 
 def _run_manager() -> None:
-    importlib.import_module("cluster.released").skip_adapters()  # as `children` does before any import
     for name, timer in SLOW:
         module = importlib.import_module(name)
         setattr(module, timer, getattr(module, timer) // FACTOR)

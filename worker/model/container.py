@@ -9,7 +9,6 @@ from typing import Any
 import msgspec
 
 from cluster.defaults import STOP_GRACE_PERIOD
-from cluster.released.structs import Adaptable
 from worker.model.edits import Edits
 from worker.model.id_map import IdMap
 
@@ -149,7 +148,7 @@ class SeccompMode(StrEnum):
     CUSTOM = "custom"
 
 
-class ContainerConfig(Struct, frozen=True, metaclass=Adaptable):
+class ContainerConfig(Struct, frozen=True):
     """The config defines a container. Everything is resolved: no image defaults are left to apply.
 
     `layers` are unpacked image layers, lowest first. `netns` is None for the host's network, else the path

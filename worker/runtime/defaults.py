@@ -2,7 +2,6 @@
 
 from msgspec.structs import replace
 
-from cluster.released.structs import Adaptable
 from cluster.seams import SECOND
 from cluster.system.programs import RUNTIMES, ablest
 from worker.model.container import DEFAULT_SHM_SIZE, ContainerConfig, LogConfig, Rlimit, SeccompMode, Struct
@@ -21,7 +20,7 @@ class Seccomp(Struct, frozen=True):
     profile: str = ""
 
 
-class ContainerDefaults(Struct, frozen=True, metaclass=Adaptable):
+class ContainerDefaults(Struct, frozen=True):
     """These are a node's defaults for containers; each is dockerd's unless configured."""
 
     log: LogConfig = LogConfig()

@@ -15,7 +15,6 @@ from cluster.objects.formats import TASK_RIGHTS
 from cluster.objects.user import with_removed
 from cluster.protocol.messages import UsersChanged
 from cluster.rbac import digest, new_token, rights_named, role_named
-from cluster.released.structs import Adaptable
 from cluster.validation.stack_pattern import is_pattern
 from cluster.validation.user import MAX_USERS, WITH_STACKS, check_user, removed_names
 from cluster.values.quantities import whole
@@ -29,7 +28,7 @@ from manager.store import Transaction
 from manager.store.format import check_allows
 
 
-class Wanted(msgspec.Struct, frozen=True, rename="pascal", metaclass=Adaptable):
+class Wanted(msgspec.Struct, frozen=True, rename="pascal"):
     """A request describes a user. `token` asks for one; a client certificate with the name works without."""
 
     name: str = ""

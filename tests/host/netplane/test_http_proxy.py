@@ -30,7 +30,7 @@ from netplane.model import Routed
 from netplane.relays.http_config import Configuration
 from netplane.relays.http_proxy import HttpProxy
 from netplane.relays.supervisor import end_all
-from shoal.released.networks import http_configuration as configuration
+from tests.support.netplane_texts import http_configuration as configuration
 
 PORTS = {"HTTP": 80}
 URL = "http://127.0.0.1/"

@@ -11,7 +11,7 @@ from cluster.rbac import CALLER, Caller, UserRole
 from cluster.spec import NodeSpec
 from cluster.states import Availability
 from cluster.volumes.empty_volumes import FLAG, HEADER, REFUSE
-from shoal.released.data_checks import left_behind
+from manager.admission.data_loss import Level, losses
 from tests.unit.api.manager import Api
 from tests.unit.api.replicated import host, mount, with_mounts
 
@@ -276,6 +276,7 @@ async def test_an_update_that_leaves_the_node_with_the_data_is_told(api: Api) ->
     assert old is not None
     task = replace(old.spec.task_template, force_update=1)
     new = replace(old, spec=replace(old.spec, task_template=task))
-    (told,) = left_behind(view, old, new, {"n2"})
-    assert "local volume s_old: the volume is on host1" in told
-    assert left_behind(view, old, new, {"n1"}) == left_behind(view, old, old, {"n2"}) == []
+    (told,) = losses(view, old, new, ["n2"])
+    assert told.level is Level.UNREACHED
+    assert "local volume s_old: the volume is on host1" in told.message
+    assert losses(view, old, new, ["n1"]) == losses(view, old, old, ["n2"]) == []

@@ -19,8 +19,6 @@ def library():
     owners = (builtins, socket, ssl, ssl.SSLContext)
     return {{f"{{each.__name__}}.{{name}}": value for each in owners for name, value in vars(each).items()}}
 before = library()
-from cluster import released
-released.skip_adapters()
 import {modules}
 patched = [name for name, value in library().items() if value is not before.get(name)]
 print(json.dumps({{"modules": list(sys.modules), "patched": patched}}))

@@ -6,7 +6,6 @@ from cluster.errors import InvalidArgument
 from cluster.values.ports import host_and_port
 from shoal.daemon.swarm import system_addresses
 from shoal.daemon.swarm.system_addresses import Address, Device, choose, rank, resolve
-from shoal.released.addresses import stands_out
 
 CARD = Address(
     "eth0", "192.0.2.5", default_route=True
@@ -33,13 +32,6 @@ PUBLIC = Address("eth0", "8.8.8.8", default_route=True)
 )
 def test_the_address_that_stands_out(found: list[Address], chosen: str) -> None:
     assert choose(found) == chosen
-
-
-def test_a_node_does_not_move_to_a_bridge_of_containers() -> None:
-    """All that a machine has until its network is up."""
-    assert stands_out([BRIDGE]) == ""
-    assert stands_out([VPN, BRIDGE]) == ""
-    assert stands_out([BRIDGE, CARD]) == "192.0.2.5"
 
 
 def test_of_several_none_is_guessed_and_the_line_to_type_is_told() -> None:

@@ -1,17 +1,12 @@
 """A project is recognised from any clone, and another one under its name is not."""
 
-import hashlib
 import subprocess
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
 from cluster.api.stacks.marks import is_another, merged
-from shoal.client.stacks.namespace import Namespace
 from shoal.deploy.identity import origin_of, repository_of
-from shoal.earlier import project_config
-from shoal.released.commands import ProjectRecord
 
 BLOG = {"web": "ghost:5", "db": "postgres:17"}
 WIKI = {"web": "wiki:2", "db": "postgres:17"}
@@ -88,25 +83,6 @@ def test_nested_groups_count_and_a_server_s_own_parts_do_not() -> None:
     assert repository_of("git@example.org:client/acme/site.git") == "client/acme/site"
     assert repository_of("https://example.org/scm/acme/site.git") == "acme/site"
     assert repository_of("https://example.org/a/b/_git/c") == repository_of("git@example.org:v3/a/b/c")
-
-
-@pytest.mark.parametrize(("token", "stored"), [("Old", "old"), ("New", "old"), ("A/B", "a/b")])
-def test_a_stored_query_is_the_same_project_and_is_replaced(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, token: str, stored: str
-) -> None:
-    script = f"git init -q; mkdir app; git remote add origin 'https://example.org/ann/shop.git?token={token}'"
-    subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
-    name = f"ann/shop.git?token={stored}/app"
-    mark = f"remote:{hashlib.sha256(name.encode()).hexdigest()[:16]}"
-    labels = {"project.marks": mark, "project.origin": f"the repository {name}"}
-    config = {"ID": "c", "Version": {"Index": 1}, "Spec": {"Labels": labels}}
-    monkeypatch.setattr(project_config, "find", lambda *_: config)
-    monkeypatch.setattr(project_config.variables, "read", lambda *_: ({}, []))
-    engine = Mock(**{"get.return_value": []})
-    record = ProjectRecord(engine, Namespace("shop"), origin_of(tmp_path / "app"))
-    record.check({"web": ""}, [{"Spec": {"Name": "shop_web"}}])
-    record.write(anew=False)
-    assert engine.post.call_args.args[1]["Labels"]["project.origin"] == "the repository ann/shop/app"
 
 
 def test_a_copy_of_a_named_project_is_known_by_its_built_services() -> None:

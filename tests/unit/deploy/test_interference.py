@@ -9,7 +9,6 @@ from shoal.client.engine.requests import Engine, Json
 from shoal.client.stacks.namespace import Namespace
 from shoal.client_side.interference import check_untouched, interference
 from shoal.compose.steps import explained
-from shoal.released.commands import unchanged_plan
 from tests.fakes.engine_api import serve
 
 SCALED = {"shoal.scale.max": "5"}
@@ -42,13 +41,6 @@ def test_only_an_autoscaled_service_may_have_another_replica_count() -> None:
     assert not list(interference({"1": spec(labels=SCALED)}, {"1": spec(replicas=4, labels=SCALED)}))
     (line,) = interference({"1": spec()}, {"1": spec(replicas=4)})
     assert line.endswith("Mode.Replicated.Replicas")
-
-
-def test_a_plan_with_moving_tasks_does_not_say_that_nothing_would_change() -> None:
-    assert unchanged_plan([], [{"Moves": []}]) == ["Nothing would change."]
-    first, second = unchanged_plan(["It would move."], [{"Moves": [{"Slot": 1}]}])
-    assert first.startswith("The files change nothing.")
-    assert second == "It would move."
 
 
 def test_advice_on_the_update_order_names_the_key_of_the_file() -> None:

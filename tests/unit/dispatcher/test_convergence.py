@@ -33,9 +33,8 @@ from cluster.spec import (
 from cluster.states import NodeState, TaskState
 from manager.dispatcher.assignments import AssignmentTracker, decided, needs, tasks_of_node
 from manager.dispatcher.dataplane import DataplaneIndex, Delta
-from manager.dispatcher.records import records
+from manager.dispatcher.records import peer_record, records
 from manager.store import Event, Transaction, View
-from shoal.released.dispatcher import peers
 from tests.fakes.agent import Knowledge
 
 NODES = ("n1", "n2", "n3")
@@ -156,7 +155,7 @@ def expect(view: View, node_id: str, knows: Knowledge) -> None:
         id: decided(task) for id, task in tasks.items()
     }
     assert knows.secrets == {id for id in used.secrets if view.get(Secret, id)}
-    assert knows.peers == peers(view)
+    assert knows.peers == {node.id: peer for node in view.all(Node) if (peer := peer_record(node))}
     known = {id: records(view, id) for id in used.networks}
     assert knows.networks == {id: found.network for id, found in known.items() if found.network}
     assert knows.endpoints == {

@@ -7,7 +7,6 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
-from shoal.released.containers import last_lines
 from tests.fakes.clock import ManualClock
 from worker.logs.cursor import Cursor, Position
 from worker.logs.files import Tail, find_end, log_files
@@ -112,7 +111,6 @@ async def test_a_tail_is_the_end_of_the_whole(
     )
     tail = [entry async for entry in read_log(path, LogQuery(tail=count))]
     assert tail == (whole[-count:] if count else [])
-    assert len(last_lines(path, 10_000)) == len(lines)
 
 
 async def test_spans_and_streams(tmp_path: Path) -> None:

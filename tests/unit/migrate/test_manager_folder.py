@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from nacl.secret import SecretBox
 
 from cluster.errors import InvalidArgument
-from shoal.released.commands import sealed
 from shoal.tools.migrate.manager_folder.journal import entries
 from shoal.tools.migrate.manager_folder.reading import read
 from shoal.tools.migrate.manager_folder.sealed import opened, unsealed
@@ -95,22 +95,9 @@ def test_the_command_gives_the_secrets_too(run: Run, tmp_path: Path) -> None:
     assert run("diff").out.endswith("none differ\n")
 
 
-def test_secretbox_is_nacls() -> None:
-    """An example that other implementations agree on."""
-    key = "1b27556473e985d462cd51197a9a46c76009549eac6474f206c4ee0844f68389"
-    nonce = "69696ee955b62b73cd62bda875fc73d68219e0036b7a0b37"
-    message = (
-        "be075fc53c81f2d5cf141316ebeb0c7b5228c52a4c62cbd44b66849b64244ffce5ecbaaf33bd751a1ac728d45e6c6129"
-        "6cdc3c01233561f41db66cce314adb310e3be8250c46f06dceea3a7fa1348057e2f6556ad6b1318a024a838f21af1fde"
-        "048977eb48f59ffd4924ca1c60902e52f0a089bc76897040e082f937763848645e0705"
-    )
-    box = sealed(*(bytes.fromhex(text) for text in (key, nonce, message)))
-    assert box.hex().startswith("f3ffc7703f9400e52a7dfb4b3d3305d98e993b9f48681273c29650ba32fc76ce")
-
-
 @given(st.binary(max_size=300), st.binary(min_size=32, max_size=32), st.binary(min_size=24, max_size=24))
 def test_a_box_opens_with_its_key_only(message: bytes, key: bytes, nonce: bytes) -> None:
-    box = sealed(key, nonce, message)
+    box = SecretBox(key).encrypt(message, nonce).ciphertext
     assert opened(key, nonce, box) == message
     assert opened(bytes(byte ^ 1 for byte in key), nonce, box) is None
     assert opened(key, nonce, bytes([box[0] ^ 1]) + box[1:]) is None

@@ -13,7 +13,7 @@ from netplane.model import Routed
 from netplane.relays.http_config import Configuration, blamed, certificate_list
 from netplane.relays.http_edge import HOST
 from netplane.rules import routes
-from shoal.released.networks import http_configuration as configuration
+from tests.support.netplane_texts import http_configuration as configuration
 
 
 def sections_of(found: Configuration, name: str) -> list[str]:

@@ -15,7 +15,7 @@ from cluster.values.ports import Protocol
 from netplane.model import Published
 from netplane.names.dns.zone import Resident
 from netplane.networks.records import ClusterRecords
-from shoal.released.networks import build_zone
+from tests.support.netplane_texts import build_zone
 
 _NETWORK = NetworkRecord(id="n", name="app", driver="overlay", ingress=True)
 _SERVICE = ServiceRecord(

@@ -21,7 +21,7 @@ from netplane.model import Attachment, HostPort, Interface, Mode, Sandbox, Sandb
 from netplane.networks.records import ClusterRecords
 from netplane.trace.model import Scene, Trace, parse_target
 from netplane.trace.walk import trace
-from shoal.released.networks import build_zone
+from tests.support.netplane_texts import build_zone
 
 FORWARD = Table("inet", "other", {"f": Chain("f", (), "forward", Verdict.DROP)})
 VIP, HERE, THERE = "10.0.1.2", "10.0.1.10", "10.0.1.11"

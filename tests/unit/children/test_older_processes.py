@@ -22,21 +22,17 @@ Start = Callable[..., "subprocess.Popen[bytes]"]
 FIRST, SECOND = ("-m",), ("-I", "/opt/shoal/cluster/children.py", "-m")
 """What stands before a child's module in the command lines of the two releases."""
 CHILDREN = (
+    "netplane.names.resolver.process",
+    "netplane.relays.http_access_log",
     "manager",
-    "netplane.proxy_protocol",
     "netplane.relays.ipv4_relay",
     "netplane.relays.proxy_protocol",
     "netplane.relays.unprivileged",
-    "shoal.cli.main",
-    "shoal.daemon.main",
-    "shoal.demo.load",
-    "shoal.demo.push",
-    "shoal.doctor.imports",
-    "shoal.doctor.report",
-    "shoal.doctor.trials.runner",
-    "shoal.playground.joiner",
-    "shoal.playground.supervisor",
+    "shoal.tools.doctor.report",
+    "shoal.tools.support.node",
+    "worker.replicated_volumes.capture.process",
 )
+"""A running shoald of 0.5.0 starts these from the files of the version that replaces it."""
 
 
 @pytest.fixture
@@ -95,7 +91,6 @@ def test_managers_and_playground_supervisors_are_recognised(before: tuple[str, .
     assert parse_command_line("\0".join(words).encode()) == ("/var/lib/playground", "host1")
 
 
-@pytest.mark.filterwarnings("ignore:.* is now :DeprecationWarning")  # moved ones say where they are
 @pytest.mark.parametrize("module", CHILDREN)
 def test_a_childs_released_module_is_still_a_program(module: str) -> None:
     spec = find_spec(module)
@@ -103,7 +98,7 @@ def test_a_childs_released_module_is_still_a_program(module: str) -> None:
     assert spec.origin is not None
     if spec.submodule_search_locations is not None:
         assert find_spec(f"{module}.__main__")
-    elif module != "shoal.doctor.imports":  # its imports are all that it does
+    else:
         assert 'if __name__ == "__main__":' in Path(spec.origin).read_text()
 
 
