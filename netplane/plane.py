@@ -106,7 +106,7 @@ class NetPlane:
         http_port: int | None = None,
         https_port: int | None = None,
         image_port: int = 0,
-        forward_no_drop: bool | None = None,
+        forward_no_drop: bool = False,
     ) -> None:
         """Args:
         bridge: the operator's spec of the default bridge network.
@@ -121,7 +121,7 @@ class NetPlane:
         http_port, https_port: where this node takes HTTP requests for services, without and with TLS; 0:
         nowhere; None: where the cluster says.
         image_port: where other nodes get layers of images from this one; 0: nowhere.
-        forward_no_drop: the setting `ip-forward-no-drop`, if it is given (`netplane.kernel.forwarding`).
+        forward_no_drop: the setting `ip-forward-no-drop` (`netplane.kernel.forwarding`).
         """
         self.node_hostname = node_hostname
         self.description_changed = asyncio.Event()
@@ -562,8 +562,8 @@ class NetPlane:
 
     @property
     def warnings(self) -> list[str]:
-        """Return what the node's owner should decide about its network."""
-        return [each for each in (self._sysctls.warning, self._resolver.trouble) if each]
+        """Return what the node's owner should know about its network."""
+        return [self._resolver.trouble] if self._resolver.trouble else []
 
     @property
     def taken_ports(self) -> tuple[TakenPort, ...]:

@@ -8,14 +8,6 @@ from msgspec.structs import replace
 SWITCHES = {"ip": "ipv4/ip_forward", "ip6": "ipv6/conf/all/forwarding"}
 """These sysctls below `net` turn on each family's forwarding."""
 SETTING = "ip-forward-no-drop"
-UNDECIDED = (
-    "this node may route between its networks for any neighbour: IP forwarding was on when shoald started, "
-    "and an older version of Shoal may have turned it on"
-)
-DECISION = (
-    f'set "{SETTING}" in /etc/shoal/daemon.json to false, so that it routes only for its containers, or to '
-    "true if it is a router, and restart shoald"
-)
 
 
 class Origin(StrEnum):
@@ -24,7 +16,6 @@ class Origin(StrEnum):
     OFF = "off"
     SHOAL = "shoal"
     HOST = "host"
-    UNKNOWN = "unknown"
 
 
 class Forwarding(msgspec.Struct, frozen=True):
@@ -54,13 +45,8 @@ def while_off(before: Forwarding, links: tuple[str, ...], *, needed: bool, confi
     return Forwarding(Origin.SHOAL, links or before.links, overruled=configured)
 
 
-def while_on(before: Forwarding, *, watched: bool, configured: bool, no_drop: bool | None) -> Forwarding:
-    """Return what holds for forwarding that is on.
-
-    Args: watched: no other release can have run since `before`; no_drop: the setting, if it is given.
-    """
+def while_on(before: Forwarding, *, configured: bool) -> Forwarding:
+    """Return what holds for forwarding that is on."""
     if before.origin is Origin.SHOAL:
         return replace(before, overruled=before.overruled and configured)
-    if before.origin is Origin.HOST or configured or (before.origin is Origin.OFF and watched):
-        return Forwarding(Origin.HOST)
-    return Forwarding(Origin.SHOAL if no_drop is False else Origin.UNKNOWN)
+    return Forwarding(Origin.HOST)

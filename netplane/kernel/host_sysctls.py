@@ -14,16 +14,7 @@ from pathlib import Path
 import msgspec
 
 from netplane.kernel import sysctl
-from netplane.kernel.forwarding import (
-    DECISION,
-    SETTING,
-    SWITCHES,
-    UNDECIDED,
-    Forwarding,
-    Origin,
-    while_off,
-    while_on,
-)
+from netplane.kernel.forwarding import SETTING, SWITCHES, Forwarding, Origin, while_off, while_on
 
 log = logging.getLogger("shoal.netplane")
 
@@ -47,8 +38,6 @@ class Ledger(msgspec.Struct):
     boot: str
     forwarding: dict[str, Forwarding] = {}
     changes: dict[str, Changes] = {}
-    undecided: bool = False
-    """Nobody knows who turned forwarding on, and no setting says what to do."""
 
 
 def read_ledger(run_dir: Path) -> Ledger | None:
@@ -63,17 +52,17 @@ def read_ledger(run_dir: Path) -> Ledger | None:
 class HostSysctls:
     """This class sets the sysctls that the host's containers need. Run it in the plane's worker thread."""
 
-    def __init__(self, run_dir: Path, *, no_drop: bool | None = None, ran_before: bool = False) -> None:
+    def __init__(self, run_dir: Path, *, no_drop: bool = False, ran_before: bool = False) -> None:
         """Args: no_drop: the setting `ip-forward-no-drop`; ran_before: a daemon has left traces here."""
         self._path = run_dir / _FILE
         self._no_drop = no_drop
         ledger = read_ledger(run_dir)
-        self._watched = not ran_before if ledger is None else not ledger.forwarding
         self._ledger = ledger or Ledger(_boot())
         self._saved = ""
         self._configured = _configured()
-        self.warning = ""
-        """This says that the node can't tell whether it is a router, and what to do."""
+        # Without a ledger nobody knows who turned forwarding on. To take it for the host's could open a
+        # private network to the neighbours.
+        self._presumed = SWITCHES.keys() - self._configured if ledger is None and ran_before else set()
 
     def prepare(self) -> None:
         """Set all but forwarding, as `sysctl.prepare_host` does."""
@@ -92,7 +81,8 @@ class HostSysctls:
         for family, switch in SWITCHES.items():
             before, configured = known.get(family, Forwarding()), family in self._configured
             if _is_on(switch):
-                now = while_on(before, watched=self._watched, configured=configured, no_drop=self._no_drop)
+                is_presumed = family in self._presumed and family not in known
+                now = Forwarding(Origin.SHOAL) if is_presumed else while_on(before, configured=configured)
             else:
                 links = _forwarding_links(family) if family in needed or family not in known else before.links
                 now = while_off(before, links, needed=family in needed, configured=configured)
@@ -103,8 +93,6 @@ class HostSysctls:
                     log.info(
                         "this node routes (%s) only for its containers, unless %s is set", family, SETTING
                     )
-        self._watched = True
-        self._warn()
         return {
             family: each.links
             if each.drops(configured=family in self._configured) and not self._no_drop
@@ -158,16 +146,6 @@ class HostSysctls:
         except OSError as error:
             log.warning("the next shoald may not know which sysctls this one changed: %s", error)
 
-    def _warn(self) -> None:
-        unknown = any(each.origin is Origin.UNKNOWN for each in self._ledger.forwarding.values())
-        warning = f"{UNDECIDED}; {DECISION}" if unknown and self._no_drop is None else ""
-        if warning and not self.warning:
-            log.warning(warning)
-        self.warning = warning
-        if self._ledger.undecided != bool(warning):
-            self._ledger.undecided = bool(warning)
-            self._note(_OTHERS, {})
-
 
 def put_back(run_dir: Path) -> list[str]:
     """Undo the ledger's changes, except those that somebody has changed since, and forwarding that the host
@@ -178,9 +156,7 @@ def put_back(run_dir: Path) -> list[str]:
     undone = ledger.changes.get(_OTHERS, {})
     for family, each in ledger.forwarding.items():
         name = f"net.{SWITCHES[family].replace('/', '.')}"
-        if each.origin is Origin.UNKNOWN:
-            notes.append(f"{name} stays on. Unless this host is a router: `sysctl -w {name}=0`")
-        elif each.drops(configured=family in configured):
+        if each.drops(configured=family in configured):
             undone |= ledger.changes.get(family, {})
             if each.origin is Origin.SHOAL:
                 notes.append(

@@ -93,7 +93,7 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     https_proxy: str = ""
     no_proxy: str = ""
     iptables: bool = True
-    ip_forward_no_drop: bool | None = None
+    ip_forward_no_drop: bool = False
     network_shortcuts: bool = True
     network_fast_path: bool = False
     dns: tuple[str, ...] = ()

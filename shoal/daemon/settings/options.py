@@ -273,12 +273,7 @@ _CONTAINERS = (
 
 _NETWORKS = (
     Option("iptables", Switch(), "Let containers' traffic through this host's firewall"),
-    Option(
-        "ip-forward-no-drop",
-        Switch(),
-        "Route between this host's other links, too; false: not even if an older version of Shoal "
-        "turned that on",
-    ),
+    Option("ip-forward-no-drop", Switch(), "Route between this host's other links, too"),
     Option("network-shortcuts", Switch(), "Take packets of overlay networks past the bridges, by eBPF"),
     Option(
         "network-fast-path",

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from netplane.errors import NetworkError
 from netplane.firewalls.inspection import ingress_obstacles
-from netplane.kernel.forwarding import DECISION, SETTING, SWITCHES, UNDECIDED
+from netplane.kernel.forwarding import SETTING, SWITCHES
 from netplane.kernel.host_sysctls import read_ledger
 from netplane.kernel.libnftables import LibNftables
 from netplane.relays.http_proxy import left_ports
@@ -21,10 +21,8 @@ def traffic_obstacles(run_dir: Path) -> Iterator[Obstacle]:
     with contextlib.suppress(NetworkError):  # without nft, which is told of elsewhere
         for each in ingress_obstacles(left_ports(run_dir)):
             yield Obstacle(each.what, each.remedy, each.need.cost)
-    if (ledger := read_ledger(run_dir)) is None:
+    if read_ledger(run_dir) is None:
         return
-    if ledger.undecided:
-        yield Obstacle(UNDECIDED, DECISION, "a neighbour may reach a private network through it")
     if packets := _dropped():
         yield Obstacle(
             f"this node routes only for its containers, and has dropped other packets ({packets})",

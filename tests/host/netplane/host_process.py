@@ -186,7 +186,7 @@ async def carry_out(plane: NetPlane, verb: str, arguments: list[Any]) -> Any:
             return None
         case "impatient_with_resolver":
             plane._resolver.linger_seconds = 0
-            sys.modules["netplane.names.resolver.handles"].IDLE_SECONDS = 1  # earlier releases lack it
+            sys.modules["netplane.names.resolver.handles"].IDLE_SECONDS = 1
             return None
         case "count_queries":
             return await plane.count_queries()
@@ -225,7 +225,6 @@ async def main() -> None:
         metrics_ports=[9323],
         cgroup=sys.argv[4],
         fast_path=bool(sys.argv[5]),
-        # Left out unless it is set: this also runs with the code of earlier releases.
         **({"forward_no_drop": json.loads(setting.read_text())} if setting.exists() else {}),
         **({"bridge": WITH_IPV6} if setting.with_name("ipv6").exists() else {}),
     )

@@ -1,7 +1,6 @@
 """A node routes only for its containers, unless it is a router; and its sysctls can be put back."""
 
 import json
-import shutil
 import sys
 
 import pytest
@@ -55,7 +54,7 @@ class Between:
                 f"ip route add default via {four}.1 && ip route add default via {six}:1",
             )
 
-    def start(self, no_drop: bool | None = None) -> None:
+    def start(self, no_drop: bool = False) -> None:
         """Start the plane, or another one, with an IPv6 network."""
         first = self.host._plane is None
         if not first:
@@ -118,7 +117,6 @@ def test_a_node_routes_only_for_its_containers(between: Between) -> None:
     host.run("nft flush ruleset")
     between.start()
     assert between.routed() == []
-    assert host.call("warnings") == []
     between.start(no_drop=True)
     assert between.routed() == [FOUR, SIX]
     between.start()
@@ -149,9 +147,8 @@ def test_a_router_stays_one(between: Between) -> None:
     between.host.run("sysctl -w net.ipv4.ip_forward=1")
     between.start()
     assert between.routed() == [FOUR]
-    between.start(no_drop=False)
+    between.start()
     assert between.routed() == [FOUR]
-    assert between.host.call("warnings") == []
     between.put_back()
     assert between.host.run("sysctl -n net.ipv4.ip_forward net.ipv6.conf.all.forwarding") == "1\n0\n"
 
@@ -190,7 +187,7 @@ def test_forwarding_that_others_turn_on_is_theirs(between: Between) -> None:
     eventually("it routes", lambda: between.routes(SIX))
     between.start()
     between.host.call("create_network", WITH_IPV6)
-    assert (between.routed(), between.host.call("warnings")) == ([SIX], [])
+    assert between.routed() == [SIX]
 
 
 def test_frames_on_the_hosts_own_bridge_pass(between: Between) -> None:
@@ -207,29 +204,19 @@ def test_frames_on_the_hosts_own_bridge_pass(between: Between) -> None:
     assert between.dropped() == 0
 
 
-def test_an_upgraded_node_says_that_it_can_not_tell(between: Between) -> None:
+def test_forwarding_of_unknown_origin_is_for_containers_unless_the_hosts_files_ask_for_it(between: Between):
     host = between.host
     between.start()
     host.kill_plane()
-    (host.directory / "run/sysctls.json").unlink()  # earlier releases wrote none
+    (host.directory / "run/sysctls.json").unlink()
+    host.run("echo 'net.ipv6.conf.all.forwarding = 1' > /etc/sysctl.d/zz-router.conf")
     for _ in range(2):
         between.start()
-        assert between.routed() == [FOUR, SIX]
-        (warning,) = host.call("warnings")
-        assert "ip-forward-no-drop" in warning
-    assert "may route between its networks" in between.doctor()
-    between.start(no_drop=True)
-    assert (between.routed(), host.call("warnings")) == ([FOUR, SIX], [])
-    assert between.doctor() == "[]\n"
-    between.start(no_drop=False)
-    assert (between.routed(), host.call("warnings")) == ([], [])
+        assert between.routed() == [SIX]
     assert "has dropped other packets" in between.doctor()
-
-    host.kill_plane()  # a reboot
-    shutil.rmtree(host.directory / "run")
-    host.run("nft flush ruleset; sysctl -w net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0")
-    between.start()
-    assert (between.routed(), host.call("warnings")) == ([], [])
+    between.start(no_drop=True)
+    assert between.routed() == [FOUR, SIX]
+    assert between.doctor() == "[]\n"
 
 
 def test_all_sysctls_are_put_back(between: Between) -> None:

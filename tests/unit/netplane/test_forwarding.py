@@ -15,24 +15,13 @@ from netplane.rules import transit
 FORWARD = "ipv4/ip_forward"
 
 
+@pytest.mark.parametrize("configured", [False, True])
 @pytest.mark.parametrize(
-    ("before", "watched", "configured", "no_drop", "origin"),
-    [
-        (Origin.OFF, True, False, False, Origin.HOST),
-        (Origin.OFF, False, False, None, Origin.UNKNOWN),
-        (Origin.OFF, False, True, False, Origin.HOST),
-        (Origin.UNKNOWN, True, False, None, Origin.UNKNOWN),
-        (Origin.UNKNOWN, True, False, True, Origin.UNKNOWN),
-        (Origin.UNKNOWN, False, False, False, Origin.SHOAL),
-        (Origin.HOST, False, False, False, Origin.HOST),
-        (Origin.SHOAL, False, True, None, Origin.SHOAL),
-    ],
+    ("before", "origin"),
+    [(Origin.OFF, Origin.HOST), (Origin.HOST, Origin.HOST), (Origin.SHOAL, Origin.SHOAL)],
 )
-def test_forwarding_that_is_on(
-    before: Origin, watched: bool, configured: bool, no_drop: bool | None, origin: Origin
-) -> None:
-    now = while_on(Forwarding(before), watched=watched, configured=configured, no_drop=no_drop)
-    assert now.origin is origin
+def test_forwarding_that_is_on(before: Origin, configured: bool, origin: Origin) -> None:
+    assert while_on(Forwarding(before), configured=configured).origin is origin
 
 
 def test_files_that_did_not_set_this_kernel_make_no_router() -> None:
