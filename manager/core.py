@@ -43,6 +43,7 @@ from manager.leader import Leadership
 from manager.locking import KeyStore, LockFollower, NoKeyStore
 from manager.metrics.counts import Counts
 from manager.metrics.measured import MeasuredProposer, MeasuredSessions, TaskLives
+from manager.migrations.leader import migrate_as_leader
 from manager.notifications.controller import NotificationController
 from manager.one_offs.controller import OneOffController
 from manager.orchestrator.failover import TaskFailover
@@ -134,6 +135,7 @@ class Core(Reader):
             self.controllers,
             lambda: Board(self.failed, self._downtime),
             self.clock.monotonic,
+            lambda: migrate_as_leader(self.store, self.raft, self.clock),
         )
         self.key_store: KeyStore = NoKeyStore()
 

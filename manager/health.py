@@ -77,7 +77,7 @@ UNREACHABLE = _of_manager(
 TOO_OLD = _of_manager(
     "manager-too-old",
     level=Level.CRITICAL,
-    meaning="A manager runs a version of Shoal that can't read the cluster's log.",
+    meaning="A manager runs a version of Shoal that is too old for the cluster's format.",
     cure="Upgrade Shoal on it.",
     ended="Manager {subject} takes part again.",
 )
@@ -162,17 +162,17 @@ class ManagerHealth(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     problem: str = ""
     """Why it could not be asked or takes no part; or what else it suffers from."""
     too_old: str = ""
-    """It runs this release, which can't read the cluster's log."""
+    """It runs this release, which is too old for the cluster's format."""
     elections: int = 0
     """It has seen so many in the last five minutes, without planned changes of leader."""
     election_timeout: int = 0
-    """It waits for at least this long for a silent leader; 0 from a release that does not tell."""
+    """It waits for at least this long for a silent leader."""
     slowness: str = ""
     """Which manager or link it has found slow in that time."""
     age: int | None = None
     """It had every acknowledged write so long ago; None when that is not known."""
-    slow_minutes: int | None = None
-    """Its syncs were slow in so many of the last ten minutes; None from a release that does not tell."""
+    slow_minutes: int = 0
+    """Its syncs were slow in so many of the last ten minutes."""
     clock_skew: int = 0
     """It can't be asked, and its clock is so far ahead of the asking manager's; negative if behind."""
     reported_outage: int = 0
@@ -350,7 +350,7 @@ def _of_report(manager: ManagerHealth, quorum: Quorum, now: int) -> Iterator[Pro
     name, problem, works = named(manager), partial(_of, manager), quorum.may_fail >= 0
     silent = f"Manager {name} ({manager.address}) does not answer"
     if manager.role == "unreachable" and manager.too_old:
-        why = f"it runs Shoal {manager.too_old}, which cannot read the Raft log of the newer managers"
+        why = f"it runs Shoal {manager.too_old}, which is too old for this cluster"
         yield problem(TOO_OLD, f"{silent}: {why}", f"Upgrade Shoal on {name}.")
     elif manager.clock_skew:
         why = f"its clock is {skew_text(manager.clock_skew)} that of the manager that asks"
@@ -378,11 +378,11 @@ def _of_measurements(manager: ManagerHealth, now: int) -> Iterator[Problem]:
     name, problem, votes = named(manager), partial(_of, manager), manager.role != "learner"
     if manager.role == "follower" and manager.lag > LAGS and (manager.age is None or manager.age > LAGS_FOR):
         yield problem(LAG, f"Manager {name} is {manager.lag} entries behind the leader's Raft log")
-    minutes = manager.slow_minutes
-    if manager.sync_p99 > SLOW_SYNC if minutes is None else minutes >= SLOW_MINUTES:
-        took = manager.sync_p99 // MILLISECOND if minutes is None else f"over {SLOW_SYNC // MILLISECOND}"
-        often = f", in {minutes} of the last 10 minutes" if minutes else ""
-        yield problem(SLOW_DISK, f"The disk of {name} takes {took} ms to make a write durable (p99){often}")
+    if manager.slow_minutes >= SLOW_MINUTES:
+        took, often = SLOW_SYNC // MILLISECOND, f"in {manager.slow_minutes} of the last 10 minutes"
+        yield problem(
+            SLOW_DISK, f"The disk of {name} takes over {took} ms to make a write durable (p99), {often}"
+        )
     if manager.free_bytes < LITTLE_ROOM:
         text = f"Manager {name} has {manager.free_bytes >> 20} MiB of disk space left for the cluster's state"
         yield problem(NO_ROOM, text)._replace(part_of=f"disk/{manager.id}")

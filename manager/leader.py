@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
 from cluster.seams import SECOND
@@ -26,7 +26,8 @@ class Leadership:
 
     `controllers` makes them anew for each term, so that none carries over what it believed in an earlier
     one, except for `Board.carried`. `watch` calls back with (leads, term), now and at every change, and
-    returns what ends that. `now` is the monotonic clock.
+    returns what ends that. `now` is the monotonic clock. In each term, `prepare` ends before the
+    controllers start.
     """
 
     def __init__(
@@ -35,11 +36,13 @@ class Leadership:
         controllers: Callable[[], Sequence[Runnable]],
         new_board: Callable[[], Board] = Board,
         now: Callable[[], int] = lambda: 0,
+        prepare: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0),
     ) -> None:
         self._watch = watch
         self._controllers = controllers
         self._new_board = new_board
         self._now = now
+        self._prepare = prepare
         self.board = new_board()
         """The present term's board; it is empty while this manager does not lead."""
         self._led_until = 0
@@ -74,10 +77,16 @@ class Leadership:
         if self._now() - self._led_until > CARRIED_FOR:
             self.board.carried.clear()
         async with asyncio.TaskGroup() as group:
-            running = [
-                group.create_task(controller.run(self.board), name=type(controller).__name__)
-                for controller in self._controllers()
-            ]
+            running: list[asyncio.Task[None]] = []
+
+            async def start() -> None:
+                await self._prepare()
+                running.extend(
+                    group.create_task(controller.run(self.board), name=type(controller).__name__)
+                    for controller in self._controllers()
+                )
+
+            running.append(group.create_task(start()))
             while self._term == term:
                 self._changed.clear()
                 await self._changed.wait()

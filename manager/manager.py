@@ -59,7 +59,8 @@ from manager.serving.guard import Bounds, Guard
 from manager.serving.handshakes import Handshakes
 from manager.serving.port import ClusterPort
 from manager.settings import Settings
-from manager.store.format import unreadable_by
+from manager.store import View
+from manager.store.format import is_finalized, refusal_of
 from manager.tracing.collector import Collector
 from manager.trends.day import Day
 from manager.trends.recorder import Recorder
@@ -196,6 +197,7 @@ class Manager(Core):
                 random=self.rng,
                 on_fatal=self._fatal,
                 election_timeout=settings.election_timeout,
+                admits_older=lambda: not is_finalized(self.store.view()),
             ),
             locks=self.key_store.locks,
             force_new_cluster=settings.force_new_cluster,
@@ -339,7 +341,7 @@ class Manager(Core):
 
     def _judge(self, status: RaftStatus, others: Iterable[ManagerHealth]) -> ClusterHealth:
         view = self.store.view()
-        managers = [self.health(), *(replace(each, too_old=unreadable_by(view, each.id)) for each in others)]
+        managers = [self.health(), *(replace(each, too_old=_too_old(view, each.id)) for each in others)]
         return judge(self.node_id, status.members, managers, self.clock.now())
 
     async def _ask_managers(self, addresses: Mapping[str, str]) -> list[ManagerHealth]:
@@ -375,3 +377,9 @@ async def change_log(request: web.Request) -> web.Response:
         raise InvalidArgument(f"invalid log level {level!r}: use one of {', '.join(logs.LEVELS)}")
     logs.configure(level, log_format)
     return web.Response(status=204)
+
+
+def _too_old(view: View, node_id: str) -> str:
+    """Return the version of a node that the cluster refuses, or ""."""
+    node = view.get(Node, node_id)
+    return node.description.engine.version if node and refusal_of(view, node.description) else ""

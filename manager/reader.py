@@ -10,6 +10,7 @@ from manager.member import Member
 from manager.raft import NotLeader
 from manager.rpc.leader import Barrier
 from manager.store import View
+from manager.store.format import NO_ROLLING, needs_cold_upgrade
 
 APPLY_TIMEOUT = 3 * SECOND
 _CATCH_UP = 25 * MILLISECOND
@@ -34,9 +35,7 @@ class Reader(Member):
         """Return a confirmed index and the members' state; NotLeader elsewhere than on the leader."""
         index = await self.raft.read_barrier()
         status = self.raft.status()
-        return index, Managers(
-            self.node_id, frozenset(status.members), self.reachable(status), gives_logs=True
-        )
+        return index, Managers(self.node_id, frozenset(status.members), self.reachable(status))
 
     async def _confirmed(self) -> Managers:
         """Wait until everything acknowledged before this call is applied here."""
@@ -47,7 +46,7 @@ class Reader(Member):
                     return managers
                 answer = await self._leader.barrier()
                 await self.raft.wait_applied(answer.index, timeout=APPLY_TIMEOUT)
-                return Managers(answer.leader, answer.members, answer.reachable, gives_logs=answer.gives_logs)
+                return Managers(answer.leader, answer.members, answer.reachable)
             except (NotLeader, SelfLeads):
                 await self.clock.sleep(_CATCH_UP)
             except TimeoutError:
@@ -60,8 +59,12 @@ class Reader(Member):
 
     async def confirmed_read(self) -> Read:
         """Return the state, confirmed by the leader, and who can be reached."""
-        managers = await self._confirmed()
-        return Read(self._view(), managers, confirmed=True)
+        for _ in range(_ATTEMPTS):
+            managers = await self._confirmed()
+            if not needs_cold_upgrade(view := self._view()):
+                return Read(view, managers, confirmed=True)
+            await self.clock.sleep(_CATCH_UP)  # a new leader may be migrating it
+        raise Unavailable(NO_ROLLING)
 
     def own_read(self) -> Read:
         """Return the state as it is here."""

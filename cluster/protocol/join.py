@@ -25,7 +25,7 @@ class JoinRequest(msgspec.Struct, frozen=True, kw_only=True):
     proof: str = ""
     """This proves possession of that certificate's key: `identity.prove` of the request, in base64."""
     format: int = 0
-    """The node reads the cluster's state up to this format; 0: its release does not say."""
+    """The node reads the cluster's state up to this format."""
 
 
 class JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):

@@ -42,7 +42,7 @@ from manager.task_versions import dirty
 
 
 class Level(IntEnum):
-    """Without the data guard, a loss is refused by those who refused it in 0.2.0."""
+    """A loss's level says who refuses it where the data guard is off."""
 
     NOTED = -1
     """Newer data takes the place, or files join others that hide it. Not even the guard refuses that."""

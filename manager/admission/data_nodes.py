@@ -7,7 +7,6 @@ from cluster.extensions.autoscaling import replicas
 from cluster.extensions.failover import AFTER
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, ReplicatedVolume, Service
-from cluster.objects.replicated_volume import VOLUME_LEASES
 from cluster.protocol.diagnosis import DataPath
 from cluster.spec import ContainerSpec, Mount
 from cluster.states import Availability
@@ -46,11 +45,9 @@ class DataNodes:
         self._held = all(_is_held(each) for each in (old, new) if each is not None)
         """The scheduler keeps the tasks with their data, and volumes move with them."""
         self._holders: dict[str, list[Node]] = {}
-        names, ran = {*self.before, *self.after}, {task.node_id for task in self._tasks if task.running_at}
-        local = {name for name, mount in self.before.items() if is_local(mount)}
+        names = {*self.before, *self.after}
         for node in view.all(Node) if names else ():
-            silent = node.id in ran and VOLUME_LEASES not in node.description.engine.knows  # an old release
-            for name in (holdings(node).filled & names) | (local if silent else set()):
+            for name in holdings(node).filled & names:
                 self._holders.setdefault(name, []).append(node)
         self.used: dict[str, set[str]] = {}
         """The service has written these volumes and folders on these nodes, whatever they report yet."""

@@ -12,7 +12,7 @@ from manager.store import View
 def named(view: View, spec: ServiceSpec, old: Service | None) -> ServiceSpec:
     """Return the spec with a host name, if its route has none. Raises InvalidArgument without a base domain.
 
-    The first release stored such labels and routed nothing. A service that has them stays private.
+    A stored service whose route has no host name stays private.
     """
     if not lacks_host(spec):
         return with_present_variable(spec, old.spec) if old else spec

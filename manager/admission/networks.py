@@ -12,9 +12,8 @@ from cluster.networks.encryption import OPTION as ENCRYPTED
 from cluster.networks.encryption import is_encrypted
 from cluster.objects import Network, Node, Service
 from cluster.objects.fixed_addresses import fixed_addresses
-from cluster.objects.formats import FIXED_ADDRESSES
 from cluster.spec import IPAM, IPAMConfig, NetworkSpec
-from cluster.states import Role, TaskState
+from cluster.states import TaskState
 from cluster.validation.ipam import (
     check_floating_apart,
     check_nodes_apart,
@@ -34,7 +33,6 @@ from cluster.validation.specs import check_network
 from manager.allocator.addresses import first_address
 from manager.encryption.rotation import first
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 _VNI = "com.docker.network.driver.overlay.vxlanid_list"
 
@@ -50,7 +48,7 @@ def add_network(tx: Transaction, spec: NetworkSpec, id: str, now: int) -> str:
     spec = without_overruled(with_families(spec, spec.options or {}))
     check_network(spec)
     check_subnets_given(spec)
-    _check_fixed_addresses(tx, spec)
+    _check_fixed_addresses(spec)
     warnings = check_network_options(spec, spec.driver or OVERLAY)
     if tx.by_name(Network, spec.name) is not None:
         raise _NameTaken(f"network with name {spec.name} already exists")
@@ -68,11 +66,10 @@ def add_network(tx: Transaction, spec: NetworkSpec, id: str, now: int) -> str:
     return "; ".join(filter(None, warnings))
 
 
-def _check_fixed_addresses(view: View, spec: NetworkSpec) -> None:
-    """Raise ShoalError if an earlier leader would ignore the addresses, or if one has two holders."""
+def _check_fixed_addresses(spec: NetworkSpec) -> None:
+    """Raise ShoalError if a fixed address has two holders."""
     if not (addresses := fixed_addresses(spec)):
         return
-    check_allows(view, FIXED_ADDRESSES)
     pools = (spec.ipam.config if spec.ipam else None) or ()
     gateways = [each.gateway or first_address(each.subnet) for each in pools if each.subnet]
     for address, holders in Counter((*addresses, *gateways)).items():
@@ -141,29 +138,17 @@ def _pool(config: IPAMConfig) -> IPAMConfig:
 
 
 def prepare_encryption(tx: Transaction, now: int) -> None:
-    """Begin the first key epoch. Raises InvalidArgument if no node can encrypt, or a manager is too old."""
+    """Begin the first key epoch. Raises InvalidArgument if no node can encrypt."""
     nodes = list(tx.all(Node))
     if not any(node.description.encryption.works for node in nodes):
         reasons = sorted(
-            f"{node.display_name}: {encryption.trouble or 'an older version'}"
+            f"{node.display_name}: {encryption.trouble or 'it has not reported yet'}"
             for node in nodes
             if (encryption := node.description.encryption)
         )
         raise InvalidArgument(
             "no node of this cluster can encrypt networks, and Shoal does not fall back to an unencrypted "
             f"network ({'; '.join(reasons)})"
-        )
-    old = sorted(
-        node.display_name
-        for node in nodes
-        if node.role is Role.MANAGER
-        and node.description.engine.version  # it has introduced itself
-        and not (node.description.encryption.method or node.description.encryption.trouble)
-    )
-    if old:
-        raise InvalidArgument(
-            "managers with an older version of Shoal do not support encrypted networks: upgrade or remove "
-            f"them first ({', '.join(old)})"
         )
     cluster = tx.cluster()
     assert cluster is not None

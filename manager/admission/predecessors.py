@@ -94,7 +94,7 @@ def _has_left_data(view: View, spec: ServiceSpec) -> bool:
 
 
 def _last_released(view: View, stack: str, name: str) -> Service | None:
-    """Return a service that has no record: it had no data, or was removed under an earlier format."""
+    """Return a service that has no record, as one without data has none."""
     steps = [step for step in view.steps_about(name) if step.stack == stack]
     for step in sorted(steps, key=lambda each: (each.created_version, each.position), reverse=True):
         if step.state is StepState.APPLIED or (step.state is StepState.FAILED and step.since):

@@ -11,15 +11,13 @@ from cluster.api.deployments import SAFE
 from cluster.defaults import SAFE_START_FIRST_PARALLELISM
 from cluster.extensions import discovery
 from cluster.extensions.cron import LABEL as SCHEDULE
-from cluster.extensions.readiness import OBSERVES_PORTS, PORTS, published_targets, ready_ports, routed_ports
-from cluster.extensions.registry import OPTIONS
+from cluster.extensions.readiness import PORTS, published_targets, ready_ports, routed_ports
 from cluster.extensions.sidecar import owner_of
 from cluster.extensions.storage.data import GUARD
 from cluster.extensions.task_ends import HEALTH_ACTION, RESTART_LOST
-from cluster.objects import Node, Service
+from cluster.objects import Service
 from cluster.spec import ServiceSpec, UpdateConfig
 from cluster.spec.stored_form import with_defaults
-from cluster.states import NodeState
 from cluster.validation.handover import port_claim
 from cluster.validation.specs import mode_word
 from cluster.values.stack_label import DEFAULTS, EXPOSE
@@ -39,8 +37,8 @@ DEFAULT_LABELS = {**_SERVICE_LABELS, HEALTH_ACTION: "unready"}
 def with_service_defaults(view: View, spec: ServiceSpec, *, called: bool | None = None) -> ServiceSpec:
     """Return the spec with those of the defaults that replace no task. `called` is as for `profile`."""
     if _is_job(spec):
-        return with_open_labels(spec, _supported(view, _JOB_LABELS))
-    labelled = with_open_labels(spec, _supported(view, _SERVICE_LABELS))
+        return with_open_labels(spec, _JOB_LABELS)
+    labelled = with_open_labels(spec, _SERVICE_LABELS)
     return _with_updates(labelled, has_clients=has_clients(view, spec, called=called))
 
 
@@ -87,14 +85,14 @@ def with_safe_defaults(
     labels = {HEALTH_ACTION: DEFAULT_LABELS[HEALTH_ACTION]}
     # Nodes see for themselves where a task must listen, unless traffic that works is led to a new port.
     # The label also replaces the tasks, which are not known to listen there.
-    if needed and not (needed <= proven and _all_nodes_know(view, OBSERVES_PORTS)):
+    if not needed <= proven:
         labels[PORTS] = ",".join(map(str, sorted(needed)))
-    return with_open_labels(spec, _supported(view, labels))
+    return with_open_labels(spec, labels)
 
 
 def _labelled_as(spec: ServiceSpec, old: ServiceSpec) -> ServiceSpec:
     """Return the spec with the labels that the running tasks have: a default is no reason to replace them,
-    and 0.3.0's not having stored `expose` is no reason for a release."""
+    and a missing `expose` label is no reason for a release."""
     had = old.labels or {}
     own = {label: value for label, value in (spec.labels or {}).items() if label != EXPOSE or label in had}
     return replace(spec, labels={label: had[label] for label in _OF_TASKS if label in had} | own)
@@ -109,18 +107,6 @@ def names_no_scale(spec: ServiceSpec) -> bool:
 def with_open_labels(spec: ServiceSpec, labels: dict[str, str]) -> ServiceSpec:
     """Return the spec with those of these labels that it does not set itself."""
     return replace(spec, labels={**labels, **(spec.labels or {})})
-
-
-def _supported(view: View, labels: dict[str, str]) -> dict[str, str]:
-    """Leave out what would keep the tasks from a worker of an earlier release."""
-    features = {label: OPTIONS[label].node_feature for label in labels if label in OPTIONS}
-    lacking = {label for label, each in features.items() if each and not _all_nodes_know(view, each)}
-    return {label: value for label, value in labels.items() if label not in lacking}
-
-
-def _all_nodes_know(view: View, feature: str) -> bool:
-    up = (node for node in view.all(Node) if node.status.state is NodeState.READY)
-    return all(feature in node.description.engine.knows for node in up)
 
 
 def answering(view: View, services: Iterable[Service]) -> frozenset[str]:

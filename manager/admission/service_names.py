@@ -7,19 +7,14 @@ name of another service.
 
 from cluster.errors import InvalidArgument
 from cluster.objects import Service
-from cluster.objects.formats import COMPOSE_NAMES
 from cluster.spec import ServiceSpec
-from cluster.validation.specs import is_swarm_name
 from cluster.values.stack_label import STACK
 from manager.store import View
-from manager.store.format import check_allows
 
 
 def check_new_name(view: View, spec: ServiceSpec) -> None:
-    """Raise ShoalError if an earlier manager would refuse a new service's name, or if it is ambiguous."""
+    """Raise ShoalError if a new service's name is ambiguous."""
     name, stack = spec.name, (spec.labels or {}).get(STACK)
-    if not is_swarm_name(name):
-        check_allows(view, COMPOSE_NAMES)
     beginnings = (name[:at] for at, character in enumerate(name) if character == ".")
     others = [each for each in beginnings if view.by_name(Service, each)]
     siblings = (each.spec.name for each in (view.of_stack(Service, stack) if stack else ()))

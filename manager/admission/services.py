@@ -12,21 +12,16 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.errors import ShoalError
-from cluster.extensions.affinity import affinity
 from cluster.extensions.autoscaling import MAX, MIN, replicas
-from cluster.extensions.backup import AUTO_DUMP
 from cluster.extensions.http import is_routed
 from cluster.extensions.registry import label_warnings
 from cluster.log_drivers.options import log_warnings
 from cluster.objects import Endpoint, Node, Service
-from cluster.objects.formats import AFFINITY_GROUPS, AUTO_DUMPS, REPLICATED_VOLUMES, Format, format_of
 from cluster.protocol.diagnosis import DataPath
 from cluster.spec import EndpointSpec, ServiceSpec
 from cluster.validation.combinations import precedence_warnings
 from cluster.validation.handover import claims
 from cluster.validation.network_options import check_endpoint_options
-from cluster.values.logins import bound
-from cluster.volumes.replicated import follows
 from manager.admission.data_loss import check_data
 from manager.admission.host_names import named
 from manager.admission.images import check_images
@@ -34,7 +29,7 @@ from manager.admission.mutators import check_spec, checked_and_mutated
 from manager.admission.references import check_secret_variables, resolve
 from manager.admission.revisions import picked_up, respecified, rolled_back, scaled, unchanged
 from manager.admission.service_names import check_new_name
-from manager.admission.sidecars import check_format, check_group
+from manager.admission.sidecars import check_group
 from manager.admission.stack_policy import safe_stack_of, with_policy, with_safe_previous_spec
 from manager.admission.trials import check_trial, share_warnings, trial_warnings
 from manager.admission.unset_variables import keep_unreported
@@ -56,8 +51,7 @@ from manager.rbac.scoped import sees, unscoped, with_references
 from manager.replicated_volumes import sync_admission
 from manager.replicated_volumes.mounts import adopted, adoption_warnings, rivalry, rivals
 from manager.stacks.maintenance import bypass_warnings
-from manager.store import Transaction, View
-from manager.store.format import check_allows, check_privileges, withheld_warnings
+from manager.store import Transaction
 
 
 class Origin(Flag):
@@ -101,11 +95,6 @@ _VALIDATORS: tuple[tuple[Origin, Validator], ...] = (
     (_MANUAL, lambda tx, _, new: check_routes(tx, new.spec, new.id)),
     (_MANUAL, lambda tx, _, new: check_circle(tx, new.spec)),
     (_MANUAL, lambda tx, old, new: check_enforced(tx, new.spec, old.spec if old else None)),
-    (_MANUAL, lambda tx, old, new: check_privileges(tx, old.spec if old else None, new.spec)),
-    (_MANUAL, lambda tx, old, new: check_affinity(tx, old.spec if old else None, new.spec)),
-    (_MANUAL, check_format),
-    (_MANUAL, lambda tx, old, new: _check_auto_dump(tx, old, new.spec)),
-    (_MANUAL, lambda tx, old, new: _check_replicated_volumes(tx, old, new.spec)),
     (Origin.USER, lambda tx, old, new: sync_admission.check_service(unscoped(tx), old, new, shrinking=False)),
     (
         Origin.ROLLBACK,
@@ -196,8 +185,6 @@ def admit(
         new = with_problems(tx, old, new, now)
         if changed and origin in _MANUAL:
             new = with_stand_ins(unscoped(tx), old, new, now)
-        if changed and new.registry_auth:  # an earlier release may have stored it without its registry
-            new = replace(new, registry_auth=bound(new.registry_auth, old.spec.task_template.image))
     if origin in _MANUAL:
         new = replace(new, allows_empty_volumes=allow_empty_volumes)
         if new.stopped:
@@ -214,10 +201,9 @@ def admit(
             *trial_warnings(old, new),
             *share_warnings(new, slot_count(new.spec, tx.by_id(Node))),
             *label_warnings(new.spec),
-            *_log_warnings(unscoped(tx), new.spec),
+            *_log_warnings(new.spec),
             *bypass_warnings(unscoped(tx), old, new),
             *precedence_warnings(new.spec),
-            *withheld_warnings(tx, new.spec),
             *wall_warnings(unscoped(tx), new.spec, old.spec if old else None),
             *(_endpoint_warnings(old, new) if origin is Origin.USER else ()),
         ],
@@ -249,11 +235,6 @@ def _passes(validator: Validator, tx: Transaction, stored: Service) -> bool:
     return True
 
 
-def _check_replicated_volumes(tx: Transaction, old: Service | None, spec: ServiceSpec) -> None:
-    if follows(spec) and not (old is not None and follows(old.spec)):
-        check_allows(tx, REPLICATED_VOLUMES)
-
-
 def _endpoint_warnings(old: Service | None, new: Service) -> list[str]:
     """Check the driver options that a write adds to a service's networks. Raises InvalidArgument."""
 
@@ -275,12 +256,9 @@ def _replica_warnings(given: ServiceSpec, spec: ServiceSpec) -> list[str]:
     ]
 
 
-def _log_warnings(view: View, spec: ServiceSpec) -> list[str]:
+def _log_warnings(spec: ServiceSpec) -> list[str]:
     if (driver := spec.task_template.log_driver) is None or not driver.options:
         return []
-    formats = () if driver.name else (format_of(node.description) for node in view.all(Node))
-    if any(each is not None and each < Format.SIXTH for each in formats):
-        return ["log options have no effect on nodes with Shoal 0.4.0 or earlier: name a log driver, too"]
     return log_warnings(driver.name, driver.options)
 
 
@@ -290,18 +268,3 @@ def _ready_endpoint(spec: ServiceSpec) -> Endpoint | None:
     if wanted.ports or spec.task_template.networks or spec.networks or is_routed(spec.labels):
         return None
     return Endpoint(spec=wanted)
-
-
-def _check_auto_dump(view: View, old: Service | None, new: ServiceSpec) -> None:
-    """Raise FailedPrecondition if a service gains automatic dumps while an earlier release may still lead."""
-    if AUTO_DUMP.get(new.labels) and not (old and AUTO_DUMP.get(old.spec.labels)):
-        check_allows(view, AUTO_DUMPS)
-
-
-def check_affinity(view: View, old: ServiceSpec | None, new: ServiceSpec) -> None:
-    """Raise FailedPrecondition if a service joins a group while an earlier release may still lead.
-
-    That would spread the group, and so start its tasks on empty volumes.
-    """
-    if affinity(new.labels) not in ("", affinity(old.labels if old else None)):
-        check_allows(view, AFFINITY_GROUPS)

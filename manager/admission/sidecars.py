@@ -8,21 +8,13 @@ from cluster.extensions.options import Modes
 from cluster.extensions.sidecar import owner_of
 from cluster.networks.drivers import HOST, NONE
 from cluster.objects import Service
-from cluster.objects.formats import SIDECARS
 from cluster.spec import ServiceSpec
 from manager.allocator.networks import resolve
 from manager.sidecars.groups import followers, owner_service
 from manager.store import View
-from manager.store.format import check_allows
 
 _MOVE_ALONE = (autoscaling.MAX, live_migration.LABEL, min_running.LABEL, rebalance.LABEL)
 """These options add or move the tasks of one service, without regard to the rest of a group."""
-
-
-def check_format(view: View, old: Service | None, new: Service) -> None:
-    """Raise FailedPrecondition if a service becomes a follower while an earlier release may still lead."""
-    if owner_of(new.spec.labels) and not (old and owner_of(old.spec.labels)):
-        check_allows(view, SIDECARS)
 
 
 def check_group(view: View, old: Service | None, new: Service) -> None:

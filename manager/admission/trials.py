@@ -18,7 +18,7 @@ _BY_VERSION = ("shoal.release.", "shoal.http.")
 def check_trial(old: Service | None, new: Service) -> None:
     """Raise InvalidArgument if the version on trial can't be served beside the last good one.
 
-    A conflict that an earlier release stored may stay.
+    A conflict that is stored already may stay.
     """
     if (what := _conflict(new)) and (old is None or what != _conflict(old)):
         raise InvalidArgument(

@@ -1,32 +1,18 @@
 """Every new cluster volume passes `add_volume`: the API's and a deployment's."""
 
-from cluster.errors import InvalidArgument, Unavailable
-from cluster.objects import Node, Secret, Volume
-from cluster.objects.formats import CLUSTER_VOLUMES
+from cluster.errors import InvalidArgument
+from cluster.objects import Secret, Volume
 from cluster.spec import VolumeSpec
 from cluster.validation.volume import checked
 from manager.store import Transaction
-from manager.store.format import check_allows
 
 
 def add_volume(tx: Transaction, spec: VolumeSpec, id: str) -> Volume:
     """Check and create a cluster volume. Raises ShoalError."""
     new = Volume(id=id, spec=checked(spec))
-    _check_managers(tx)
     _check_secrets(tx, new.spec)
     tx.create(new)
     return new
-
-
-def _check_managers(tx: Transaction) -> None:
-    """A manager of an older version would stop at the first volume."""
-    check_allows(tx, CLUSTER_VOLUMES)
-    for node in tx.all(Node):
-        if node.stops_at(Volume.kind):
-            raise Unavailable(
-                f"manager {node.display_name} has a version of Shoal that does not support cluster volumes: "
-                "upgrade all managers first"
-            )
 
 
 def _check_secrets(tx: Transaction, spec: VolumeSpec) -> None:

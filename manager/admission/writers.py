@@ -10,7 +10,6 @@ from cluster.extensions.min_running import LABEL as MIN_RUNNING
 from cluster.extensions.min_running import min_running
 from cluster.extensions.storage.data import GUARD, SHARED, is_guarded
 from cluster.objects import Node, Service
-from cluster.objects.formats import DATA_GUARD
 from cluster.spec import Mount, ServiceSpec
 from cluster.volumes.sharing import how_to_share, named, place_in_file
 from cluster.volumes.task_data import Data, DataKind, data_of, data_of_spec, mount_key
@@ -29,7 +28,6 @@ from manager.data.writers import (
 from manager.orchestrator.jobs.job import is_job
 from manager.rbac.scoped import unscoped
 from manager.store import Transaction, View
-from manager.store.format import FINALIZE, allows
 from manager.store.service_keys import in_stack, writer_key
 
 _MAX_TOLD = 5
@@ -40,11 +38,6 @@ def check_writers(tx: Transaction, old: Service | None, new: Service, *, with_st
     view, labels = unscoped(tx), new.spec.labels
     guarded, was_guarded = is_guarded(labels), old is not None and is_guarded(old.spec.labels)
     warnings = []
-    if guarded and not allows(view, DATA_GUARD):
-        warnings.append(
-            f"until you run `{FINALIZE}`, the data guard does not keep tasks on the node of their "
-            "bind-mounted folders, and does not move volumes"
-        )
     if (overlap := _overlap(new)) and (guarded or old is None or overlap != _overlap(old)):
         if guarded:
             raise InvalidArgument(overlap)

@@ -2,12 +2,11 @@
 
 from collections.abc import Iterator
 
-from cluster.errors import FailedPrecondition, InvalidArgument
+from cluster.errors import InvalidArgument
 from cluster.extensions.http import is_routed
-from cluster.extensions.network_policy import FEATURE, LABEL, NOT_ENFORCED, policy
+from cluster.extensions.network_policy import NOT_ENFORCED, policy
 from cluster.networks.drivers import BRIDGE, HOST
-from cluster.objects import Network, Node
-from cluster.objects.formats import Format, format_of
+from cluster.objects import Network
 from cluster.objects.user import team_stacks
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
@@ -15,9 +14,9 @@ from manager.store import View
 
 
 def check_enforced(view: View, spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
-    """Refuse a policy that the service's networks, or some node, would pass over.
+    """Refuse a policy that the service's networks would pass over.
 
-    Raises InvalidArgument or FailedPrecondition. `stored`: what the service has now.
+    Raises InvalidArgument. `stored`: what the service has now.
     """
     if not (text := policy(spec.labels)):
         return
@@ -27,13 +26,6 @@ def check_enforced(view: View, spec: ServiceSpec, stored: ServiceSpec | None = N
         return
     if not _has_filter(view, spec):
         raise InvalidArgument(NOT_ENFORCED)
-    described = (node.description for node in view.all(Node) if node.description.hostname)
-    if older := sorted(each.hostname for each in described if FEATURE not in each.engine.knows):
-        more = f" and {len(older) - 1} more" if len(older) > 1 else ""
-        raise FailedPrecondition(
-            f"label {LABEL} would not be enforced: the version of Shoal on node {older[0]}{more} knows no "
-            "network policies; upgrade or remove such nodes first"
-        )
 
 
 def needs_walls(view: View, spec: ServiceSpec) -> bool:
@@ -46,21 +38,10 @@ def needs_walls(view: View, spec: ServiceSpec) -> bool:
     return not _in_ingress(spec)
 
 
-def lacks_walls(node: Node) -> bool:
-    """Return whether a node's release lets teams reach their neighbours on the default bridge."""
-    return (format_of(node.description) or Format.FOURTH) < Format.FOURTH
-
-
 def wall_warnings(view: View, spec: ServiceSpec, stored: ServiceSpec | None = None) -> Iterator[str]:
-    """Yield a sentence for each reason why tasks of a team's service would not be isolated."""
+    """Yield a sentence if the running tasks of a team's service are not isolated."""
     if not needs_walls(view, spec):
         return
-    if older := sorted(node.display_name for node in view.all(Node) if lacks_walls(node)):
-        more = f" and {len(older) - 1} more" if len(older) > 1 else ""
-        yield (
-            f"service {spec.name} is not isolated on node {older[0]}{more}, whose version of Shoal lets all "
-            "containers on the default bridge reach each other: give it a network, or upgrade such nodes"
-        )
     if stored is None or stored.task_template != spec.task_template:
         return
     if (stored.labels or {}).get(STACK) != (spec.labels or {}).get(STACK):

@@ -1,19 +1,16 @@
 """Each HTTP route, a host name with a path, belongs to one service. Pure."""
 
-from cluster.errors import FailedPrecondition, InvalidArgument
+from cluster.errors import InvalidArgument
 from cluster.extensions.http import ACME, HOST, OFF, PASSWORD, PATH, TLS, HttpRoute, http_routes, routed_names
-from cluster.objects import Node, Secret, Service
-from cluster.objects.formats import ROUTE_RESPONSES, STRIPPED_AUTHORIZATION, Format, format_of
+from cluster.objects import Secret, Service
 from cluster.pki.http_certificates import certificate_of, covers
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.payload import payload_bytes
-from cluster.states import Role
 from cluster.validation.base_domain import shared_certificate, web_host
 from cluster.values.booleans import yes_or_no
 from cluster.values.htpasswd import users_of
 from manager.constraint.ingress import ingress_of
-from manager.stacks.older_proxies import check_proxies_know
 from manager.store import View
 from manager.store.service_keys import route_key
 from manager.store.tables import stack_of
@@ -43,12 +40,6 @@ def check_routes(view: View, spec: ServiceSpec, service_id: str = "") -> None:
             _check_certificate(view, route)
         if route.password and (why := password_fault(view, route.password)):
             raise InvalidArgument(f"label {route.label(PASSWORD)}: {why}")
-    if any(route.guarded for route in changed):
-        _check_managers(view)
-    if any(route.headers or route.hsts or route.compress or route.pages for route in changed):
-        check_proxies_know(view, ROUTE_RESPONSES)
-    if any(route.strip_authorization for route in changed):
-        check_proxies_know(view, STRIPPED_AUTHORIZATION)
     if (size := sum(map(_response_bytes, routes))) > sum(map(_response_bytes, kept)):
         _check_room(view, size, service_id)
     wanted = {name: route for route in routes for name in route.names}
@@ -107,16 +98,6 @@ def password_fault(view: View, name: str) -> str:
     except (InvalidArgument, ValueError) as error:
         return f"secret {name} is not in htpasswd form: {error}"
     return ""
-
-
-def _check_managers(view: View) -> None:
-    """Refuse a guarded route while a manager could lead that would give it to the nodes as an open one."""
-    for node in view.all(Node):
-        if node.role is Role.MANAGER and (format_of(node.description) or Format.THIRD) < Format.THIRD:
-            raise FailedPrecondition(
-                f"a password or a list of addresses would not be enforced while {node.description.hostname} "
-                "leads, whose version of Shoal knows neither: upgrade the managers first"
-            )
 
 
 def _meant(tls: str) -> str:

@@ -8,17 +8,15 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from cluster.errors import FailedPrecondition, InvalidArgument
+from cluster.errors import InvalidArgument
 from cluster.extensions.http import http_routes, is_routed
-from cluster.objects import Node, Secret, Service
-from cluster.objects.formats import SHARED_PORTS, Format, format_of
+from cluster.objects import Secret, Service
 from cluster.objects.ingress import Ingress
 from cluster.spec import PortConfig
 from manager.allocator.ports import check_ingress_ports, ports_of
 from manager.allocator.stand_ins import is_usable, waiting
-from manager.constraint.ingress import ingress_of, selects
+from manager.constraint.ingress import ingress_of
 from manager.store import View
-from manager.store.format import check_allows
 from manager.store.node_keys import HTTP, HTTPS
 from manager.store.service_keys import port_key
 from manager.store.tables import stack_of
@@ -41,14 +39,7 @@ def with_shared_ports(view: View, before: Ingress, after: Ingress) -> Ingress:
     new = {port: service.spec.name for port in added if (service := publisher(view, port)) is not None}
     check_ingress_ports(view, added - new.keys())
     kept = {port: name for port, name in before.shared_ports if port in after.ports}
-    after = replace(after, shared_ports=tuple(sorted((kept | new).items())))
-    if new:
-        check_allows(view, SHARED_PORTS)
-    if new or after.constraints != before.constraints:
-        for port, _ in after.shared_ports:
-            if publisher(view, port) is not None:
-                _check_nodes(view, after, port)
-    return after
+    return replace(after, shared_ports=tuple(sorted((kept | new).items())))
 
 
 def check_taking_back(view: View, old: Service | None, new: Service) -> None:
@@ -57,7 +48,6 @@ def check_taking_back(view: View, old: Service | None, new: Service) -> None:
     for port, name in ingress.shared_ports:
         if name != new.spec.name or not _publishes(new, port) or (old and _publishes(old, port)):
             continue
-        _check_nodes(view, ingress, port)
         stack = stack_of(new)
         others = (s for s in view.all(Service) if s.id != new.id and (not stack or stack_of(s) != stack))
         if any(is_routed(spec.labels) for each in others for spec in each.served_specs):
@@ -111,12 +101,3 @@ def _tcp(ports: Iterable[PortConfig]) -> set[int]:
 
 def _publishes(service: Service, port: int) -> bool:
     return any((each.protocol, each.published_port) == ("tcp", port) for each in ports_of(service))
-
-
-def _check_nodes(view: View, ingress: Ingress, port: int) -> None:
-    for node in view.all(Node):
-        if selects(ingress, node) and (format_of(node.description) or Format.FIFTH) < Format.FIFTH:
-            raise FailedPrecondition(
-                f"node {node.display_name} can't share port {port} between a service and the ingress: "
-                "upgrade the node first"
-            )

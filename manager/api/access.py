@@ -30,8 +30,6 @@ class Managers(NamedTuple):
     reachable: frozenset[str]
     known: bool = True
     """Whether the leader said so. Otherwise it is what one manager believes, and it can reach itself only."""
-    gives_logs: bool = False
-    """Whether the leader gives other managers the logs of tasks; one of an earlier release does not."""
 
 
 class Read(NamedTuple):

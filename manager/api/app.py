@@ -119,8 +119,8 @@ def local_when_following(handler: Handler) -> Handler:
     async def handle(request: web.Request) -> web.StreamResponse:
         if FORWARDED in request.headers or not flag(request, "follow"):
             return await by_leader(request)
-        confirmed = await reads.confirm(request)
-        return await (handler if confirmed.managers.gives_logs else by_leader)(request)
+        await reads.confirm(request)
+        return await handler(request)
 
     return handle
 

@@ -69,7 +69,7 @@ def let_contents_go(tx: Transaction) -> None:
 def fitting(tx: Transaction, before: bytes) -> bytes:
     """Return the specification if its record may keep it.
 
-    One that an earlier release stored above the limit must not make its object impossible to change.
+    One that is stored above the limit must not make its object impossible to change.
     """
     return b"" if len(before) > MAX_SPEC and tx.size + len(before) + _RECORD > MAX_BYTES else before
 

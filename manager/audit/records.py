@@ -29,7 +29,6 @@ from cluster.objects import (
     Volume,
     quota_of,
 )
-from cluster.objects.formats import AUDIT_LOG
 from cluster.objects.ingress import Edge, Ingress
 from cluster.quotas.measures import quota_text
 from cluster.rbac import SHOAL, STACK, Caller
@@ -49,7 +48,6 @@ from manager.audit.stacks import as_audited, maintenance_change
 from manager.audit.volumes import audited
 from manager.store import Transaction
 from manager.store.entry import MAX_CHANGES
-from manager.store.format import allows
 from manager.store.tables import name_of, stack_of
 
 KEPT = 10_000
@@ -88,12 +86,7 @@ _OPEN_OF_INGRESS = {
 
 
 def record_changes(tx: Transaction, caller: Caller, rng: Random, since: int = 0) -> None:
-    """Add a record of each change that a user would notice, from the transaction's object `since` on.
-
-    None while the cluster's format, or a manager of an earlier release, has no room for them.
-    """
-    if not _known(tx):
-        return
+    """Add a record of each change that a user would notice, from the transaction's object `since` on."""
     begin = tx.touched
     for old, new in list(tx.written(since)):
         _record(tx, new_id(rng), caller, *as_audited(tx, old, new))
@@ -107,49 +100,46 @@ def record_own(
     tx: Transaction, old: StoreObject, new: StoreObject | None, by: Caller = _ITSELF, because: str = ""
 ) -> None:
     """Add a record of a change that Shoal makes by itself. `by`: the part that does, if users know it."""
-    if _known(tx):
-        begin = tx.touched
-        _record(tx, f"{old.id}.{old.version}", by, old, new, because)
-        _let_old_go(tx, 2)  # few: the same write may have more to change
-        _let_large_go(tx, begin, 4)
+    begin = tx.touched
+    _record(tx, f"{old.id}.{old.version}", by, old, new, because)
+    _let_old_go(tx, 2)  # few: the same write may have more to change
+    _let_large_go(tx, begin, 4)
 
 
 def record_build(tx: Transaction, caller: Caller, rng: Random, stack: str, services: Sequence[str]) -> None:
     """Add a record that a build for a stack's services begins."""
-    if _known(tx):
-        tx.create(
-            AuditRecord(
-                id=new_id(rng),
-                user=caller.name,
-                address=caller.address,
-                action="build",
-                object_kind="image",
-                name=f"{stack}_{services[0]}",
-                differences=tuple(_first([f"also for {stack}_{each}" for each in services[1:]])),
-                stack=stack,
-            )
+    tx.create(
+        AuditRecord(
+            id=new_id(rng),
+            user=caller.name,
+            address=caller.address,
+            action="build",
+            object_kind="image",
+            name=f"{stack}_{services[0]}",
+            differences=tuple(_first([f"also for {stack}_{each}" for each in services[1:]])),
+            stack=stack,
         )
-        _let_old_go(tx, 2)
+    )
+    _let_old_go(tx, 2)
 
 
 def record_removal(
     tx: Transaction, caller: Caller, rng: Random, stack: str, kind: str, name: str, detail: str
 ) -> None:
     """Add a record that a stack is removed, or a volume with it."""
-    if _known(tx):
-        tx.create(
-            AuditRecord(
-                id=new_id(rng),
-                user=caller.name,
-                address=caller.address,
-                action="remove",
-                object_kind=kind,
-                name=name,
-                differences=(detail,),
-                stack=stack,
-            )
+    tx.create(
+        AuditRecord(
+            id=new_id(rng),
+            user=caller.name,
+            address=caller.address,
+            action="remove",
+            object_kind=kind,
+            name=name,
+            differences=(detail,),
+            stack=stack,
         )
-        _let_old_go(tx, 2)
+    )
+    _let_old_go(tx, 2)
 
 
 def _record_maintenance(tx: Transaction, caller: Caller, rng: Random, stack: str, detail: str) -> None:
@@ -242,14 +232,6 @@ def _name(obj: StoreObject) -> str:
     if isinstance(obj, Node):
         return obj.description.hostname
     return obj.id if isinstance(obj, ReplicatedVolume | ClusterImage | Variables) else name_of(obj)
-
-
-def _known(tx: Transaction) -> bool:
-    """Return whether records are written. Once there are some, each change must have one: an earlier state
-    is told from them."""
-    if tx.count(AuditRecord) > 0:
-        return True
-    return allows(tx, AUDIT_LOG) and not any(node.stops_at(AuditRecord.kind) for node in tx.all(Node))
 
 
 def describe_change(old: StoreObject | None, new: StoreObject | None) -> Iterator[str]:

@@ -19,6 +19,7 @@ from cluster.files import exactly
 from cluster.objects import Cluster, Node, Secret, Service
 from cluster.seams import Random
 from manager.keys import sealing
+from manager.migrations.chain import migrated
 from manager.store import snapshot
 from manager.store.entry import UnknownSchema
 from manager.store.view import View
@@ -151,7 +152,7 @@ def read_header(read: Callable[[int], bytes]) -> tuple[Header, bytes]:
 
 
 def read_backup(read: Callable[[int], bytes], secret: str) -> Contents:
-    """Read, decrypt and verify a whole state file, and return its contents.
+    """Read, decrypt and verify a whole state file, and return its contents in today's form.
 
     Raises Unauthorized for a wrong passphrase, DamagedBackup for a damaged file, and InvalidArgument for a
     file from a newer version of Shoal.
@@ -173,7 +174,7 @@ def read_backup(read: Callable[[int], bytes], secret: str) -> Contents:
     cluster = state.view.cluster()
     if cluster is None or cluster.id != head.cluster_id or not cluster.root_ca.certificate:
         raise DamagedBackup("the backup is incomplete: it lacks the cluster's settings or its CA certificate")
-    return Contents(head, state.view)
+    return Contents(head, migrated(state.view))
 
 
 def _key(scrypt: Scrypt, secret: str, key_id: str | None) -> bytes:

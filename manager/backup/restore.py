@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from cluster.ids import new_id
 from cluster.objects import ManagerStatus, Node, NodeStatus
 from cluster.objects.backup import ID_LENGTH
-from cluster.objects.formats import BACKUP_ANCESTRY
 from cluster.pki.identity import Identity, create_csr
 from cluster.seams import Clock, Random
 from cluster.spec import NodeSpec
@@ -33,7 +32,6 @@ from manager.raft.storage.journal import Journal, Origin
 from manager.raft.storage.keyring import open_keyring
 from manager.raft.storage.snapshot import SnapshotMeta, put_snapshot
 from manager.store import snapshot
-from manager.store.format import allows
 from manager.store.transaction import Transaction
 
 
@@ -118,7 +116,7 @@ def _begin_line(tx: Transaction, line: str, now: int) -> None:
 
     This cluster's backups then take precedence if the original cluster returns.
     """
-    if (cluster := tx.cluster()) and allows(tx, BACKUP_ANCESTRY):
+    if cluster := tx.cluster():
         tx.update(replace(cluster, ancestry=in_next_generation(cluster.ancestry, now, line)))
 
 

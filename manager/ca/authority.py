@@ -17,7 +17,7 @@ from cluster.objects import (
     NodeSubnet,
     RootCA,
 )
-from cluster.objects.formats import NEWEST_FORMAT, Format
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.pki.identity import (
     Identity,
     JoinToken,
@@ -47,7 +47,7 @@ from manager.ca.root import externals, joining_root, signing, trusted, wanted_tl
 from manager.ca.rotation import changed_root
 from manager.keys.locks import format_unlock_key, with_autolock
 from manager.store import Store, Transaction, View
-from manager.store.format import cluster_format
+from manager.store.format import refusal
 
 
 def found_cluster(
@@ -168,16 +168,6 @@ async def issue(
     return certificate + root.intermediate
 
 
-def _check_format(view: View, request: JoinRequest) -> None:
-    """Refuse a manager that may not read the cluster's state. The first two releases name no format."""
-    if max(request.format, Format.FIRST) < cluster_format(view):
-        release = Format(request.format).release if request.format > 0 else "0.1.0"
-        raise FailedPrecondition(
-            f"the node at {request.address} runs Shoal {release}, which can't join a cluster in format "
-            f"{cluster_format(view):d} as a manager: upgrade it first, or join it as a worker"
-        )
-
-
 class Authority:
     """The authority admits nodes to the store and renews their certificates."""
 
@@ -203,13 +193,13 @@ class Authority:
                 raise InvalidArgument(f"the join request names {address[:80]!r}, which is not an IP address")
         view = self._store.view()
         cluster, role = self._by_token(view, token, request)
+        if why := refusal(view, request.format):
+            raise FailedPrecondition(f"the node at {request.address} can't join, as {why}")
         if request.previous:
             node = self._former(view, cluster, role, request)
             node_id, role = node.id, node.role
         else:
             node_id = new_id(self._rng)
-            if role is Role.MANAGER:
-                _check_format(view, request)
         certificate = await self.issue(cluster, request.csr.encode(), node_id=node_id, role=role)
 
         def create(tx: Transaction) -> Cluster:

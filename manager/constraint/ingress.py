@@ -1,8 +1,7 @@
 """These functions say which nodes the cluster's HTTP ingress runs on, and why one does not serve. Pure."""
 
 from cluster.objects import Cluster, Node
-from cluster.objects.formats import Format, format_of, release_of
-from cluster.objects.ingress import INGRESS_SETTINGS, Ingress, NodeIngress
+from cluster.objects.ingress import Ingress, NodeIngress
 from cluster.states import NodeState
 from manager.constraint.expression import matches, parse
 
@@ -24,8 +23,7 @@ def node_ingress(ingress: Ingress, node: Node | None) -> NodeIngress:
     """Return what the leader tells a node."""
     if node is None or not selects(ingress, node):
         return NodeIngress(edge=ingress.edge)
-    is_older = (format_of(node.description) or Format.FIFTH) < Format.FIFTH
-    shared = () if is_older else tuple(port for port, _ in ingress.shared_ports)
+    shared = tuple(port for port, _ in ingress.shared_ports)
     return NodeIngress(
         http_port=ingress.http_port, https_port=ingress.https_port, edge=ingress.edge, shared_ports=shared
     )
@@ -40,16 +38,12 @@ def node_state(ingress: Ingress, node: Node) -> tuple[str, str]:
         return OFF, f"it does not meet {', '.join(unmet)}" if ingress.enabled else ""
     if node.status.state != NodeState.READY:
         return DOWN, f"the node is {node.status.state.value}"
-    follows = INGRESS_SETTINGS in described.engine.knows
-    if follows and described.ingress != wanted:
+    if described.ingress != wanted:
         return STARTING if selected or described.own_http_ports else STOPPING, ""
     if described.http_trouble:
         return FAILED, described.http_trouble
     if described.http_blocked and has_ports:
         return BLOCKED, "; ".join(f"{what}: {remedy}" for what, remedy in described.http_blocked)
-    if not follows:
-        older = f"Shoal {release_of(described)} does not follow the cluster's settings: upgrade the node"
-        return SERVING if has_ports else FAILED, older
     if described.own_http_ports:
         own = f"its daemon's settings have {' and '.join(described.own_http_ports)}"
         return SERVING if has_ports else OFF, own

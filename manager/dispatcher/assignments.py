@@ -10,20 +10,16 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from cluster.extensions.container import CONTAINER, privilege_labels
 from cluster.extensions.http import HttpKeys
 from cluster.networks.drivers import BRIDGE
 from cluster.objects import Config, Node, Secret, Task
-from cluster.objects.formats import PRIVILEGES, Format, format_of
 from cluster.objects.ingress import NodeIngress
 from cluster.protocol.dataplane import DataplaneChanges, EndpointRecord, NetworkRecord
 from cluster.protocol.messages import Assignments
-from cluster.spec import ServiceSpec
 from cluster.states import TaskState
 from manager.constraint.ingress import ingress_of, node_ingress
 from manager.dispatcher.dataplane import DataplaneIndex, Delta
 from manager.store import View
-from manager.store.format import allows
 
 K = TypeVar("K")
 R = TypeVar("R")
@@ -145,7 +141,6 @@ class AssignmentTracker:
             used.secrets.update(http.secrets)
             used.networks.update(each.network_id for each in containers if each.address)
             if node is None or not node.description.encryption.method:
-                # It would make it a plain one, if it is of an older version.
                 used.networks -= {id for id in used.networks if _encrypted(index, id)}
             found_secrets = [secret for id in sorted(used.secrets) if (secret := view.get(Secret, id))]
             found_configs = [config for id in sorted(used.configs) if (config := view.get(Config, id))]
@@ -169,7 +164,7 @@ class AssignmentTracker:
         return Assignments(
             sequence=self.sequence,
             full=full,
-            tasks=tuple(_without_idle_labels(view, task) for task in tasks),
+            tasks=tuple(tasks),
             removed_tasks=tuple(removed_tasks),
             secrets=tuple(secrets),
             removed_secrets=tuple(removed_secrets),
@@ -237,20 +232,6 @@ class AssignmentTracker:
             removed_services=() if full else gone_services,
             peer_sums=peer_sums,
         )
-
-
-def _without_idle_labels(view: View, task: Task) -> Task:
-    """Return the task without the labels that must have no effect, and would have one on its node.
-
-    These are privileges that are withheld, and bad values, for which the second release rejects a task.
-    """
-    idle = set() if allows(view, PRIVILEGES) else set(privilege_labels(task.service_labels))
-    node = view.get(Node, task.node_id)
-    if node is not None and format_of(node.description) is Format.SECOND:
-        idle |= {fault.label for fault in CONTAINER.faults(ServiceSpec(labels=task.service_labels))}
-    if not idle:
-        return task
-    return replace(task, service_labels={k: v for k, v in task.service_labels.items() if k not in idle})
 
 
 def _keys_for(node: Node | None, index: DataplaneIndex) -> HttpKeys:

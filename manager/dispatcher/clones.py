@@ -60,10 +60,8 @@ class Clones:
         return False
 
     async def _answers(self, session: Session) -> bool:
-        # An agent without an instance is of a release that ignores pings: its heartbeats have to do.
-        timeout = ANSWER_WITHIN + (0 if session.instance else session.period)
         for _ in range(PINGS):
-            before, deadline = session.messages, self._clock.monotonic() + timeout
+            before, deadline = session.messages, self._clock.monotonic() + ANSWER_WITHIN
             session.send(Ping())
             while session.messages == before:
                 if session.closing or self._clock.monotonic() >= deadline:

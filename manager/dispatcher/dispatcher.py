@@ -14,7 +14,6 @@ from cluster.objects import Node, Task
 from cluster.protocol.clones import Claim, Verdict
 from cluster.protocol.csi import Order, Outcome
 from cluster.protocol.diagnosis import ClusterDiagnosis, DataPath, NodeReport, TraceQuery
-from cluster.protocol.log_search import LOG_SEARCH
 from cluster.protocol.messages import (
     Hello,
     IdentityTaken,
@@ -40,7 +39,7 @@ from manager.dispatcher.liveness import SLOWEST, heartbeat_period
 from manager.dispatcher.queries.answers import Heard
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
-from manager.dispatcher.registration import advertised_address, is_valid_hello, register
+from manager.dispatcher.registration import advertised_address, is_valid_hello, mark_refused, register
 from manager.dispatcher.relay.passing import Relay
 from manager.dispatcher.relay.relays import ELECTED_WITHIN, Relays, many
 from manager.dispatcher.session import Session
@@ -48,6 +47,7 @@ from manager.dispatcher.term import Term, why_not_listed
 from manager.health import ClusterHealth
 from manager.raft import RaftStatus
 from manager.store import OVERTAKEN, Store
+from manager.store.format import refusal_of
 
 log = logging.getLogger("shoal.dispatcher")
 
@@ -182,8 +182,7 @@ class Dispatcher(ControlLoop):
             nodes.setdefault(task.node_id, (name, []))[1].append(task_id)
         searching = []
         for each in view.all(Node) if query.search else ():
-            asked = each.id in nodes or each.status.state is NodeState.READY
-            if asked and LOG_SEARCH in each.description.engine.knows:
+            if each.id in nodes or each.status.state is NodeState.READY:
                 nodes.setdefault(each.id, (each.description.hostname, []))
                 searching.append(each.id)
         pace = Pace(self.store.turns, self.clock)
@@ -207,7 +206,7 @@ class Dispatcher(ControlLoop):
         """Have a node trace a packet; return None if it does not answer or this manager does not lead."""
         term = self._term
         session = term.sessions.get(node_id) if term is not None else None
-        if term is None or session is None or not session.diagnosis:
+        if term is None or session is None:
             return None
         return await term.inquiries.diagnoses.trace(session, query)
 
@@ -222,7 +221,7 @@ class Dispatcher(ControlLoop):
         """Have a node ask registries; return no answers if it is silent or this manager does not lead."""
         term = self._term
         session = term.sessions.get(node_id) if term is not None else None
-        if term is None or session is None or not session.diagnosis:
+        if term is None or session is None:
             return ()
         return await term.inquiries.diagnoses.ask_registries(session, questions)
 
@@ -317,10 +316,15 @@ class Dispatcher(ControlLoop):
         """Refuse a hello if another machine is connected as its node; return whether it was refused."""
         claim = Claim(hello.instance, advertised_address(peer, hello))
         if holder := await term.holder(peer.node_id, claim):
-            if not hello.instance:  # an earlier release does not report itself, but says hello again
-                term.clones.note(peer.node_id, claim.address)
             await channel.send(IdentityTaken(holder=holder))
         return bool(holder)
+
+    async def _refuse_older(self, node_id: str, hello: Hello, why: str) -> None:
+        """Store why a node gets no session. No message that its version knows could tell it."""
+        await self._slow_down(node_id)
+        await self.store.update_retrying(
+            lambda tx: mark_refused(tx, node_id, hello.description.engine, why, self.clock.now())
+        )
 
     async def _admit(self, peer: PeerIdentity, hello: Hello, channel: Channel, *, again: bool) -> bool:
         """Serve a session; True when the agent is to say hello once more, as another manager leads.
@@ -336,7 +340,10 @@ class Dispatcher(ControlLoop):
                 return await self._relay.carry(peer, hello, channel)
             await channel.send(SessionRedirect(leader=self._leader_address(), managers=managers))
             return False
-        if hello.stays and not again and not peer.relayed and many(view):
+        if why := refusal_of(view, hello.description):
+            await self._refuse_older(peer.node_id, hello, why)
+            return False
+        if not again and not peer.relayed and many(view):
             chosen = self._relays.elsewhere(peer.node_id, len(self._term.sessions))
             address = next((each.address for each in managers if each.node_id == chosen), "")
             if address:

@@ -8,7 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from cluster.errors import ShoalError
-from cluster.objects import Cluster, Node, NodeDescription, NodeStatus, NodeTLSInfo
+from cluster.objects import Cluster, EngineDescription, Node, NodeDescription, NodeStatus, NodeTLSInfo
 from cluster.objects.node import AddressChange, NodeNAT
 from cluster.pki.root_ca import issuer_among
 from cluster.protocol import peer_digests
@@ -138,6 +138,15 @@ def mark_down(
         if was_heard:  # it may have connected just before it was marked
             status = replace(status, stranded=False, presumed_running=False)
         tx.update(replace(node, status=status))
+
+
+def mark_refused(tx: Transaction, node_id: str, engine: EngineDescription, reason: str, now: int) -> None:
+    """Write that a node is down because of its version, which `engine` describes."""
+    mark_down(tx, node_id, reason, now)
+    if (node := tx.get(Node, node_id)) is not None:
+        description, status = replace(node.description, engine=engine), replace(node.status, message=reason)
+        if (seen := replace(node, description=description, status=status)) != node:
+            tx.update(seen)
 
 
 def mark_ready(tx: Transaction, node_id: str) -> None:

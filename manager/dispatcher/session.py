@@ -27,9 +27,6 @@ class Session:
 
     def __init__(self, id: str, peer: PeerIdentity, channel: Channel, hello: Hello) -> None:
         self.id = id
-        self.diagnosis = hello.diagnosis
-        self.usage = hello.usage
-        self.users = hello.users
         self.peer = peer
         self.instance = hello.instance
         self.choice = hello.choice

@@ -97,5 +97,5 @@ def cut_off(view: View, epochs: KeyEpochs) -> list[str]:
 def _period(network: Network) -> int:
     try:
         return rotation(network.spec.labels)
-    except InvalidArgument:  # of an older version, which did not check it
+    except InvalidArgument:  # stored labels are read tolerantly
         return DEFAULT_ROTATION

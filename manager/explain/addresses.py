@@ -12,8 +12,7 @@ from cluster.extensions.affinity import affinity
 from cluster.extensions.autoscaling import scaling
 from cluster.extensions.http import http_routes
 from cluster.extensions.publish import is_interface, places
-from cluster.extensions.readiness import PORTS, outer_ports, published_targets, readiness
-from cluster.extensions.registry import OPTIONS
+from cluster.extensions.readiness import outer_ports, published_targets, readiness
 from cluster.objects import Node, Service
 from cluster.spec import PortConfig
 from cluster.states import NodeState
@@ -92,7 +91,6 @@ def _unanswered(view: View, service: Service) -> str:
         if spec.mode.replicated is not None and not replicas(service):
             return f"it has 0 replicas, so nothing answers. `shoal service scale {spec.name}=1` starts it"
         return "no task runs, so nothing answers" if view.tasks_of_service(service.id) else ""
-    tasks = [task for task in tasks if _reports_ports(view.get(Node, task.node_id))]
     closed = outer_ports(spec.labels, spec.endpoint_spec) if tasks else set()
     closed.difference_update(*(task.status.listening for task in tasks))
     loopback = {port for task in tasks for port in task.status.loopback}
@@ -112,10 +110,6 @@ def _unanswered(view: View, service: Service) -> str:
         "routed": closed - watched,
     }
     return "; ".join(text.format(_named(ports)) for text, ports in texts.items() if ports)
-
-
-def _reports_ports(node: Node | None) -> bool:
-    return node is not None and OPTIONS[PORTS].node_feature in node.description.engine.knows
 
 
 def _named(ports: set[int]) -> str:

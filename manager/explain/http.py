@@ -8,7 +8,6 @@ from typing import NamedTuple
 from cluster.errors import InvalidArgument
 from cluster.extensions.http import PORT, HttpRoute, acme_secret, http_routes, never_matches
 from cluster.objects import Node, Secret, Service
-from cluster.objects.formats import STRIPPED_AUTHORIZATION
 from cluster.pki.http_certificates import certificate_of, covers
 from cluster.spec.payload import payload_bytes
 from manager.allocator.routes import password_fault
@@ -18,7 +17,6 @@ from manager.certificate_status import is_for_another, public_part
 from manager.constraint.ingress import BLOCKED, FAILED, OFF, ingress_of, node_state
 from manager.controller.board import CERTIFICATES, Board
 from manager.dispatcher.versions import main_route
-from manager.stacks.older_proxies import older_proxies
 from manager.store import View
 from manager.store.node_keys import HTTP, HTTP_FAILS, HTTPS, OLD_INGRESS, refused_key
 from manager.store.tables import stack_of
@@ -57,10 +55,6 @@ def http_faults(view: View, service: Service, board: Board | None = None) -> Ite
             yield HttpFault(HttpCause.SECRET, f"{route.names[0]} answers 503 to everybody: {fault}")
         if fault := never_matches(route.path):
             yield HttpFault(HttpCause.ROUTE, f"only the literal path {route.path} is routed; {fault}")
-    strips = any(route.password and route.strip_authorization for route in routes)
-    if strips and (older := older_proxies(view, STRIPPED_AUTHORIZATION)):  # they have joined since
-        why = f"older versions of Shoal pass the Authorization header on to the service, on {older}"
-        yield HttpFault(HttpCause.ROUTE, why, "Upgrade these nodes, or keep the ingress off them.")
     if routes and view.has_node_with(OLD_INGRESS):
         if main_route(service) is None:
             yield _too_old(view, "the options of its routes, and serves none of them")

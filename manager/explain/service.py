@@ -47,7 +47,6 @@ from manager.replicated_volumes.status import sentences
 from manager.replicated_volumes.visible import volumes_of_services
 from manager.scheduler.why import Nodes
 from manager.store import View
-from manager.store.format import withheld_warnings
 
 _MAX_SHOWN = 20
 AS_ITS_SPEC_ASKS = "nothing: the service matches its spec"
@@ -96,7 +95,6 @@ def explain_service(
     why = [each.about("it") for each in failures] + [each.about("") for each in board.failures_of({WHOLE})]
     report.why[:0] = dict.fromkeys(why)
     report.why += [reason for name, reason in board.reasons_for(service.id).items() if name != AUTOSCALER]
-    report.why += withheld_warnings(view, service.spec)
     report.mention(*label_warnings(service.spec))
     if failures:
         report.next[:] = [step for step in report.next if step != AS_ITS_SPEC_ASKS]

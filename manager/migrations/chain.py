@@ -7,11 +7,12 @@ from msgspec.structs import replace
 
 from cluster.objects import AuditRecord, Cluster, ReplicatedVolume, Volume
 from cluster.objects.formats import NEWEST_FORMAT, PREVIOUS_FORMAT, Format
+from manager.migrations import privileges
 from manager.migrations.step import Step, each
 from manager.store import Store, Transaction, View
 
 STEPS: dict[Format, tuple[Step, ...]] = {
-    Format.FIRST: (),
+    Format.FIRST: privileges.STEPS,
     Format.SECOND: (),
     Format.THIRD: (),
     Format.FOURTH: (),

@@ -2,8 +2,6 @@
 
 from collections.abc import Iterator, Mapping
 
-from msgspec.structs import replace
-
 from cluster.objects import Node
 from cluster.objects.notifications import Told
 from cluster.states import NodeState, Role
@@ -53,10 +51,9 @@ def _detect(snapshot: Snapshot) -> Iterator[Problem]:
 def _of_reports(
     cluster: ClusterHealth, managers: Mapping[str, Node], observed: Observed, now: int
 ) -> Iterator[Problem]:
-    """A node that is being promoted or demoted has no problems as a manager. The p99 of an earlier release
-    may be a single sync, so it counts for nothing."""
+    """A node that is being promoted or demoted has no problems as a manager."""
     reports = [
-        replace(each, slow_minutes=each.slow_minutes or 0)
+        each
         for each in cluster.managers
         if each.id in managers and (managers[each.id].spec.role is Role.MANAGER or each.role == "leader")
     ]

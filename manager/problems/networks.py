@@ -6,13 +6,12 @@ from collections import defaultdict
 from collections.abc import Iterator
 from ipaddress import ip_network
 
-from cluster.objects import Network, Node, NodeSubnet, Service
+from cluster.objects import Network, Node, NodeSubnet
 from cluster.objects.claims import Claim, Use, conflict, reported
 from cluster.objects.notifications import Told
 from cluster.spec import NetworkSpec
-from cluster.states import NodeState, TaskState
+from cluster.states import NodeState
 from cluster.values.problem import Area, Kind, Level, Problem
-from manager.allocator.network_policy import lacks_walls, needs_walls
 from manager.explain.formatting import host, sentence
 from manager.problems.snapshot import Detector, Snapshot
 from manager.store import View
@@ -46,43 +45,12 @@ LOCAL_OVERLAP = OVERLAP._replace(
     admins_only=True,
 )
 
-NO_WALLS = Kind(
-    "team-not-isolated",
-    "node",
-    Area.CLUSTER,
-    Level.WARNING,
-    meaning="A team's task runs on the default bridge of a node with an older version of Shoal, which does "
-    "not isolate the task from other containers on that bridge.",
-    cure="Upgrade the node, or attach the team's services to a network.",
-    ended="Teams' tasks can no longer reach other containers on the default bridge of node {subject}.",
-    admins_only=True,
-)
-
 
 def network_problems(view: View, seen: View) -> Iterator[Problem]:
     """Yield the conflicts. `seen`: as the caller sees it."""
     nodes = [node for node in view.all(Node) if node.status.state is not NodeState.DOWN]
     yield from _of_overlays(view, seen, nodes)
     yield from _of_bridges(view, nodes)
-    yield from _without_walls(view, nodes)
-
-
-def _without_walls(view: View, nodes: list[Node]) -> Iterator[Problem]:
-    for node in filter(lacks_walls, nodes):
-        tasks = view.tasks_on_node(node.id)
-        running = {each.service_id for each in tasks if each.status.state is TaskState.RUNNING}
-        services = filter(None, (view.get(Service, each) for each in running))
-        if names := sorted(each.spec.name for each in services if needs_walls(view, each.spec)):
-            name, more = host(view, node.id), f" and {len(names) - 1} more" if len(names) > 1 else ""
-            yield Problem(
-                f"network/{node.id}/walls",
-                f"The version of Shoal on node {name} lets teams' tasks reach all containers on its default "
-                f"bridge. This applies to the tasks of service {names[0]}{more}.",
-                NO_WALLS.cure,
-                kind=NO_WALLS,
-                subject=name,
-                subject_id=node.id,
-            )
 
 
 def _hides(snapshot: Snapshot, told: Told) -> bool:
@@ -151,6 +119,4 @@ def _text(what: str, subnets: tuple[str, ...], claim: Claim, whose: str) -> str:
     return sentence(f"{what} ({subnet}) overlaps the {claim} of {whose}: {claim.harm}")
 
 
-DETECTOR = Detector(
-    (OVERLAP, LOCAL_OVERLAP, NO_WALLS), lambda at: network_problems(at.view, at.seen), hides=_hides
-)
+DETECTOR = Detector((OVERLAP, LOCAL_OVERLAP), lambda at: network_problems(at.view, at.seen), hides=_hides)

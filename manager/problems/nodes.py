@@ -25,6 +25,7 @@ from manager.orchestrator.give_up import joined_anew
 from manager.problems.published import Publishers
 from manager.problems.snapshot import Detector
 from manager.store import View
+from manager.store.format import refusal_of
 
 FULL = 0.9
 """Disk or memory usage above this fraction is reported."""
@@ -150,6 +151,9 @@ def _cause_and_advice(view: View, node: Node, observed: Observed) -> tuple[str, 
         return observed.refused[node.id], _REFUSED
     if node.id in observed.left or joined_anew(view, node):
         return "it left the cluster", f"remove it from the node list with `shoal node rm {node.id}`"
+    if why := refusal_of(view, node.description):
+        cause, _, way = why.partition(": ")
+        return cause, way
     if (leader := _leader_without_address(view, observed)) is not None:
         return (
             f"it cannot reach the leader {leader.display_name}, which has lost its address",

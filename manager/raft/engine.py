@@ -127,6 +127,7 @@ class Raft:
             network=self._network,
             clock=self._clock,
         )
+        self._transport.admits_older = self._environment.admits_older
 
         def snapshots(members: Callable[[], dict[str, str]]) -> Snapshots:
             path = self._directory / "snapshot"

@@ -34,3 +34,5 @@ class Environment:
     own_thread: bool = True
     election_timeout: int = 0
     """The operator wants elections no sooner than after so many ns; see pace.py."""
+    admits_older: Callable[[], bool] = lambda: True
+    """Return whether managers of an older version may still take part. It is called on Raft's thread."""

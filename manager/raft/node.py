@@ -143,7 +143,15 @@ class RaftNode:
         else:
             forced.recover()
         self.reporting = Reporting(
-            core, self.members, self.elections, self.replication, self.snapshots, room, timing, self.pace
+            core,
+            self.members,
+            self.elections,
+            self.replication,
+            self.snapshots,
+            room,
+            timing,
+            self.pace,
+            transport.is_older,
         )
 
     def _recover(self, journal: Journal) -> None:

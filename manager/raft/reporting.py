@@ -1,5 +1,7 @@
 """Refreshes a node's status as it steps: see status.py."""
 
+from collections.abc import Callable
+
 from cluster.seams import SECOND
 from manager.raft.alarm import NEVER
 from manager.raft.elections import Elections
@@ -30,7 +32,8 @@ class Reporting:
         snapshots: Snapshots,
         room: DiskReserve,
         timing: RaftTiming,
-        pace: Pace | None = None,
+        pace: Pace,
+        is_older: Callable[[str], bool | None],
     ) -> None:
         self._core = core
         self._members = members
@@ -40,6 +43,7 @@ class Reporting:
         self._reserve = room
         self._timing = timing
         self._pace = pace
+        self._is_older = is_older
         self.renew()
 
     def renew(self) -> None:
@@ -73,6 +77,7 @@ class Reporting:
                 peer in self._replication.full,
                 since_heard=int((now - heard_from[peer.id]) * SECOND) if peer.id in heard_from else None,
                 learner=peer in core.learners(),
+                older=self._is_older(peer.id),
             )
             for peer in sorted(core.voters() | core.learners(), key=lambda peer: peer.id)
         )
@@ -95,7 +100,7 @@ class Reporting:
             generation=members.generation,
             since_leader=int(since_leader * SECOND) if core.leader() and not leads else None,
             predecessor=handed_by if leads and handed_term == core.raftCurrentTerm else "",
-            election_timeout=self._pace.timeout if self._pace else 0,
-            elections=self._pace.elections() if self._pace else 0,
-            silence=self._pace.worst_silence() if self._pace else None,
+            election_timeout=self._pace.timeout,
+            elections=self._pace.elections(),
+            silence=self._pace.worst_silence(),
         )

@@ -36,6 +36,8 @@ class PeerStatus:
     """This is the ns since the peer's last message; without a leader, all live peers ask for votes."""
     learner: bool = False
     """A learner receives the log and has no vote yet."""
+    older: bool | None = None
+    """The peer runs an older version; None while it has no connection to this node."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,28 +2,12 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from cluster.errors import FailedPrecondition
-from cluster.objects import Node, User
-from cluster.objects.formats import STACK_PATTERNS, Format, format_of
+from cluster.objects import User
 from cluster.rbac import UserRole, matches
 from manager.store import View
-from manager.store.format import check_allows, with_release
 
 _NAMED = 5
 """A warning names so many stacks."""
-
-
-def check_patterns_work(view: View, old: Sequence[User], new: Sequence[User]) -> None:
-    """Raise FailedPrecondition for a new pattern that a manager could not store, or a node not isolate."""
-    if _patterns(new) <= _patterns(old):
-        return
-    check_allows(view, STACK_PATTERNS)
-    for node in view.all(Node):
-        if (format_of(node.description) or Format.FOURTH) < Format.FOURTH:
-            raise FailedPrecondition(
-                f"node {with_release(node)} knows no patterns, and would not keep their stacks from other "
-                f"teams: upgrade it first (shoal upgrade FILE {node.display_name})"
-            )
 
 
 def _patterns(users: Iterable[User]) -> set[tuple[str, bool]]:

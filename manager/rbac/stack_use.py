@@ -249,7 +249,7 @@ def max_tasks(view: View, spec: ServiceSpec) -> int:
     if mode.global_ is not None or mode.global_job is not None:
         try:
             wanted = expression.parse((placement.constraints if placement else None) or ())
-        except InvalidArgument:  # an earlier release has stored it, and no node meets it
+        except InvalidArgument:  # no node meets a stored constraint that can't be read
             return 0
         return sum(expression.matches(wanted, node) for node in view.all(Node))
     if (job := mode.replicated_job) is not None:

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from cluster.databases.dumps import dump_command, load_command
 from cluster.errors import BadRequest, FailedPrecondition, Forbidden, NotFound, Unavailable
 from cluster.objects import Node, Service, Task
-from cluster.protocol.tunnels import RIGHT_FOR, TUNNELS, VOLUME_FILES, TunnelRequest
+from cluster.protocol.tunnels import RIGHT_FOR, TunnelRequest
 from cluster.rbac import Caller
 from cluster.states import NodeState, TaskState
 from manager.rbac.task_secrets import Way, listed, obstacles, require, team_of
@@ -74,14 +74,7 @@ def choose(view: View, tasks: list[Task], request: TunnelRequest) -> tuple[Task,
         }
         name = names.get(request.target) or request.target
         raise error(f"can't enter {name}: {why}; `shoal service explain` says more")
-    task, node = min(reached, key=lambda pair: _rank(*pair))
-    needs_more = request.purpose == "list" or (not attach and _awaits_client(task))
-    if (VOLUME_FILES if needs_more else TUNNELS) not in node.description.engine.knows:
-        raise FailedPrecondition(
-            f"task {task.name} is on node {node.description.hostname}, which runs an older Shoal: "
-            "upgrade it with `shoal upgrade FILE`"
-        )
-    return task, node
+    return min(reached, key=lambda pair: _rank(pair[0]))
 
 
 def _awaits_client(task: Task) -> bool:
@@ -89,9 +82,8 @@ def _awaits_client(task: Task) -> bool:
     return task.one_off is not None and task.status.state is TaskState.READY and not task.desired_state.stops
 
 
-def _rank(task: Task, node: Node) -> tuple[bool, bool, bool, int, int, str]:
-    older = TUNNELS not in node.description.engine.knows
-    return older, task.desired_state.stops, not task.status.fit, -task.spec_version, task.slot, task.id
+def _rank(task: Task) -> tuple[bool, bool, int, int, str]:
+    return task.desired_state.stops, not task.status.fit, -task.spec_version, task.slot, task.id
 
 
 def check_entry(view: View, caller: Caller, task: Task, request: TunnelRequest) -> None:

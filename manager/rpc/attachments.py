@@ -71,7 +71,7 @@ async def attach(request: web.Request) -> web.Response:
         if network.encrypted and not node.description.encryption.works:
             raise Forbidden(
                 f"network {network.spec.name} is encrypted, and this node can't encrypt: "
-                f"{node.description.encryption.trouble or 'it is of an older version'}"
+                f"{node.description.encryption.trouble or 'it has not reported yet'}"
             )
         known = _place(node, wanted.container_id, network_id)
         if known is not None:

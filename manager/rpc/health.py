@@ -9,7 +9,7 @@ import msgspec
 from aiohttp import web
 
 from cluster.cancellation import cancel_and_wait
-from cluster.errors import NotFound, Unavailable
+from cluster.errors import Unavailable
 from cluster.pki.identity import Identity
 from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.protocol.codec import UNREADABLE
@@ -81,8 +81,6 @@ async def _ask(
     try:
         async with http.get(f"https://{address}/raft/health", server_hostname=MANAGER_NAME) as response:
             content = await response.read()
-            if response.status == NotFound.status:
-                raise Unavailable("an older version of Shoal, which can't say how it is")
             if response.status >= 400:
                 raise Unavailable(content.decode(errors="replace")[:200])
             health = msgspec.json.decode(content, type=ManagerHealth)

@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import TypeVar
@@ -11,10 +10,8 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
-from cluster import earlier_messages
-from cluster.api.versions import parsed
 from cluster.cancellation import cancel_and_wait
-from cluster.errors import ERROR_CODE, ShoalError, Unavailable
+from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
 from cluster.pki.identity import Identity
 from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.protocol.codec import error_message
@@ -37,17 +34,7 @@ CONNECT_TIMEOUT_SECONDS = 1.5
 _HOP_BY_HOP = frozenset(
     ("connection", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade", "host", "content-length")
 )
-_NEWER = re.compile(r"/v(\d{1,3}\.\d{1,3})(?=/)", re.ASCII)
-_FIRST_RELEASE = (1, 50)
-"""The newest API version that managers of every release serve."""
 _R = TypeVar("_R")
-
-
-def served_everywhere(path: str) -> str:
-    """Strip from a path an API version that a leader of an earlier release would refuse. That leader then
-    answers in its own newest version, which is the same for the cluster's objects."""
-    match = _NEWER.match(path)
-    return path[match.end() :] if match and parsed(match[1]) > _FIRST_RELEASE else path
 
 
 class Refused(ShoalError):
@@ -70,6 +57,7 @@ class Barrier(msgspec.Struct, frozen=True):
     members: frozenset[str]
     reachable: frozenset[str]
     gives_logs: bool = False
+    """A follower of the previous version asks the leader for logs only if this is true."""
 
 
 class LeaderClient:
@@ -165,7 +153,7 @@ class LeaderClient:
 
         async def ask(address: str) -> web.StreamResponse:
             nonlocal answered
-            url = f"https://{address}/forward{served_everywhere(request.raw_path)}"
+            url = f"https://{address}/forward{request.raw_path}"
             async with self._request(
                 request.method, url, data=content, headers=headers, check=False
             ) as answer:
@@ -255,7 +243,7 @@ class LeaderClient:
                 raise NotDone(error_message(await answer.read()))
             if check and answer.status >= 400:
                 refused = Refused(answer.status, error_message(await answer.read()))
-                raise refused.coded(earlier_messages.error_code(answer.headers.get(ERROR_CODE), str(refused)))
+                raise refused.coded(answer.headers.get(ERROR_CODE) or ErrorCode.OTHER)
             yield answer
 
     def _session(self) -> aiohttp.ClientSession:

@@ -14,7 +14,6 @@ from manager.api.membership.quorum import check_quorum_without
 from manager.failover.stranded import strand_workers
 from manager.raft.errors import NotLeader
 from manager.store import Store, Transaction, View
-from manager.store.format import check_may_manage
 
 
 class Membership(Protocol):
@@ -51,8 +50,6 @@ async def admit_manager(leader: Membership, node_id: str, address: str) -> None:
     node = view.get(Node, node_id)
     if node is None or node.role is not Role.MANAGER or node.spec.role is not Role.MANAGER:
         raise Forbidden(f"node {node_id} does not have the manager role: promote it first")
-    if node_id not in leader.members():
-        check_may_manage(view, node)
     if leader.members().get(node_id) != address:
         try:
             await leader.add_member(node_id, address)

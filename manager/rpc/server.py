@@ -221,9 +221,7 @@ class _Handlers:
     async def barrier(self, request: web.Request) -> web.Response:
         """GET /raft/barrier: for a follower's confirmed read."""
         index, managers = await self._port.barrier()
-        return answer(
-            Barrier(index, managers.leader, managers.members, managers.reachable, managers.gives_logs)
-        )
+        return answer(Barrier(index, managers.leader, managers.members, managers.reachable, gives_logs=True))
 
     def own(self, handler: Handler) -> Handler:
         """Only about oneself: the path's node id is the certificate's. Forwarded requests were checked so."""

@@ -16,7 +16,6 @@ from msgspec.structs import replace
 from cluster.api.request import body
 from cluster.errors import FailedPrecondition, NotFound, ShoalError, Unavailable
 from cluster.ids import new_id
-from cluster.objects.formats import AUDIT_LOG
 from cluster.protocol.messages import TunnelWanted
 from cluster.protocol.tunnels import RIGHT_FOR, Opened, Refusal, TunnelRequest
 from cluster.rbac import Caller, UserRole
@@ -33,7 +32,6 @@ from manager.rpc.peers import require_manager, require_node
 from manager.rpc.server import Port
 from manager.rpc.websocket import connected
 from manager.store import Transaction
-from manager.store.format import check_allows
 
 OPENS_WITHIN_SECONDS = 20.0
 """This is enough for an election, and for the node to find the new leader."""
@@ -136,10 +134,6 @@ class Tunnels:
         except SelfLeads:
             raise Unavailable(self._port.no_leader()) from None
         except Refused as error:
-            if error.status == NotFound.status:
-                raise FailedPrecondition(
-                    "the manager that leads is an older Shoal: upgrade the managers with `shoal upgrade FILE`"
-                ) from error
             raise Unavailable(str(error)) from error
         opened = msgspec.json.decode(answered, type=Opened)
         if opened.error:
@@ -165,7 +159,6 @@ class Tunnels:
         who, request = asked.caller, asked.request
 
         def decide(tx: Transaction) -> Opened | ShoalError:
-            check_allows(tx, AUDIT_LOG)
             task = None
             try:
                 who.require_right(RIGHT_FOR[request.purpose])

@@ -9,10 +9,8 @@ from cluster.api.stacks.maintenance import MaintenanceState
 from cluster.errors import FailedPrecondition, InvalidArgument, NotFound
 from cluster.extensions.http import http_routes
 from cluster.objects import Service, Stack
-from cluster.objects.formats import MAINTENANCE
 from cluster.objects.stacks.stack import Maintenance
 from cluster.values.timestamps import rfc3339
-from manager.stacks.older_proxies import check_proxies_know, older_proxies
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction, View
 from manager.store.tables import stack_of
@@ -39,7 +37,6 @@ def _check(view: View, name: str, message: str) -> None:
         raise InvalidArgument(f"the message has {len(message)} characters; the limit is {MAX_MESSAGE}")
     if control := _CONTROL.search(message):
         raise InvalidArgument(f"the message contains the control character {control[0]!r}: remove it")
-    check_proxies_know(view, MAINTENANCE)
     if not any(http_routes(each.spec) for each in view.of_stack(Service, name)):
         raise FailedPrecondition(
             f"stack {name} has no HTTP route, and published ports can't show a maintenance page: "
@@ -74,5 +71,3 @@ def _uncovered(view: View, name: str) -> Iterator[str]:
             numbers = ", ".join(str(each.published_port or "any") for each in ports[:_SHOWN_PORTS])
             more = ", …" if len(ports) > _SHOWN_PORTS else ""
             yield f"maintenance does not cover the published ports of {service.spec.name}: {numbers}{more}"
-    if older := older_proxies(view, MAINTENANCE):
-        yield f"nodes with an older version of Shoal do not show the maintenance page: upgrade {older}"

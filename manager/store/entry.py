@@ -14,7 +14,8 @@ from enum import IntEnum
 import msgspec
 
 from cluster.errors import ShoalError
-from cluster.objects import StoreObject
+from cluster.objects import Cluster, StoreObject
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.protocol import codec
 from cluster.protocol.codec import Codec
 from manager.store.tables import KINDS
@@ -57,7 +58,7 @@ class Entry(msgspec.Struct, frozen=True, rename={"schema": "v", "at": "t", "requ
     changes: tuple[Change, ...]
     extra: dict[str, msgspec.Raw] = {}
     by_managers: bool = False
-    """No user asked for these changes. Older releases don't say, so all of theirs count as users'."""
+    """No user asked for these changes."""
 
 
 class UnknownSchema(ShoalError):
@@ -112,8 +113,11 @@ def decode_object(kind: str, data: bytes) -> StoreObject:
     if known is None:
         raise _unknown_kind(kind)
     try:
-        return known.decode(data)
+        decoded = known.decode(data)
     except msgspec.ValidationError as error:
         raise UnknownSchema(
             f"a {kind} in the cluster's state has another form ({error}): {_UPGRADE}"
         ) from error
+    if isinstance(decoded, Cluster) and decoded.format > NEWEST_FORMAT:
+        raise UnknownSchema(f"the cluster's state has the newer format {decoded.format}: {_UPGRADE}")
+    return decoded

@@ -23,7 +23,6 @@ from manager.explain.drain import Outcome, claimed_data, forecast
 from manager.images.problems import loss
 from manager.removals.nodes import dropped_deletions
 from manager.store import Transaction, View
-from manager.store.format import check_may_manage
 
 _DEMOTION_POLLS = 50
 _FILTERS = frozenset({"id", "label", "membership", "name", "node.label", "role"})
@@ -78,8 +77,6 @@ async def update_node(request: web.Request) -> web.Response:
         demoted = spec.role is Role.WORKER and node.spec.role is Role.MANAGER
         if demoted:
             check_not_the_last(view, node)
-        elif spec.role is Role.MANAGER and node.spec.role is Role.WORKER:
-            check_may_manage(view, node)
         return node, demoted
 
     async def managers() -> Managers:

@@ -9,10 +9,9 @@ from msgspec.structs import asdict, replace
 from cluster.api.documented import documented
 from cluster.api.request import body
 from cluster.engine_json import Json
-from cluster.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
+from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.objects import FloatingAddress, Node
 from cluster.objects.floating_address import COMMAND_TIMEOUT
-from cluster.objects.formats import Format, release_of
 from cluster.rbac import UserRole
 from cluster.validation.floating_address import MAX_FLOATING_ADDRESSES, check_floating_address, floating_ip
 from manager.api.access import ACCESS, cluster_of
@@ -24,7 +23,6 @@ from manager.floating.decide import floating_addresses
 from manager.floating.overlap import network_around
 from manager.floating.standing import Standing, standings
 from manager.store import Transaction, View
-from manager.store.format import older_managers, with_release
 
 
 class Wanted(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
@@ -62,14 +60,6 @@ async def add_address(request: web.Request) -> web.Response:
     parse(wanted.constraints)
 
     def write(tx: Transaction) -> None:
-        if older := older_managers(tx, Format.THIRD):
-            names = ", ".join(map(with_release, older))
-            if not any(release_of(node.description) for node in older):
-                raise FailedPrecondition(
-                    "a manager has not reported its version yet: "
-                    f"try again when it has joined, or else upgrade {names}"
-                )
-            raise FailedPrecondition(f"floating addresses need newer managers: upgrade {names} first")
         _check_free(tx, wanted.address)
         known = {each.address: each for each in floating_addresses(tx)}
         known[wanted.address] = replace(wanted, holder=known.get(wanted.address, wanted).holder)

@@ -11,8 +11,7 @@ from cluster.api.request import body, integer
 from cluster.engine_json import Json
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Node, Service
-from cluster.objects.formats import BASE_DOMAIN
-from cluster.objects.ingress import INGRESS_SETTINGS, Edge, Ingress
+from cluster.objects.ingress import Edge, Ingress
 from cluster.rbac import UserRole
 from cluster.validation.acme import ca_certificates, check_acme, dns_domains
 from cluster.validation.base_domain import base_domain
@@ -27,7 +26,6 @@ from manager.api.reads import read, seen
 from manager.constraint.expression import parse
 from manager.constraint.ingress import node_state
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 MAX_TAIL = 1000
 
@@ -74,8 +72,6 @@ async def update_ingress(request: web.Request) -> web.Response:
     def write(tx: Transaction) -> None:
         cluster = cluster_of(tx)
         ingress = _changed(cluster.ingress, wanted)
-        if ingress.domain:
-            check_allows(tx, BASE_DOMAIN)
         ingress = with_shared_ports(tx, cluster.ingress, ingress)
         if ingress != cluster.ingress:
             state = cluster.acme_state
@@ -178,16 +174,13 @@ async def access_log(request: web.Request) -> web.Response:
     nodes = [node for node in view.all(Node) if _is_meant(node, name)]
     if name and not nodes:
         raise NotFound(f"node {name} not found")
-    able = [node.id for node in nodes if INGRESS_SETTINGS in node.description.engine.knows]
-    reports = await request.app[ACCESS].agents.access_logs(able, tail)
+    reports = await request.app[ACCESS].agents.access_logs([node.id for node in nodes], tail)
     entries: list[Json] = []
     unread = {}
     for node in nodes:
         host, report = node.display_name, reports.get(node.id)
         if report is None:
-            unread[host] = (
-                "it does not answer" if node.id in able else "its version of Shoal keeps no access log"
-            )
+            unread[host] = "it does not answer"
         elif report.refused:
             unread[host] = report.refused
         else:

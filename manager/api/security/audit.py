@@ -7,13 +7,11 @@ from cluster.api.request import moment, parse_filters
 from cluster.engine_json import Json
 from cluster.errors import InvalidArgument
 from cluster.objects import AuditRecord
-from cluster.objects.formats import AUDIT_LOG
 from cluster.values.quantities import whole
 from cluster.values.timestamps import rfc3339
 from manager.api.access import ACCESS
 from manager.api.pacing import list_answer, pace
 from manager.api.reads import paced_seen, read
-from manager.store.format import check_allows
 
 _FILTERS = frozenset({"action", "kind", "name", "user"})
 
@@ -33,7 +31,6 @@ async def list_records(request: web.Request) -> web.Response:
     if limit is None:
         raise InvalidArgument("invalid limit: give a number of records")
     view = (await read(request)).view
-    check_allows(view, AUDIT_LOG)
     records = [
         record
         async for record in pace(request).each((await paced_seen(request, view)).all(AuditRecord))

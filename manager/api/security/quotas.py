@@ -9,7 +9,6 @@ from cluster.api.request import body, strict_flag
 from cluster.engine_json import Json
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Quota, quota_of
-from cluster.objects.formats import STACK_PATTERNS, STORED_QUOTAS
 from cluster.quotas.measures import (
     ALL_MEASURES,
     MEASURES,
@@ -32,7 +31,6 @@ from manager.api.reads import read
 from manager.rbac.quotas import concerns, default_quotas, quotas
 from manager.rbac.stack_use import release_size, stack_use, stacks_with_releases, stored_under
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 
 class _Limits(Limits, frozen=True, forbid_unknown_fields=True):
@@ -68,10 +66,6 @@ async def set_quota(request: web.Request) -> web.Response:
 
     def write(tx: Transaction) -> None:
         cluster = cluster_of(tx)
-        if any(bounds(quota, STORED_MEASURES)):
-            check_allows(tx, STORED_QUOTAS)
-        if quota.pattern:
-            check_allows(tx, STACK_PATTERNS)
         others = [each for each in cluster.quotas if each.stack != quota.stack]
         if len(others) >= MAX_QUOTAS:
             raise InvalidArgument(f"a cluster has {MAX_QUOTAS} quotas at most: remove one first")

@@ -11,7 +11,6 @@ from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from cluster.objects import User
-from cluster.objects.formats import TASK_RIGHTS
 from cluster.objects.user import with_removed
 from cluster.protocol.messages import UsersChanged
 from cluster.rbac import digest, new_token, rights_named, role_named
@@ -23,9 +22,8 @@ from manager.api.access import ACCESS, cluster_of
 from manager.api.answer import answer
 from manager.api.caller import writes
 from manager.api.reads import read
-from manager.rbac.grants import check_patterns_work, overlaps
+from manager.rbac.grants import overlaps
 from manager.store import Transaction
-from manager.store.format import check_allows
 
 
 class Wanted(msgspec.Struct, frozen=True, rename="pascal"):
@@ -55,7 +53,6 @@ async def known_users(request: web.Request) -> web.Response:
     """GET /internal/users gives shoald the users that this manager knows, with their tokens' digests.
 
     `since`: the version that the node knows already. Raises Unavailable if this manager is behind that.
-    `versioned`: the answer is a `UsersChanged`; nodes of earlier releases take a plain list.
     """
     access = request.app[ACCESS]
     cluster = access.store.view().cluster()
@@ -63,10 +60,7 @@ async def known_users(request: web.Request) -> web.Response:
     if version < (whole(request.query.get("since", "")) or 0):
         raise Unavailable("this manager knows older users than the node does: ask another one")
     users = with_removed(cluster.users, cluster.removed_users) if cluster is not None else ()
-    if "node_id" in request.match_info and "since" not in request.query:  # its version knows no expiry
-        now = access.clock.now()
-        users = tuple(replace(user, token="") if user.expired(now) else user for user in users)
-    return answer(UsersChanged(users=users, version=version) if "versioned" in request.query else users)
+    return answer(UsersChanged(users=users, version=version))
 
 
 @documented(body=Wanted, returns=Json, status=201)
@@ -175,9 +169,6 @@ async def _change(request: web.Request, change: Users) -> Json:
     def write(tx: Transaction) -> list[str]:
         cluster = cluster_of(tx)
         users = change(cluster.users)
-        if any(user.allow for user in users):
-            check_allows(tx, TASK_RIGHTS)
-        check_patterns_work(tx, cluster.users, users)
         removed = removed_names(cluster.removed_users, cluster.users, users)
         tx.update(replace(cluster, users=users, removed_users=removed))
         return list(overlaps(tx, cluster.users, users))

@@ -6,7 +6,6 @@ and POST /shoal/versions for several names at once.
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from itertools import chain
 from typing import Generic, TypeVar
 
 import msgspec
@@ -31,7 +30,6 @@ from manager.api.caller import caller, writes
 from manager.api.pacing import list_answer
 from manager.api.reads import state
 from manager.api.versions import check_templating
-from manager.stacks import earlier_clients
 from manager.stacks.records import is_safe
 from manager.store import ChangeTooLarge, Transaction, View
 from manager.store.tables import stack_of
@@ -97,10 +95,7 @@ class Payloads(Generic[_Payload, _Spec]):
         shown = (
             self._shown_to(request, each) if _listed(each, filters) else None for each in view.all(self.kind)
         )
-        names, labels = filters.get("name", ()), filters.get("label", ())
-        posing = earlier_clients.listed_configs(view, names, labels) if self.kind is Config else []
-        of_stacks = (config_json(each) for each in posing if _listed(each, filters))
-        return await list_answer(request, chain(shown, of_stacks))
+        return await list_answer(request, shown)
 
     async def inspect(self, request: web.Request) -> web.Response:
         """GET /secrets/{id}."""
@@ -114,8 +109,6 @@ class Payloads(Generic[_Payload, _Spec]):
         id, labelled = new_id(access.rng), replace(spec, labels=kept_labels(None, spec.labels))
 
         def add(tx: Transaction) -> str:
-            if earlier_clients.absorb(tx, spec):
-                return spec.name
             add_payload(tx, labelled, id)
             return id
 
@@ -127,8 +120,6 @@ class Payloads(Generic[_Payload, _Spec]):
         spec = await body(request, self.spec)
 
         def relabel(tx: Transaction) -> None:
-            if request.match_info["id"] == spec.name and earlier_clients.absorb(tx, spec):
-                return
             request.app[ACCESS].store.check_version(old := self._named(tx, request), index)
             tx.update(_relabelled(tx, old, spec))
 

@@ -112,15 +112,15 @@ class Diagnoses:
     ) -> frozenset[DataPath]:
         """Return those of the paths of which their own nodes say that they hold no data."""
         node_ids = sorted({each.node_id for each in paths} & sessions.keys())
-        able = [sessions[id] for id in node_ids if sessions[id].diagnosis]
+        able = [sessions[id] for id in node_ids]
         reports = await self._ask_only(able, data_paths=tuple(paths)) if able else {}
         return frozenset(
             each for id, report in reports.items() if report for each in report.vacant if each.node_id == id
         )
 
     async def absent_images(self, sessions: Mapping[str, Session], names: Sequence[str]) -> frozenset[str]:
-        """Return the images that all these nodes lack. A node that is silent or too old may have any."""
-        if not (names and sessions and all(each.diagnosis for each in sessions.values())):
+        """Return the images that all these nodes lack. A node that is silent may have any."""
+        if not (names and sessions):
             return frozenset()
         reports = await self._ask_only(list(sessions.values()), images=tuple(names))
         return frozenset(names).intersection(
@@ -132,9 +132,9 @@ class Diagnoses:
     ) -> dict[str, NodeReport]:
         """Have all nodes describe these paths and say which images they lack; return the reports by node id.
 
-        A silent node has no report, and the report of an older node has no paths.
+        A silent node has no report.
         """
-        able = [each for each in sessions.values() if each.diagnosis]
+        able = list(sessions.values())
         reports = await self._ask_only(able, host_paths=tuple(paths), images=tuple(images)) if able else {}
         return {id: report for id, report in reports.items() if report is not None}
 
@@ -143,7 +143,7 @@ class Diagnoses:
     ) -> dict[str, NodeReport]:
         """Have the nodes of these paths describe PostgreSQL's files there, and the images; by node id."""
         node_ids = sorted({each.node_id for each in paths} & sessions.keys())
-        able = [sessions[id] for id in node_ids if sessions[id].diagnosis]
+        able = [sessions[id] for id in node_ids]
         reports = await self._ask_only(able, postgres_data=tuple(paths), images=tuple(images)) if able else {}
         return {id: report for id, report in reports.items() if report is not None}
 
@@ -213,7 +213,7 @@ class Diagnoses:
             await self._gather(store, every_session)
             view, sessions = store.view(), dict(every_session)
             nodes = sorted(view.all(Node), key=lambda node: (node.description.hostname, node.id))
-            able = [node for node in nodes if node.id in sessions and sessions[node.id].diagnosis]
+            able = [node for node in nodes if node.id in sessions]
             able.sort(key=_likely_trouble)
             if brief and asker:
                 others = [node for node in able if node.id != asker][:MAX_BRIEF_TARGETS]
@@ -306,7 +306,7 @@ class Diagnoses:
 
 
 def _may_proceed(nodes: Sequence[_Asked], waited: int) -> list[_Asked]:
-    """Return the nodes that are ahead of none. Beside an earlier release, which can't wait, all go."""
+    """Return the nodes that are ahead of none. Beside one that waits for nobody, all go."""
     steps = [each.step for each in nodes if each.step is not None]
     if len(steps) < len(nodes):
         return list(nodes)

@@ -33,7 +33,7 @@ class DownNodes:
         if not lost:
             return {}
         places = [ManagerAddress(id, _port(node)) for id, node in lost.items()][:MAX_LOST]
-        witnesses = [session for session in sessions.values() if session.diagnosis][:MAX_WITNESSES]
+        witnesses = list(sessions.values())[:MAX_WITNESSES]
         more = any(place.node_id not in self._looking.answer for place in places)
         known = self._looking.look(lambda: self._ask(witnesses, places), anew=more)
         return {id: reached for id, reached in known.items() if id in lost}

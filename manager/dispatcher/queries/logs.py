@@ -19,7 +19,7 @@ from manager.dispatcher.session import Session
 INCOMPLETE = "warning: incomplete log stream. some logs could not be retrieved for the following reasons: "
 """This message copies SwarmKit's."""
 MAX_BUFFERED = 8 << 20
-"""The nodes' windows share this many bytes for a slow reader. Older nodes don't wait: beyond it they fail."""
+"""The nodes' windows share this many bytes for a slow reader."""
 
 
 @dataclass

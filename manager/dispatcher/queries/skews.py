@@ -17,7 +17,7 @@ class Skews:
         self._readings: dict[str, tuple[int, int]] = {}
 
     def note(self, node_id: str, time: int) -> None:
-        """Record what a node's clock shows now; 0 from a release that does not tell."""
+        """Record what a node's clock shows now; 0 says nothing."""
         if time and abs(time - self._clock.now()) > MAX_SKEW:
             self._readings[node_id] = time, self._clock.monotonic()
         else:

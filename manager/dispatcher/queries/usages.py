@@ -4,14 +4,10 @@ or the trends' recorder asks, and then lets the values expire."""
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from cluster.protocol.messages import UsageRequest
 from cluster.protocol.usage import (
-    NOT_SENT,
     NodeUsage,
     Probe,
-    ProbeResult,
     Rate,
     Trial,
     busy,
@@ -62,7 +58,6 @@ class Usages:
         self.trials: Mapping[str, Trial] = {}
         """Nodes count the HTTP requests of these trials apart, by service id."""
         self._probes: dict[str, dict[str, Probe]] = {}
-        self._sent_probes: dict[str, dict[str, Probe]] = {}
         self._answers = AnswerLog()
         self._measuring: set[str] = set()
         """These nodes have not answered their last request. Until then they would ignore another."""
@@ -81,7 +76,7 @@ class Usages:
             self.probe(key, probe)
             self._hurried.add(probe.node_id)
         for node_id in self._hurried - self._measuring:
-            if (session := sessions.get(node_id)) and session.usage:
+            if session := sessions.get(node_id):
                 self._ask(node_id, session)
                 self._out_of_turn.add(node_id)
 
@@ -103,15 +98,14 @@ class Usages:
         now = self._clock.monotonic()
         self._asked = {id: asked for id, asked in self._asked.items() if now - asked < ASK_AGAIN}
         for node_id, session in sessions.items():
-            if session.usage and node_id not in self._asked:
+            if node_id not in self._asked:
                 self._asked[node_id] = now
                 self._ask(node_id, session)
         self._used = {id: used for id, used in self._used.items() if now - used.heard < _KEPT}
         return {id: used for id, used in self._used.items() if now - used.heard < STALE}
 
     def _ask(self, node_id: str, session: Session) -> None:
-        if probes := self._probes.pop(node_id, {}):
-            self._sent_probes[node_id] = probes
+        probes = self._probes.pop(node_id, {})
         self._measuring.add(node_id)
         self._hurried.discard(node_id)
         self._out_of_turn.discard(node_id)
@@ -127,9 +121,6 @@ class Usages:
         """Record a node's usage sample."""
         known = self._used.get(node_id)
         before = known.usage if known is not None else None
-        probes = self._sent_probes.pop(node_id, {})
-        if probes and usage.probed is None:  # an older node ignores probes, so nothing must wait for them
-            usage = replace(usage, probed=dict.fromkeys(probes, ProbeResult(NOT_SENT, usage.at)))
         self._measuring.discard(node_id)
         if node_id in self._out_of_turn:  # rates over a few milliseconds would mislead the autoscaler
             self._out_of_turn.remove(node_id)

@@ -19,9 +19,8 @@ class Users:
         """These are Unix times in ns by user name. They are not stored: nodes resend them in each session."""
 
     def opened(self, session: Session) -> None:
-        """Send the users to a new session, unless its agent is of a version that requests them itself."""
-        if session.users:
-            session.send(self._told)
+        """Send the users to a new session."""
+        session.send(self._told)
 
     def follow(self, view: View, sessions: Iterable[Session]) -> None:
         """Send the users to all sessions if they changed."""

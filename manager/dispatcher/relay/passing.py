@@ -25,7 +25,7 @@ log = logging.getLogger("shoal.relay")
 POLL = 250 * MILLISECOND
 """The relay checks at this interval which manager leads."""
 RETRY = 2 * SECOND
-"""The relay waits this long after a leader refused the connection, as one of an older version may."""
+"""The relay waits this long after a leader refused the connection."""
 ASKED_FOR = 10 * SECOND
 """The relay seeks a connection to the leader for this long after an agent needed one."""
 _HEARTBEAT = Heartbeat.__struct_config__.tag
@@ -60,7 +60,7 @@ class Relay:
         is_stranded = leader is not None and hello.unreachable == leader[1]
         if is_stranded:
             self._ask()
-        return self.ready and hello.stays and (is_stranded or self.wanted())
+        return self.ready and (is_stranded or self.wanted())
 
     def _ask(self) -> None:
         self._asked_until = self.clock.monotonic() + ASKED_FOR

@@ -119,11 +119,7 @@ class MemberChanges:
         for move in list(self._moving.values()):
             node_id, address = move.peer.id, move.peer.address
             before = self._members.committed.get(node_id, "")
-            if older := sorted(peer.id for peer in core.voters() if peer.id in transport.older):
-                del self._moving[node_id]
-                problem = f"manager {older[0]} runs an older Shoal, which knows no moves: upgrade it first"
-                self._delivery.answer(move.waiter, Unavailable(problem))
-            elif node_id == core.selfNode.id or transport.reached(node_id, address):
+            if node_id == core.selfNode.id or transport.reached(node_id, address):
                 if self.objection() is None:
                     del self._moving[node_id]
                     self._append(Change("move", node_id, address, before), move.waiter)

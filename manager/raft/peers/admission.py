@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from pysyncobj.transport import Transport as EngineTransport
 
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.seams import SECOND, Clock
 from manager.raft.peers.network import MANAGER_ROLE, Identity
 from manager.raft.peers.peer import Peer
@@ -13,6 +14,7 @@ from manager.raft.peers.wire import Hello, Refused
 log = logging.getLogger("shoal.raft.transport")
 
 _LOG_INTERVAL = 30 * SECOND
+TOO_OLD = f"manager {{node}} is too old for this cluster: install Shoal {NEWEST_FORMAT.release} on it"
 LEFT_BEHIND = (
     "a new cluster was forced on manager {here}, and manager {node} was left behind: it takes no part. "
     'If its node does not become a worker by itself, run "docker swarm leave --force" on it and join again'
@@ -30,6 +32,8 @@ class Admission(EngineTransport):  # type: ignore[misc]
         """The node sets this callback, which returns its forced-cluster generation; -1 if no member."""
         self.left_behind: Callable[[int, str], None] = lambda generation, reason: None
         """The node sets this callback, for when a forced new cluster of a generation goes on without it."""
+        self.admits_older: Callable[[], bool] = lambda: True
+        """The engine sets this callback, which returns whether an older version may take part."""
         self.unknown_peers: dict[str, Peer] = {}
         """These unknown managers were admitted provisionally; the node keeps or drops them."""
         self._node_id = node_id
@@ -65,6 +69,8 @@ class Admission(EngineTransport):  # type: ignore[misc]
         problem = self.objection(identity.cluster_id, identity.role)
         if problem is not None:
             return Refused(problem)
+        if hello.format < NEWEST_FORMAT and not self.admits_older():
+            return Refused(TOO_OLD.format(node=identity.node_id))
         if identity.node_id in self._peers:
             self.readdress(identity.node_id, hello.address)
             return self._peers[identity.node_id]

@@ -12,6 +12,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Coroutine
 
 from cluster.cancellation import cancel_and_wait, owning
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.seams import MILLISECOND, SECOND, Clock
 from manager.raft.peers.admission import Admission
 from manager.raft.peers.network import Link, Network
@@ -74,7 +75,7 @@ class _Outgoing:
         else:
             # A manager of this cluster in a member's place, such as one restored from a backup, may know
             # that this one was left behind; nothing else is said to it.
-            link.write(encode(Hello(self._transport.address, self._transport.standing())))
+            link.write(encode(Hello(self._transport.address, self._transport.standing(), NEWEST_FORMAT)))
 
     def data_received(self, data: bytes) -> None:
         try:
@@ -111,7 +112,7 @@ class _Incoming:
         self._transport = transport
         self.link: Link | None = None
         self.peer: Peer | None = None
-        self.address = ""  # as its hello announced
+        self.address, self.format = "", 0  # as its hello announced
         self._refused = False
         self._reader = FrameReader()
 
@@ -151,8 +152,6 @@ class PeerTransport(Admission):
         self.address = address
         self.after_messages: Callable[[], None] = lambda: None
         """The node sets this callback, which runs after all messages that came together were delivered."""
-        self.older: set[str] = set()
-        """These peers run a version that can't read a member's change of address."""
         self._network = network
         self._outgoing: dict[str, _Outgoing] = {}
         self._incoming: dict[str, _Incoming] = {}
@@ -280,6 +279,11 @@ class PeerTransport(Admission):
             return ""
         return f"manager {node_id} is still connected from {stream.address}, so {address} may be a clone"
 
+    def is_older(self, node_id: str) -> bool | None:
+        """Return whether a member runs an older version; None if it is not connected."""
+        stream = self._incoming.get(node_id)
+        return None if stream is None else stream.format < NEWEST_FORMAT
+
     def reached(self, node_id: str, address: str) -> bool:
         """Return whether the member answers at this address."""
         stream = self._outgoing.get(node_id)
@@ -292,7 +296,7 @@ class PeerTransport(Admission):
         identity = link.identity
         taken = self.connected_elsewhere(identity.node_id, hello.address)
         peer = Refused(taken) if taken else self.admit(identity, hello)
-        stream.address = hello.address
+        stream.address, stream.format = hello.address, hello.format
         if isinstance(peer, Refused):
             self.complain(
                 f"in {identity}", f"refused manager connection of node {identity.node_id}: {peer.reason}"
@@ -304,10 +308,6 @@ class PeerTransport(Admission):
         if before is not None and before.link is not None:
             before.link.abort()  # The newest connection wins: nothing stale may follow what comes on it.
         self._incoming[peer.id] = stream
-        if hello.generation < -1:
-            self.older.add(peer.id)
-        else:
-            self.older.discard(peer.id)
         if peer.id in self._pauses:
             self._pauses.pop(peer.id).cancel()  # It is there and knows us: dial it now.
         link.write(encode(Welcome()))

@@ -24,12 +24,13 @@ class Message(msgspec.Struct, tag_field="t", tag=str.lower, omit_defaults=True):
 class Hello(Message):
     """The dialling side sends this first frame, with the address at which it can be dialled back.
 
-    generation: that of forced new clusters, as far as the dialler knows; -1 if it is no member (yet), -2 from
-    a version that knows neither forced clusters nor moving members.
+    generation: that of forced new clusters, as far as the dialler knows; -1 if it is no member (yet).
+    format: the newest that the dialler's version reads; versions name it from the seventh on.
     """
 
     address: str
-    generation: int = -2
+    generation: int = -1
+    format: int = 0
 
 
 class Welcome(Message):

@@ -17,7 +17,6 @@ from manager.backup.rehearsal import Definitions
 from manager.data.location import is_unstarted
 from manager.deployments.releases import services_of
 from manager.orchestrator.rollout import as_good
-from manager.stacks.earlier_records import is_record
 from manager.stacks.records import is_safe
 from manager.store import View
 from manager.store.tables import references, stack_of
@@ -73,7 +72,7 @@ def _match_objects(
     for kind in kinds:
         # Objects are matched by name: a secret that was rotated since keeps its id, as an old version.
         named = {each.spec.name: each.id for each in present.all(kind)}
-        objects: list[Any] = [each for each in state.all(kind) if each.id in used or not is_record(each)]
+        objects: list[Any] = list(state.all(kind))
         for old in objects:
             name, newest = old.spec.name, (old.spec.labels or {}).get(OF)
             if old.id not in used and (newest or stack_of(old) != stack):
