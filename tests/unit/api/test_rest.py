@@ -46,8 +46,14 @@ async def test_bodies_that_are_not_the_right_json(api: Api, raw: bytes) -> None:
 
 
 async def test_null_is_the_same_as_left_out(api: Api) -> None:
-    body = {**service_body(), "Labels": None, "Networks": None, "UpdateConfig": None, "EndpointSpec": None}
-    await api.ok("POST", "/services/create", body)
+    nulls = dict.fromkeys(("Labels", "Networks", "UpdateConfig", "EndpointSpec"))
+    left_out = {key: value for key, value in service_body().items() if key not in nulls}
+    specs = []
+    for body in (left_out, left_out | nulls):
+        path = f"/services/{(await api.ok('POST', '/services/create', body))['ID']}"
+        specs.append((await api.ok("GET", path))["Spec"])
+        await api.ok("DELETE", path)
+    assert specs[0] == specs[1]
 
 
 # --- nodes ----------------------------------------------------------------------------------------------

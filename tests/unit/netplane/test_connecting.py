@@ -138,12 +138,18 @@ def test_a_kernel_that_refuses_leaves_it_to_the_rules(
     following.update(Change(), {}, {})
 
 
-def test_without_a_cgroup_all_is_left_to_the_rules() -> None:
+def test_without_a_cgroup_all_is_left_to_the_rules(kernel: Kernel) -> None:
+    sock: Any = Namespace()
     following = ConnectBalancer("")
+    following.enter(record("one"), sock)
     following.join()
-    following.update(Change(), {}, {})
+    vips: Vips = {"10.0.0.2": ("10.0.0.9",)}
+    following.update(Change({"one": ({}, vips)}), {"one": vips}, {})
+    assert kernel.spaces == {}
+    assert kernel.vips == {}
+    assert following.backends("one", "10.0.0.2") is None
     following.leave()
-    following.close()
+    assert kernel.there  # the programs of another daemon stay
 
 
 def test_instructions() -> None:

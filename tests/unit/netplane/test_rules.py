@@ -19,4 +19,4 @@ def test_port_names_fit_and_stay() -> None:
     names = {port_name(f"box{i}", number) for i in range(100) for number in range(3)}
     assert len(names) == 300
     assert all(len(name) <= 15 for name in names)
-    assert port_name("box1", 0) == port_name("box1", 0)
+    assert port_name("box1", 0) == "shvd0e3b4f9020"  # a later shoald finds the ports by these names

@@ -64,11 +64,18 @@ def test_every_cut_of_a_client_hello_asks_for_more() -> None:
 
 
 def test_damaged_client_hello_is_no_raft() -> None:
-    whole = bytearray(hello(ALPN))
-    for position in range(5, len(whole)):
+    """Damage to other bytes, such as the random ones, is for TLS to find. None may raise an error here."""
+    whole = hello(ALPN)
+    name = whole.index(ALPN.encode())
+    record_type, message_type, extension_type = 0, 5, (name - 7, name - 6)
+    is_raft = set()
+    for position in range(len(whole)):
         damaged = bytearray(whole)
         damaged[position] ^= 0xFF
-        client_hello_protocols(bytes(damaged))  # Must not raise.
+        if ALPN in (client_hello_protocols(bytes(damaged)) or ()):
+            is_raft.add(position)
+    assert is_raft & {record_type, message_type, *extension_type, *range(name, name + len(ALPN))} == set()
+    assert is_raft >= set(range(11, 43))  # the random bytes
 
 
 async def test_routes_by_alpn_and_leaves_the_bytes_unread(routed: tuple[Routed, ClusterPort]) -> None:
