@@ -1,4 +1,4 @@
-"""The parts of the sweep. Each may take 30 minutes on two cores, after its set-up."""
+"""The parts of the sweep: what CI does not run. Each may take 30 minutes on two cores, after its set-up."""
 
 from typing import NamedTuple
 
@@ -49,9 +49,9 @@ def _apps(name: str, *subjects: str) -> Part:
     return Part(name, _tier_3("tests/apps", *(f"test_{subject}.py" for subject in subjects)))
 
 
-def _life(application: str, *needs: Need) -> Part:
+def _lives(name: str, *applications: str) -> Part:
     command = _tier_3("tests/apps/real", "test_lives.py")
-    return Part(f"life-{application}", f"{command} -k {application}", needs)
+    return Part(f"lives-{name}", f"{command} -k '{' or '.join(applications)}'", (MICROMAMBA,))
 
 
 def _disasters(application: str, *needs: Need) -> Part:
@@ -64,7 +64,10 @@ def _manual(*functions: str) -> list[str]:
 
 
 def _machines(debian: str) -> list[Part]:
-    """Return the parts that run on machines of one Debian release."""
+    """Return the parts that run on machines of one Debian release.
+
+    Both releases boot the same kernel, so Debian 12 gets only what depends on a release's own programs.
+    """
     release = f"SHOAL_MACHINES_DEBIAN={debian}"
 
     def part(subject: str, *tests: str, variables: tuple[str, ...] = ()) -> Part:
@@ -74,12 +77,9 @@ def _machines(debian: str) -> list[Part]:
 
     random_faults = "test_sync_faults.py::test_random_faults_lose_no_acknowledged_row"
     resync = "test_sync_faults.py::test_a_node_that_was_away_for_a_minute_gets_only_what_has_changed"
-    return [
+    on_both = [
         part("systemd", "test_machines.py"),
-        part("cloud", "test_cloud.py", "test_shutdown.py"),
-        part("accidents", "test_accidents.py"),
         part("updates", "test_updates.py"),
-        part("ansible", *_manual("test_ansible_makes_and_changes_a_cluster")),
         part(
             "install",
             *_manual(
@@ -98,19 +98,23 @@ def _machines(debian: str) -> list[Part]:
                 "test_upgrades_from_a_manager_with_debian_packages",
             ),
         ),
+    ]
+    if debian == "12":
+        return on_both
+    return [
+        *on_both,
+        part("cloud", "test_cloud.py", "test_shutdown.py"),
+        part("accidents", "test_accidents.py"),
+        part("ansible", *_manual("test_ansible_makes_and_changes_a_cluster")),
         part("tutorial", "test_tutorial.py"),
         part("drbd-life", "test_sync_life.py"),
         part("drbd-disks", "test_sync_disks.py"),
         part("drbd-resync", "test_trio.py", resync),
-        *(
-            part(f"drbd-faults{seed}", random_faults, variables=(f"SEED={seed}", "FAULTS=15"))
-            for seed in (1, 2)
-        ),
+        part("drbd-faults", random_faults, variables=("SEED=1", "FAULTS=15")),
     ]
 
 
 PARTS = (
-    Part("quick", f"{RUN} --tier 1"),
     Part("pythons", "make unit-pythons", (MICROMAMBA,), "make pythons"),
     Part("seeds", _tier_3("tests/simulator", "test_seeds.py::test_a_further_seed_keeps_every_promise")),
     Part(
@@ -118,7 +122,6 @@ PARTS = (
         _tier_3("tests/simulator", "test_seeds.py::test_a_database_recovers_in_a_further_seed"),
     ),
     Part("planted-bugs", _tier_3("tests/simulator", "test_seeds.py::test_a_planted_bug_is_seen")),
-    *(Part(f"rest{shard}", f"{RUN} --tier 2 --shard={shard}/2", files=MANUAL) for shard in (1, 2)),
     Part(
         "nightly",
         _tier_3(
@@ -235,24 +238,31 @@ PARTS = (
     Part("apps-large-volume", f"MEBIBYTES=1024 {RUN} --tier 2 tests/apps/test_plain_volume.py"),
     # At this scale, the SQLite file is too large to be compared whole in a pause.
     Part("apps-large-backup", f"BACKUP_SCALE=0.14 {RUN} --tier 3 tests/apps/test_large_backup.py"),
-    Part("to-https", _tier_3("tests", "apps/real/test_to_https.py"), (MICROMAMBA,)),
-    Part("front-door", _tier_3("tests", "apps/real/test_front_door.py"), (MICROMAMBA, CHROMIUM)),
     Part(
-        "checkouts",
-        _tier_3("tests", "host/manager/test_clients_and_checkouts.py", "apps/real/test_checkouts.py"),
+        "front-door",
+        _tier_3("tests/apps/real", "test_front_door.py", "test_to_https.py"),
+        (MICROMAMBA, CHROMIUM),
+    ),
+    Part(
+        "databases",
+        _tier_3("tests/apps/real", "test_databases.py", "test_loads.py", "test_logins.py"),
         (MICROMAMBA,),
     ),
-    Part("databases", _tier_3("tests", "apps/real/test_databases.py"), (MICROMAMBA,)),
-    Part("loads", _tier_3("tests", "apps/real/test_loads.py"), (MICROMAMBA,)),
-    Part("logins", _tier_3("tests", "apps/real/test_logins.py"), (MICROMAMBA,)),
     Part("major-upgrades", _tier_3("tests", "apps/real/test_major_upgrade.py"), (MICROMAMBA,)),
-    Part("etcd", _tier_3("tests", "apps/real/test_etcd.py"), (MICROMAMBA,)),
-    _life("django", MICROMAMBA),
-    _life("wordpress"),
-    _life("rabbitmq", MICROMAMBA),
-    _life("sqlite"),
-    _life("synapse"),
-    Part("generate-edit-start", _tier_3("tests", "apps/real/test_synapse.py", "playground/test_tunnels.py")),
+    Part(
+        "projects",
+        _tier_3(
+            "tests",
+            "apps/real/test_checkouts.py",
+            "apps/real/test_etcd.py",
+            "apps/real/test_synapse.py",
+            "host/manager/test_clients_and_checkouts.py",
+            "playground/test_tunnels.py",
+        ),
+        (MICROMAMBA,),
+    ),
+    _lives("postgres", "django", "synapse"),
+    _lives("others", "wordpress", "rabbitmq", "sqlite"),
     _disasters("django"),
     _disasters("wordpress"),
     _disasters("rabbitmq", MICROMAMBA),

@@ -11,8 +11,7 @@ import pytest
 import yaml
 
 from tests.suite import cpu_budget, tiers
-from tests.suite.sources import Sources
-from tests.sweep import fingerprints, results
+from tests.sweep import results
 from tests.sweep.__main__ import FAILED, INCOMPLETE, INTERRUPTED, main
 from tests.sweep.parts import PARTS, Need, Part
 from tests.sweep.results import Result, State
@@ -60,6 +59,7 @@ def test_the_nightly_workflow_runs_every_nightly_module():
 def test_the_workflow_can_list_the_parts_without_any_library():
     names = subprocess.check_output([sys.executable, "-S", "-m", "tests.sweep", "--list"], text=True).split()
     assert sorted(names) == sorted({part.name for part in PARTS})
+    assert len(names) <= 50, "add the tests to a part that exists"
 
 
 def test_a_failure_hides_no_other_part_and_only_the_failure_is_run_again(clone, capfd):
@@ -126,16 +126,6 @@ def test_an_edit_to_prose_voids_only_the_parts_that_read_it(clone, page, old, ne
     Path(page).write_text(text.replace(old, new))
     assert main([], parts) == 0
     assert ran() == repeated
-
-
-def test_the_parts_of_tier_2_name_every_page_that_its_tests_read():
-    sources, modules = Sources(ROOT), tiers.modules(ROOT, tiers.Tiers.read().listed())
-    in_tier = [module for module, groups in modules.items() if any(group.tier == 2 for group in groups)]
-    read = set().union(*map(sources.excerpts, in_tier))
-    named = fingerprints.excerpts(next(part for part in PARTS if part.name == "rest1"), sources)
-    pages = [str(path.relative_to(ROOT)) for path in (*ROOT.glob("*.md"), *ROOT.glob("bench/*.md"))]
-    unnamed = [page for page in pages if not any(each.is_on(page) for each in named)]
-    assert [(each, page) for each in read for page in unnamed if each.is_on(page)] == []
 
 
 def test_a_part_does_not_pass_for_files_that_changed_while_it_ran(clone):
