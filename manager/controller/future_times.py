@@ -13,7 +13,6 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from cluster.objects import Cluster, ClusterImage, DataMove, Node, ReplicatedVolume, StoreObject, Task
-from cluster.objects.formats import CORRECTED_DATES
 from cluster.objects.user import User
 from cluster.seams import SECOND, Clock
 from cluster.states import NodeState
@@ -21,7 +20,6 @@ from cluster.system.wall_clock import CHECK_INTERVAL, StepDetector, fitting_dead
 from manager.controller.loop import PeriodicController
 from manager.stacks.records import all_expiries, read_stack, write_stack
 from manager.store import Store, Transaction, View
-from manager.store.format import allows
 
 log = logging.getLogger("shoal.clock")
 
@@ -182,8 +180,6 @@ class TimeCorrector(PeriodicController):
 
     async def _correct_deadlines(self) -> None:
         view, now = self.store.view(), self.clock.now()
-        if not allows(view, CORRECTED_DATES):
-            return
         if ahead := [
             name for name, each in all_expiries(view).items() if is_future(each.at - each.after, now)
         ]:

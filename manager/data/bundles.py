@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from cluster.extensions.affinity import affinity
 from cluster.extensions.failover import AFTER
 from cluster.extensions.storage.data import is_guarded
-from cluster.objects import DataClaim, DataMove, Node, ReplicatedVolume, Service, Task
+from cluster.objects import DataClaim, Node, ReplicatedVolume, Service, Task
 from cluster.spec import Mount
 from cluster.states import Availability, UpdateState
 from cluster.volumes.holdings import holdings
@@ -181,10 +181,7 @@ def move_id(node_id: str, bundle: Bundle) -> str:
 
 def unable(node: Node) -> str:
     """Return why a node can neither send nor receive volumes in a move, or "" if the node can."""
-    engine = node.description.engine
-    if DataMove.kind not in engine.knows:
-        return "Shoal is too old to move volumes"
-    return "" if ("Volume", DRIVER) in engine.plugins else "rsync is missing"
+    return "" if ("Volume", DRIVER) in node.description.engine.plugins else "rsync is missing"
 
 
 def immovable(node: Node, bundle: Bundle) -> str:

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from cluster.errors import FailedPrecondition
 from cluster.objects import Cluster, DataClaim, Node, ReplicatedVolume, Service, Task
 from cluster.objects.data_claim import DataMark, claim_id, last_uses
-from cluster.objects.formats import DATA_GUARD, Format
 from cluster.seams import SECOND
 from cluster.spec import Mount, RestartPolicy
 from cluster.states import NodeState, RestartCondition, TaskState
@@ -49,7 +48,6 @@ from manager.data.new_folders import EndCreation, are_created, folders_to_create
 from manager.data.placement import data_rule
 from manager.data.writers import stack_in, writes
 from manager.store import Event, Transaction, View
-from manager.store.format import allows, cluster_format
 
 REPORTED_WITHIN = 30 * SECOND
 """A node that is up is expected to report a new volume within this time."""
@@ -150,7 +148,7 @@ def _unrecorded_foreign(view: View, task: Task) -> set[str]:
     """Return a running task's sources on a file server that `Cluster.foreign_data` does not list yet."""
     reported = task.status.container.foreign_mounts if task.running and task.status.container else ()
     cluster = view.cluster() if reported and is_bound(view, task) else None
-    if cluster is None or cluster_format(view) < Format.FIFTH:
+    if cluster is None:
         return set()
     return set(reported).difference(cluster.foreign_data.get(task.service_name, ()))
 
@@ -174,10 +172,7 @@ def _can_check(node: Node | None, claim: DataClaim, data: Data) -> bool:
 
 
 def _data_to_claim(view: View, task: Task) -> list[Data]:
-    if not is_bound(view, task) or not allows(view, DATA_GUARD):
-        return []
-    # The managers of 0.3.0 would take a reader's claim for a writer's.
-    return [each for each in local_data(view, task) if each.written or cluster_format(view) >= Format.FIFTH]
+    return list(local_data(view, task)) if is_bound(view, task) else []
 
 
 def _claim_after_assignment(view: View, task: Task, data: Data) -> DataClaim:
@@ -496,7 +491,7 @@ def _missing_claims(view: View, task: Task) -> Iterator[DataClaim]:
     volumes. A pending task may be waiting for the node that has its volumes. Those volumes get claims too,
     because Shoal moves only claimed volumes to a node that can run the task.
     """
-    for each in locations(view, task) if _waits(view, task) and allows(view, DATA_GUARD) else ():
+    for each in locations(view, task) if _waits(view, task) else ():
         claim = _new_claim(task, each.data)
         is_new = view.get(DataClaim, claim.id) is None
         if is_new and each.node and not claim.is_folder and each.data in _data_to_claim(view, task):

@@ -1,8 +1,8 @@
 """Tells when a task may start elsewhere without an image-declared volume that contains no files. Pure.
 
 Only a node's explicit report of an empty volume counts. A missing report proves nothing, since reports can be
-late, truncated, or from an earlier version of Shoal. While the volume's node accepts tasks, the next task
-must still start there, because a program may write its first file when it stops.
+late or truncated. While the volume's node accepts tasks, the next task must still start there, because a
+program may write its first file when it stops.
 """
 
 from cluster.objects import Node

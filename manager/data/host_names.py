@@ -1,8 +1,8 @@
 """Chooses a stable container host name for each guarded replica that has data.
 
 The *usual name* is derived from the service's name and the slot, so it need not be stored.
-`Cluster.host_names` records the exceptions. Most are replicas that ran under an earlier version of Shoal,
-with their container's id as host name.
+`Cluster.host_names` records the exceptions. Most are replicas that ran without the data guard, with their
+container's id as host name.
 
 A `replica` here is a string of the form SERVICE.SLOT. For a global service it is SERVICE.@HOST, with the
 node's hostname rather than its id, because a restore gives nodes new ids.
@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, Service, Task
 from cluster.objects.data_claim import slot_name
-from cluster.volumes.host_names import KEPT_HOST_NAMES, has_data
+from cluster.volumes.host_names import has_data
 from manager.controller.plan import Change
 from manager.data.writers import labels_of
 from manager.store import Transaction, View
@@ -47,7 +47,7 @@ def host_name_for(tx: Transaction, task: Task) -> str:
 
     If an earlier task of the service ran under a name that is not recorded yet, record that name first.
     """
-    if not _may_keep_name(tx, task) or not _node_keeps_names(tx, task):
+    if not _may_keep_name(tx, task):
         return ""
     if task.ran_on or not task.slot:  # the controller may not have seen its predecessor yet
         neighbours = tx.tasks_on_node(task.ran_on or task.node_id) if _expects_data(tx, task) else ()
@@ -83,13 +83,8 @@ def is_unrecorded(view: View, task: Task) -> bool:
 
 
 def needs_record(view: View, tasks: Iterable[Task]) -> bool:
-    """Return whether any of these tasks has a host name that must be stored for its successor to get it too.
-
-    Tasks on nodes whose version of Shoal has no stable host names are ignored, because every task there gets
-    a new name.
-    """
-    with_data = (task for task in tasks if has_data(task) and _node_keeps_names(view, task))
-    return bool(_unexpected(view, _names_in_use(view, with_data)))
+    """Return whether any of these tasks has a host name that must be stored for its successor to get it."""
+    return bool(_unexpected(view, _names_in_use(view, filter(has_data, tasks))))
 
 
 @dataclass(frozen=True)
@@ -154,8 +149,3 @@ def _may_keep_name(view: View, task: Task) -> bool:
     spec = task.spec.container_spec
     is_replica = task.one_off is None and task.job_iteration is None and not task.pulls_for
     return is_replica and spec is not None and not spec.hostname and is_guarded(labels_of(view, task))
-
-
-def _node_keeps_names(view: View, task: Task) -> bool:
-    node = view.get(Node, task.node_id)
-    return node is not None and KEPT_HOST_NAMES in node.description.engine.knows

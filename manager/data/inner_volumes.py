@@ -8,12 +8,10 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from cluster.objects import Node, Service
-from cluster.objects.formats import Format, format_of
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
 from cluster.volumes.holdings import holdings
 from cluster.volumes.image_volumes import inner_volume_warning, is_marked, mount_above
 from cluster.volumes.local_data import local_volumes
-from manager.constraint.enforcer import available
 from manager.store import View
 
 
@@ -40,15 +38,12 @@ def without_inner_volumes(view: View, spec: ServiceSpec, old: Service | None) ->
 
     Shoal adds a named mount for each volume that an image declares. Inside another mount, that volume would
     hide part of the enclosing mount. The named mount is kept all the same if the `old` service has it, or if
-    its volume contains data. Nothing is removed while an available node runs an earlier version of Shoal,
-    because that node would create anonymous volumes instead.
+    its volume contains data.
     """
     container, mounts = spec.task_template.container_spec, spec.task_template.mounts
     had = {each.source for each in old.spec.task_template.mounts} if old else set()
     inner = [m for m in mounts if is_marked(m) and m.source not in had and mount_above(mounts, m.target)]
     if container is None or not inner:
-        return spec
-    if any(available(node) and (format_of(node.description) or 0) < Format.FOURTH for node in view.all(Node)):
         return spec
     kept = [each for each in mounts if each not in inner or _has_data(view, each)]
     template = replace(spec.task_template, container_spec=replace(container, mounts=kept))

@@ -18,7 +18,6 @@ from msgspec.structs import replace
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, ReplicatedVolume, Service, Task
 from cluster.objects.data_claim import DatabaseRun, ForgottenRun
-from cluster.objects.formats import Format
 from cluster.spec.image_names import may_be_same_image
 from cluster.volumes.holdings import holdings
 from cluster.volumes.task_data import data_of
@@ -26,7 +25,6 @@ from manager.data.location import Location, is_bound, is_replicated, locations
 from manager.data.newest import recoveries
 from manager.data.writers import labels_of
 from manager.store import Transaction, View
-from manager.store.format import cluster_format
 
 
 class LaterImage(NamedTuple):
@@ -184,7 +182,7 @@ def tell_copies(tx: Transaction, runs: Iterable[DatabaseRun]) -> None:
     record. They can then report the run after a recovery, even if the database's node was lost with the
     managers.
     """
-    for run in runs if cluster_format(tx) >= Format.FIFTH else ():
+    for run in runs:
         volume = tx.get(ReplicatedVolume, run.source)
         if volume is not None and (volume.database_run is None or volume.database_run.at < run.at):
             tx.update(replace(volume, database_run=run))

@@ -128,7 +128,7 @@ def hold_on_node(view: View, task: Task) -> Hold | None:
     if not task.lacks_data:
         return None
     data = tuple(each for each in locations(view, task) if each.data.source in task.status.missing_data)
-    verdicts = {task.status.data_verdicts.get(each.data.source) for each in data}  # 0.3.0 reports none
+    verdicts = {task.status.data_verdicts.get(each.data.source) for each in data}
     if Verdict.RESTORING.name in verdicts:
         kind = HoldKind.RESTORING
     elif verdicts == {Verdict.NO_SHARE.name}:

@@ -174,14 +174,12 @@ def _for_tied_task(view: View, task: Task, hold: Hold, now: int) -> list[Way]:
 def _for_uncleared_node(view: View, task: Task, node: Node) -> Way:
     """Return the remedy for an `uncleared` hold: `node` has yet to delete the volumes of a removed stack.
 
-    The node retries by itself, so the user only has to wait, fix the reported error, or upgrade the node.
+    The node retries by itself, so the user only has to wait, or to fix the reported error.
     """
     removal, name = view.get(StackRemoval, stack_in(task.service_labels)), node.display_name
     doomed = (each for each in (removal.remnants if removal else ()) if each.fate is Fate.DOOMED)
     action = f"Wait until node {name} has deleted them, and check its log if that takes long"
-    if StackRemoval.kind not in node.description.engine.knows:
-        action = f"Upgrade Shoal on node {name}, whose version can't delete them"
-    elif failed := next((each for each in doomed if each.node_id == node.id and each.why), None):
+    if failed := next((each for each in doomed if each.node_id == node.id and each.why), None):
         action = f"Fix what keeps node {name} from deleting volume {failed.name} ({failed.why})"
     return Way(action, "only the removed stack's data is lost")
 

@@ -7,10 +7,9 @@ or changed mount, so that a mere restart never gives a service a different devic
 
 from msgspec.structs import replace
 
-from cluster.errors import Conflict, FailedPrecondition
-from cluster.objects import Deployment, Node, Service
+from cluster.errors import Conflict
+from cluster.objects import Node, Service
 from cluster.spec import Mount, ServiceSpec
-from cluster.states import NodeState
 from cluster.values.stack_label import AS_MOUNTED, STACK
 from cluster.volumes.empty_volumes import FLAG
 from cluster.volumes.holdings import holdings
@@ -25,7 +24,7 @@ def with_volume_marks(view: View, spec: ServiceSpec, old: Service | None) -> Ser
 
     The label makes the node apply the mount's driver options and labels to an existing volume. An unchanged
     mount keeps the label if it had it in the stored service `old`. Raises ShoalError if the new settings
-    would hide existing data, or if a node is too old to apply them.
+    would hide existing data.
     """
     container = spec.task_template.container_spec
     if container is None or not container.mounts:
@@ -53,17 +52,8 @@ def _marked(view: View, spec: ServiceSpec, mount: Mount, old: Mount | None) -> M
         raise Conflict(_hidden(mount.source, where))
     names = {name for name, each in volume_names("", spec).items() if each.source == mount.source}
     for node in view.all(Node):
-        if unfit(spec.task_template, node):
-            continue
-        if new.options and (filled := names & holdings(node).filled):
+        if new.options and not unfit(spec.task_template, node) and (filled := names & holdings(node).filled):
             raise Conflict(_hidden(min(filled), f"in its folder on {node.display_name}"))
-        knows = Deployment.kind in node.description.engine.knows or node.status.state is NodeState.UNKNOWN
-        if had is not None and not knows:
-            raise FailedPrecondition(
-                f"the settings of volume {mount.source} have changed, but node {node.display_name} runs an "
-                "older version of Shoal and would keep the old settings. Upgrade the node first, or give "
-                f"the volume another name in the file and deploy with {FLAG}"
-            )
     return with_mark(mount, marked=True)
 
 

@@ -12,7 +12,6 @@ from cluster.ids import new_id
 from cluster.objects import DeploymentStep, Network, Service
 from cluster.objects.deployment import Stage, StepAction, StepState
 from cluster.objects.deployment_policy import Kind
-from cluster.objects.formats import CREATED_SERVICES
 from cluster.spec import ServiceSpec
 from cluster.spec.sent_objects import sent_objects
 from cluster.spec.stored_form import with_defaults
@@ -39,7 +38,6 @@ from manager.orchestrator.snapshot import update_paused
 from manager.rbac.scoped import unscoped, with_references
 from manager.stacks.defaults import has_defaults
 from manager.store import Transaction, View
-from manager.store.format import allows, check_allows
 
 
 def draft(
@@ -98,7 +96,6 @@ def draft(
     if old is not None and any(step.new_folders.values()) and step.new_folders != old.new_folders:
         step = replace(step, action=StepAction.UPDATE, before=_before(old))
     if wanted.no_start and (old is None or old.stopped):
-        check_allows(tx, CREATED_SERVICES)
         step = replace(step, no_start=True)
         return step if step.changed else replace(step, state=StepState.APPLIED)
     if old is not None and old.stopped:  # updating a stopped service starts it
@@ -154,7 +151,7 @@ def draft_record(
         one_way=member.migration or is_never_undone(tx, old),
         network_names={id: each.spec.name for id in targets if (each := unscoped(tx).get(Network, id))},
         keeps_scale=released is not None and released.keeps_scale,
-        no_start=is_unstarted(tx, old) and allows(tx, CREATED_SERVICES),
+        no_start=is_unstarted(tx, old),
     )
 
 

@@ -16,7 +16,6 @@ from cluster.inputs.history import Records
 from cluster.objects import Deployment, DeploymentStep, Service, StackRemoval, Task
 from cluster.objects.deployment import DeploymentStatus, RemovalPhase, StepAction, StepKind, StepState
 from cluster.objects.deployment_policy import Kind
-from cluster.objects.formats import DATABASE_UPGRADES, DEPLOYMENTS
 from cluster.protocol.diagnosis import DataPath, NodeReport
 from cluster.rbac import Caller, UserRole, caller_in
 from cluster.seams import SECOND, Clock, Random
@@ -61,7 +60,6 @@ from manager.stacks.inputs import store_inputs
 from manager.stacks.restoring import restore_remembered
 from manager.stacks.secret_values import mark_secret
 from manager.store import Store, Transaction, View
-from manager.store.format import check_allows
 
 _MAX_TOLD = 100
 _AN_OBJECT = 3
@@ -126,11 +124,8 @@ async def plan(
     Raises ShoalError if the request cannot be planned at all. Other reasons to refuse the request are part of
     the result.
     """
-    check_allows(view, DEPLOYMENTS)
     if wanted.backup or wanted.upgrade_database:
         caller.require(UserRole.ADMIN)
-    if wanted.upgrade_database:
-        check_allows(view, DATABASE_UPGRADES)
     if wanted.objects > MAX_OBJECTS:
         raise InvalidArgument(f"the stack has {wanted.objects} objects; the limit is {MAX_OBJECTS}")
     present, last, cluster = services_of(view, stack), newest(view, stack), view.cluster()

@@ -6,8 +6,7 @@ from ipaddress import ip_address, ip_network
 from msgspec.structs import replace
 
 from cluster.objects import FloatingAddress, Node
-from cluster.objects.formats import Format, format_of
-from cluster.objects.ingress import INGRESS_SETTINGS, Ingress
+from cluster.objects.ingress import Ingress
 from cluster.protocol.floating import LEASE, RENEWAL, Answer, Lease, Reports
 from cluster.seams import SECOND
 from cluster.states import Availability, NodeState
@@ -45,7 +44,7 @@ def candidates(view: View) -> Candidates:
         suited = [
             node
             for node in nodes
-            if node.id == wanted.holder or (node.id in eligible and _suits(wanted, node))
+            if node.id == wanted.holder or (node.id in eligible and not objection(wanted, node))
         ]
         ranked = sorted((_rank(wanted, node), node.id, node) for node in suited)
         by_id[wanted.address] = [node for _, _, node in ranked[:MAX_CANDIDATES]]
@@ -56,13 +55,9 @@ def _keeps_proxy(ingress: Ingress, node: Node) -> bool:
     """Return whether a node has an HTTP port, and will still have one when it has followed the settings."""
     said = node.description
     ports = {"http-port": said.http_port, "https-port": said.https_port}
-    if INGRESS_SETTINGS not in said.engine.knows or selects(ingress, node):
+    if selects(ingress, node):
         return any(ports.values())
     return any(ports.get(name) for name in said.own_http_ports)
-
-
-def _suits(wanted: FloatingAddress, node: Node) -> bool:
-    return (format_of(node.description) or Format.FIRST) >= Format.THIRD and not objection(wanted, node)
 
 
 def _rank(wanted: FloatingAddress, node: Node) -> tuple[bool, ...]:

@@ -8,7 +8,7 @@ from cluster.protocol.messages import ImagesChanged, ManagerMessage
 from cluster.seams import SECOND, Clock
 from manager.audit.records import record_own
 from manager.controller.loop import ControlLoop
-from manager.images.holders import is_up, settled, takes_images
+from manager.images.holders import is_up, settled
 from manager.images.needs import outstanding, unneeded
 from manager.store import Event, Store, Transaction
 
@@ -70,7 +70,7 @@ class ClusterImages(ControlLoop):
             node, (known, at) = view.get(Node, node_id), told.get(node_id, (set(), 0))
             if work <= known and now - at < ROUND:
                 self._told[node_id] = work, at
-            elif node is not None and is_up(node) and takes_images(node):
+            elif node is not None and is_up(node):
                 self._tell(node_id, ImagesChanged())
                 self._told[node_id] = work, now
 

@@ -25,11 +25,6 @@ def is_up(node: Node | None) -> bool:
     return node is not None and node.status.state is not NodeState.DOWN
 
 
-def takes_images(node: Node) -> bool:
-    """Return whether a node's release knows cluster images."""
-    return ClusterImage.kind in node.description.engine.knows
-
-
 def up(node_ids: Iterable[str], nodes: NodesById) -> list[str]:
     """Return those of the nodes that are up."""
     return [each for each in node_ids if is_up(nodes.get(each))]
@@ -61,9 +56,7 @@ def settled(image: ClusterImage, nodes: PersistentMap[str, Node], now: int) -> C
 
 def _candidates(image: ClusterImage, nodes: PersistentMap[str, Node], count: int) -> tuple[str, ...]:
     """Return the best further holders, and the nodes that have failed if they have to fill the number."""
-    able = [
-        node for node in nodes.values() if is_up(node) and takes_images(node) and node.id not in image.holders
-    ]
+    able = [node for node in nodes.values() if is_up(node) and node.id not in image.holders]
     failed = sorted(node.id for node in able if node.id in image.failures)
     fresh = [
         node

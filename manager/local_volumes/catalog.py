@@ -121,12 +121,6 @@ def catalog(view: View, listings: Listings, stacks: tuple[str, ...] = ()) -> Cat
         for node in view.all(Node)
         if (why := _unreached(view, listings, node.id)) and not _is_listed(view, listings, node)
     ]
-    warnings += [
-        f"{hostnames[id]} runs an older version of Shoal, which does not report volume sizes, standalone "
-        "containers or anonymous volumes"
-        for id, answer in listings.answers.items()
-        if not answer.detailed and id in hostnames
-    ]
     for service in () if listings.name else view.all(Service):
         if (not stacks or stack_in(service.spec.labels) in stacks) and (pinned := pinning(view, service)):
             warnings.append(str(pinned))

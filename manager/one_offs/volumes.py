@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from cluster.errors import FailedPrecondition, InvalidArgument
 from cluster.objects import Node, ReplicatedVolume, Service, Task
-from cluster.protocol.one_offs import SHARING_ONE_OFFS, RunRequest
+from cluster.protocol.one_offs import RunRequest
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, Mount, Placement, VolumeOptions
 from cluster.states import NodeState, TaskState
@@ -74,16 +74,11 @@ def with_volumes(
         else:
             data = Data(DataKind.FOLDER, mount.source, mount)
             writer = "" if home is None else _folder_writer(view, service, alone)
-        is_shared = is_declared(service.spec.labels, data)
-        if mount.read_only or not writer or (is_shared and SHARING_ONE_OFFS in node.description.engine.knows):
+        if mount.read_only or not writer or is_declared(service.spec.labels, data):
             continue
         mounts[index] = replace(mounts[index], read_only=True)
-        note = f"{data} is read-only, because {writer} writes it"
-        if is_shared:
-            note += f". To share it with this command, upgrade Shoal on {node.display_name}"
-        else:
-            undeclared.append(data)
-        notes.append(note)
+        undeclared.append(data)
+        notes.append(f"{data} is read-only, because {writer} writes it")
     if undeclared:
         notes.append(
             f"to write {named(undeclared)}, stop the other writers first. If the program allows several, as "

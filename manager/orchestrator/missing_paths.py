@@ -1,11 +1,9 @@
 """A node that lacks a bound path says nothing about the service: its slot tries the other nodes. Pure."""
 
 from cluster.objects import Task
-from cluster.objects.formats import DATA_GUARD
 from manager.constraint.enforcer import available, unfit
 from manager.failover.awaited import NodesById
 from manager.orchestrator.snapshot import ServiceSnapshot
-from manager.store.format import allows
 
 
 def tries_elsewhere(snapshot: ServiceSnapshot, task: Task) -> bool:
@@ -15,8 +13,7 @@ def tries_elsewhere(snapshot: ServiceSnapshot, task: Task) -> bool:
     """
     if not task.status.missing_path or not task.slot or task.node_id in task.restarts.lacking:
         return False
-    view = snapshot.factory.view
-    return (view is None or allows(view, DATA_GUARD)) and _has_untried(snapshot.nodes, task)
+    return _has_untried(snapshot.nodes, task)
 
 
 def error_of(nodes: NodesById, task: Task) -> str:

@@ -21,7 +21,7 @@ from cluster.objects import (
     TaskStatus,
     quota_of,
 )
-from cluster.objects.task import RELIEF, Expectation
+from cluster.objects.task import Expectation
 from cluster.objects.user import team_stacks
 from cluster.rbac import STACK, matches, patterns_of
 from cluster.seams import Random
@@ -200,11 +200,6 @@ class ServiceSnapshot:
         """Says by id which tasks go along with data that leaves their nodes."""
         view = self.factory.view
         return carried(view, self.service.id, self.tasks, self.now) if view is not None else {}
-
-    @cached_property
-    def has_manager_without_relief(self) -> bool:
-        """Says whether a manager of an earlier release, which ignores `Task.relieves`, could come to lead."""
-        return any(node.stops_at(RELIEF) for _, node in self.nodes.items())
 
     @property
     def rolls_back(self) -> bool:

@@ -5,8 +5,7 @@ past, as after an outage, gives the stack more time. A restored cluster counts f
 Only `manager.controller.future_times` brings such an expiry forward.
 
 An expiry that deletes volumes ignores the wall clock. It comes when leaders have counted its whole duration.
-They store their count now and then, and keep its date in line with that. Before the cluster is finalized
-no count can be stored, so each leader counts from the start.
+They store their count now and then, and keep its date in line with that.
 """
 
 from collections.abc import Callable
@@ -16,7 +15,6 @@ from msgspec.structs import replace
 
 from cluster.api.deployments import WantedRemoval
 from cluster.objects import Deployment, Service
-from cluster.objects.formats import CORRECTED_DATES
 from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.rbac import caller_in
 from cluster.seams import SECOND, Clock, Random
@@ -27,7 +25,6 @@ from manager.deployments.releases import newest
 from manager.removals import start
 from manager.stacks.records import KINDS_WITH_EXPIRY, all_expiries, read_expiry, read_stack, write_stack
 from manager.store import Event, Store, Transaction, View
-from manager.store.format import allows
 from manager.store.tables import stack_of
 
 TOLERANCE = 300 * SECOND
@@ -63,7 +60,7 @@ class Postpone(_OfExpiry):
     def apply(self, tx: Transaction) -> None:
         """Write the change."""
         postponed = replace(self.expiry, at=self.now + self.left, generation=self.generation, index=tx.index)
-        if _stores_count(tx, postponed):
+        if postponed.volumes:
             postponed = replace(postponed, counted=postponed.after - self.left)
         write_stack(tx, replace(read_stack(tx, self.stack), expiry=postponed))
 
@@ -104,10 +101,6 @@ class Expire(_OfExpiry):
         wanted = WantedRemoval(volumes=expiry.volumes, variables=expiry.variables)
         removal = replace(start.planned(tx, self.stack, caller, wanted, self.now), expired=True)
         start.begin(tx, removal, caller, self.rng)
-
-
-def _stores_count(view: View, expiry: ScheduledExpiry) -> bool:
-    return expiry.volumes and allows(view, CORRECTED_DATES)
 
 
 def _is_count_outdated(expiry: ScheduledExpiry, now: int, left: int, elapsed: int) -> bool:
@@ -154,7 +147,7 @@ def decide(
         plan.do(Postpone(stack, expiry, now, min(expiry.after, GRACE), expiry.generation))
     elif left <= 0 and leased:
         plan.wake(now + _BUSY, _BUSY)
-    elif left > 0 and _stores_count(view, expiry) and _is_count_outdated(expiry, now, left, elapsed):
+    elif left > 0 and expiry.volumes and _is_count_outdated(expiry, now, left, elapsed):
         plan.do(StoreCount(stack, expiry, now, left))
     elif left > 0 and now + left - expiry.at > TOLERANCE:
         plan.do(Postpone(stack, expiry, now, left, expiry.generation))

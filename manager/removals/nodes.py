@@ -41,13 +41,9 @@ def with_remnants(removal: StackRemoval, news: Iterable[Remnant]) -> StackRemova
 
 
 def has_no_part(view: View, removal: StackRemoval, node_id: str) -> bool:
-    """Return whether a node was removed, or is of a release that takes no order and has no such volume."""
+    """Return whether a node was removed, or has never described itself and has no such volume."""
     node = view.get(Node, node_id)
-    return node is None or not (_takes_orders(node) or doomed_on(view, removal, node))
-
-
-def _takes_orders(node: Node) -> bool:
-    return StackRemoval.kind in node.description.engine.knows
+    return node is None or not (node.description.engine.version or doomed_on(view, removal, node))
 
 
 def doomed_on(view: View, removal: StackRemoval, node: Node) -> set[str]:
@@ -91,8 +87,6 @@ def hindrance(view: View, removal: StackRemoval, node_id: str) -> str:
     node = view.get(Node, node_id)
     if node is None or node.status.state is NodeState.DOWN:
         return "it is down"
-    if not _takes_orders(node):
-        return "it runs an older version of Shoal and must be upgraded"
     errors = (each.why for each in removal.remnants if each.node_id == node_id and each.fate is Fate.DOOMED)
     return next(filter(None, errors), "")
 

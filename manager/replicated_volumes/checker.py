@@ -8,9 +8,8 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from cluster.objects import Node, ReplicatedVolume
+from cluster.objects import ReplicatedVolume
 from manager.audit.volumes import new_failovers
-from manager.replicated_volumes.nodes import Nodes
 from manager.replicated_volumes.states import (
     EXISTING,
     TRANSITIONS,
@@ -32,7 +31,7 @@ MAY_TAKE_OVER = ReplicaRole.IN_SYNC | ReplicaRole.RELEASED
 def record_illegal_change(tx: Transaction, name: str) -> None:
     """Record it in the same transaction if its write of this volume is illegal."""
     old, new = tx.base.get(ReplicatedVolume, name), tx.get(ReplicatedVolume, name)
-    if not (finding := illegal(tx.base.by_id(Node), old, new)):
+    if not (finding := illegal(old, new)):
         return
     log.error("illegal change of a volume", extra={"reason": finding})
     cluster = tx.cluster()
@@ -52,7 +51,7 @@ def acknowledge_illegal_change(tx: Transaction, name: str) -> str:
     return finding
 
 
-def illegal(nodes: Nodes, old: ReplicatedVolume | None, new: ReplicatedVolume | None) -> str:
+def illegal(old: ReplicatedVolume | None, new: ReplicatedVolume | None) -> str:
     """Say what is illegal about a write; "" if nothing is. None stands for no record."""
     if (volume := new or old) is None:
         return ""
@@ -63,15 +62,13 @@ def illegal(nodes: Nodes, old: ReplicatedVolume | None, new: ReplicatedVolume | 
         another = new.node_id != old.node_id and phase(new) is not Phase.OWNER_UNKNOWN
         if new.generation < old.generation + another:
             return f"volume {name} had an illegal state change: its generation number did not increase"
-    for change, rows in explained(nodes, old or ReplicatedVolume(id=name), new or ReplicatedVolume(id=name)):
+    for change, rows in explained(old or ReplicatedVolume(id=name), new or ReplicatedVolume(id=name)):
         if not rows:
             return f"volume {name} had an illegal state change: {change}"
     return ""
 
 
-def explained(
-    nodes: Nodes, old: ReplicatedVolume, new: ReplicatedVolume
-) -> Iterator[tuple[str, list[Transition]]]:
+def explained(old: ReplicatedVolume, new: ReplicatedVolume) -> Iterator[tuple[str, list[Transition]]]:
     """Yield each change of a write that needs a transition, with those that allow it."""
     if phase(old) is phase(new) is Phase.ABSENT:
         return
@@ -85,7 +82,7 @@ def explained(
     ]
     phases = f"{phase(old).name} to {phase(new).name} ({back_end}{loss and f', a loss by {loss}'})"
     if (old.node_id, old.generation, not old.sync) != (new.node_id, new.generation, not new.sync):
-        was, former = role(nodes, old, new.node_id), role(nodes, new, old.node_id)
+        was, former = role(old, new.node_id), role(new, old.node_id)
         change = f"{phases}, with a new owner that was {was.name}, and a former one that is {former.name}"
         yield change, [row for row in rows if row.former and former in row.former and was in row.was]
         return
@@ -93,7 +90,7 @@ def explained(
     if phase(old) is not phase(new) or loss:
         yield phases, [row for row in rows if row.becomes is None]
     for node_id in (*(each.node_id for each in new.copies), *([new.sync.secondary] if new.sync else [])):
-        was, now = role(nodes, old, node_id), role(nodes, new, node_id)
+        was, now = role(old, node_id), role(new, node_id)
         if now is not was and now in MAY_TAKE_OVER:
             change = f"{phases}, with a node from {was.name} to {now.name}"
             yield change, [row for row in rows if row.becomes is now and was in row.was]

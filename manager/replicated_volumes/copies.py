@@ -17,8 +17,6 @@ from manager.replicated_volumes.nodes import (
     Nodes,
     able,
     host,
-    ignores_size,
-    knows_leases,
     owner_host,
     reached,
 )
@@ -66,11 +64,7 @@ def receivers(view: View, volume: ReplicatedVolume) -> tuple[str, ...]:
     eligible = [
         node
         for node in view.all(Node)
-        if node.id != volume.node_id
-        and able(node)
-        and not ignores_size(nodes, volume, node.id)
-        and volume.id not in holdings(node).filled
-        and (node.id not in volume.overtaken or knows_leases(nodes, node.id))
+        if node.id != volume.node_id and able(node) and volume.id not in holdings(node).filled
     ]
     eligible.sort(
         key=lambda node: (

@@ -13,7 +13,7 @@ from cluster.volumes.empty_volumes import FLAG
 from cluster.volumes.holdings import holdings
 from cluster.volumes.replicated import Answer, CopyAssignment, Disown, Verdict, Wanted, volumes_of
 from manager.replicated_volumes.mounts import why_local
-from manager.replicated_volumes.nodes import address, host, ignores_size, knows_leases, reached
+from manager.replicated_volumes.nodes import address, host, reached
 from manager.replicated_volumes.outage import blocked, unfinished
 from manager.replicated_volumes.states import EXISTING, phase
 from manager.replicated_volumes.users import using
@@ -37,7 +37,7 @@ def take(
         return volume, Answer(
             wait=f"volume {volume.id} is in use by task {user.name} on {host(nodes, user.node_id)}"
         )
-    if why := unfinished(volume) or blocked(nodes, volume) or ignores_size(nodes, volume, node_id):
+    if why := unfinished(volume) or blocked(nodes, volume):
         return volume, Answer(wait=why)
     emptied, claimed = volume.removed and node_id in volume.folders, volume.task_id == task.id
     volume = replace(with_folder(volume, node_id), task_id=task.id, service_name=task.service_name)
@@ -167,9 +167,8 @@ def assignment(view: View, volume: ReplicatedVolume, node_id: str) -> CopyAssign
             if node_id in volume.folders
             else None
         )
-    modern = knows_leases(nodes, node_id)
-    if volume.node_id in ("", node_id) or (node_id in volume.overtaken and not modern):
-        return None  # the latter would overwrite what it has to set aside
+    if volume.node_id in ("", node_id):
+        return None
     keep = CopyAssignment(
         volume.id, generation=volume.generation, owner=volume.node_id, converted_from=volume.converted_from
     )
@@ -188,7 +187,7 @@ def assignment(view: View, volume: ReplicatedVolume, node_id: str) -> CopyAssign
         )
     elif node_id in volume.folders and has_its_copies(volume) and not _wanted_at(view, volume, node_id):
         return replace(keep, removed=True)
-    return keep if modern and node_id in volume.folders else None
+    return keep if node_id in volume.folders else None
 
 
 def _copy_interval(owner: Node | None, volume: ReplicatedVolume) -> int:

@@ -135,7 +135,7 @@ def newest_copy(nodes: Nodes, volume: ReplicatedVolume) -> VolumeCopy | None:
 
 def fenced(nodes: Nodes, volume: ReplicatedVolume, copy: VolumeCopy) -> bool:
     """Tell whether the owner is down and has stopped its writers, as far as its service asks for that."""
-    return not reached(nodes, volume.node_id) and COPY_TAKES_OVER.open_to(nodes, volume, copy.node_id)
+    return not reached(nodes, volume.node_id) and COPY_TAKES_OVER.open_to(volume, copy.node_id)
 
 
 def too_old(volume: ReplicatedVolume, copy: VolumeCopy) -> bool:
@@ -177,7 +177,7 @@ def failed_over(
 def secondary_due(view: View, volume: ReplicatedVolume) -> bool:
     """Tell whether the secondary is to take over. A failed copy, or a user's request, needs no delay."""
     secondary, nodes = mirror(volume).secondary, view.by_id(Node)
-    if not (reached(nodes, secondary) and SECONDARY_TAKES_OVER.open_to(nodes, volume, secondary)):
+    if not (reached(nodes, secondary) and SECONDARY_TAKES_OVER.open_to(volume, secondary)):
         return False
     if phase(volume) is not Phase.OVERDUE:
         return True

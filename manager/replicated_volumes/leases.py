@@ -2,21 +2,14 @@
 
 from msgspec.structs import replace
 
-from cluster.objects import VOLUME_LEASES, Node, ReplicatedVolume
+from cluster.objects import Node, ReplicatedVolume
 from cluster.volumes.leases import Grant, Held, Holder
 from manager.replicated_volumes.decide import with_error
-from manager.replicated_volumes.failover import delay_of
 from manager.replicated_volumes.nodes import address, host
 from manager.store import View
 
 SIZE_STEP = 0.05
 """A size is written when it has changed by this share."""
-
-
-def offered(view: View, volume: ReplicatedVolume) -> int:
-    """Return the delay of the owner's lease: 0, which fences nobody, while an older manager may lead."""
-    older = any(node.stops_at(VOLUME_LEASES) for node in view.all(Node))
-    return 0 if older else delay_of(view, volume)
 
 
 def renewed(volume: ReplicatedVolume, delay: int, held: Held | None) -> ReplicatedVolume:

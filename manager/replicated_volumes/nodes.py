@@ -3,8 +3,7 @@
 from collections.abc import Iterable
 from typing import Protocol
 
-from cluster.objects import VOLUME_LEASES, Node, ReplicatedVolume
-from cluster.objects.formats import FEATURES, VOLUME_SIZES, format_of
+from cluster.objects import Node, ReplicatedVolume
 from cluster.objects.replicated_volume import UNKNOWN_OWNER
 from cluster.states import Availability, NodeState
 from cluster.volumes.replicated import DRIVER
@@ -37,23 +36,6 @@ def able(node: Node) -> bool:
     """Tell whether a node takes new tasks and copies of replicated volumes."""
     takes = node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
     return takes and ("Volume", DRIVER) in node.description.engine.plugins
-
-
-def knows_leases(nodes: Nodes, node_id: str) -> bool:
-    """Tell whether a node's version of Shoal fences writers and sets data aside."""
-    node = nodes.get(node_id)
-    return node is not None and VOLUME_LEASES in node.description.engine.knows
-
-
-def ignores_size(nodes: Nodes, volume: ReplicatedVolume, node_id: str) -> str:
-    """Say why a node may not have a volume whose size its version of Shoal would pass over; else ""."""
-    node = nodes.get(node_id)
-    if not volume.capacity or node is None or (format_of(node.description) or 0) >= FEATURES[VOLUME_SIZES]:
-        return ""
-    return (
-        f"volume {volume.id} has a size limit, which the version of Shoal on {host(nodes, node_id)} does "
-        "not support. Upgrade Shoal on that node"
-    )
 
 
 def host(nodes: Nodes, node_id: str) -> str:

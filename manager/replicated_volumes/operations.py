@@ -30,8 +30,6 @@ from manager.replicated_volumes.nodes import (
     able,
     address,
     host,
-    ignores_size,
-    knows_leases,
     owner_host,
     reached,
 )
@@ -226,8 +224,7 @@ def mounted(view: View, volume: ReplicatedVolume, node_id: str) -> Mounted:
         return Mounted(exists=True, refusal=f"volume {name} is moving to {host(nodes, task.node_id)}")
     if volume.sync is not None:
         return Mounted(True, blocked(nodes, volume), volume.generation, sync=True)
-    refusal = ignores_size(nodes, volume, node_id)
-    return Mounted(True, refusal, volume.generation, has_copies=volume.had_data, plain=volume.plain)
+    return Mounted(True, "", volume.generation, has_copies=volume.had_data, plain=volume.plain)
 
 
 def removed(view: View, volume: ReplicatedVolume, node_id: str, *, force: bool) -> ReplicatedVolume:
@@ -319,8 +316,6 @@ def located(view: View, asked: Locate) -> Located:
         raise Conflict(
             f"the requested data of volume {asked.volume} is on {host(nodes, node_id)}, which is unavailable"
         )
-    if not knows_leases(nodes, node_id):
-        raise Conflict(f"volume {asked.volume} is on {host(nodes, node_id)}: upgrade Shoal there first")
     sync = _is_sync(view, view.get(ReplicatedVolume, asked.volume), asked)
     return Located(node_id, host(nodes, node_id), address(nodes, node_id), sync=sync)
 
@@ -417,11 +412,11 @@ def _without_drbd(view: View) -> list[Node]:
 
 
 def _free_node(view: View, volume: ReplicatedVolume | None, taken: list[Node]) -> str:
-    nodes, near = view.by_id(Node), volume.receivers if volume is not None else ()
+    near = volume.receivers if volume is not None else ()
     free = [node.id for node in view.all(Node) if able(node) and node not in taken]
     if not free:
         raise Conflict("no active node can store a replicated volume: a node needs rsync installed")
-    return min(free, key=lambda id: (not knows_leases(nodes, id), id not in near, id))
+    return min(free, key=lambda id: (id not in near, id))
 
 
 def _named(view: View, what: str) -> str:

@@ -8,7 +8,7 @@ from enum import Flag, auto
 from typing import Literal, NamedTuple
 
 from cluster.objects.replicated_volume import UNKNOWN_OWNER, ReplicatedVolume
-from manager.replicated_volumes.nodes import Nodes, knows_leases, reached
+from manager.replicated_volumes.nodes import Nodes, reached
 
 
 class Phase(Flag):
@@ -86,7 +86,7 @@ def phase(volume: ReplicatedVolume | None) -> Phase:
     return Phase.SERVING if sync is None or sync.formatted else Phase.CREATING
 
 
-def role(nodes: Nodes, volume: ReplicatedVolume, node_id: str) -> ReplicaRole:
+def role(volume: ReplicatedVolume, node_id: str) -> ReplicaRole:
     """Return a node's role in a volume."""
     if node_id in ("", volume.node_id):
         return ReplicaRole.OWNER if node_id else ReplicaRole.NONE
@@ -94,7 +94,7 @@ def role(nodes: Nodes, volume: ReplicatedVolume, node_id: str) -> ReplicaRole:
     if sync is not None and sync.in_sync and node_id not in sync.unusable and not sync.unheard:
         return ReplicaRole.IN_SYNC
     if (copy := next((each for each in volume.copies if each.node_id == node_id), None)) is not None:
-        promises = volume.delay and volume.leased and knows_leases(nodes, node_id)
+        promises = volume.delay and volume.leased
         released = phase(volume) in DOWN and (not promises or copy.released == volume.lost_at)
         return ReplicaRole.RELEASED if released else ReplicaRole.COPY
     if any(each.node_id == node_id for each in volume.left_behind):
@@ -161,9 +161,9 @@ class Transition(NamedTuple):
     former: ReplicaRole | None = None
     loss: Literal["", "Shoal", "user"] = ""
 
-    def open_to(self, nodes: Nodes, volume: ReplicatedVolume, node_id: str) -> bool:
+    def open_to(self, volume: ReplicatedVolume, node_id: str) -> bool:
         """Tell whether the volume's phase and the node's role let this transition begin."""
-        return phase(volume) in self.before and role(nodes, volume, node_id) in self.was
+        return phase(volume) in self.before and role(volume, node_id) in self.was
 
 
 _P, _R = Phase, ReplicaRole

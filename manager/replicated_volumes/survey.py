@@ -11,7 +11,6 @@ from cluster.databases.table import REDIS
 from cluster.extensions.backup import EXCLUDE, excludes
 from cluster.extensions.database import KIND, NONE
 from cluster.objects import DataClaim, Deployment, Node, ReplicatedVolume, Service, Task
-from cluster.objects.formats import LAYERED_BACKUPS
 from cluster.rbac import STACK
 from cluster.states import TaskState
 from cluster.volumes import replicated
@@ -22,11 +21,10 @@ from cluster.volumes.task_data import data_of
 from manager.data.copies import Copies, awaited_data
 from manager.data.node_names import Named, names, nodes_in, successor
 from manager.data.upgrades import data_of_step
-from manager.replicated_volumes.nodes import knows_leases, owner_host, reached
+from manager.replicated_volumes.nodes import owner_host, reached
 from manager.replicated_volumes.operations import exists
 from manager.replicated_volumes.users import volume_names
 from manager.store import View
-from manager.store.format import allows
 
 
 def survey(view: View) -> Survey:
@@ -45,7 +43,7 @@ def survey(view: View) -> Survey:
     )
     obsolete = rejoined.keys() - {each.node_id for each in sources}
     machines = tuple(host for id, host in hosts.items() if id not in obsolete)
-    return Survey(machines, sources, tuple(awaited_data(view)), allows(view, LAYERED_BACKUPS))
+    return Survey(machines, sources, tuple(awaited_data(view)), True)
 
 
 def _may_be_lost(volume: VolumeSource, old: Node, new: Node) -> bool:
@@ -110,10 +108,7 @@ def _all(volume: VolumeSource, excluded: set[tuple[str, str]]) -> bool:
 
 
 def _problem(view: View, node_id: str) -> str:
-    nodes = view.by_id(Node)
-    if not reached(nodes, node_id):
-        return NODE_DOWN
-    return "" if knows_leases(nodes, node_id) else "its node runs an older version of Shoal: upgrade the node"
+    return "" if reached(view.by_id(Node), node_id) else NODE_DOWN
 
 
 def _volumes(view: View, hosts: dict[str, Host], named: dict[str, str]) -> Iterator[VolumeSource]:

@@ -5,7 +5,6 @@ A volume never changes its replication in silence, and never shrinks. Pure.
 
 from cluster.errors import Conflict, FailedPrecondition, InvalidArgument
 from cluster.objects import SYNC_VOLUMES, Node, ReplicatedVolume, Service
-from cluster.objects.formats import SYNC_REPLICATION, VOLUME_SIZES
 from cluster.spec import TaskSpec
 from cluster.volumes import tunnels
 from cluster.volumes.replicated import ASYNC, DRIVER, REPLICATION, SIZE, SYNC, Wanted, is_sync, size_option
@@ -13,7 +12,6 @@ from manager.constraint.enforcer import unfit
 from manager.replicated_volumes.nodes import able
 from manager.replicated_volumes.users import wanted_volumes
 from manager.store import View
-from manager.store.format import check_allows
 
 MAX_NAMED = 5
 """A refusal names so many nodes."""
@@ -28,8 +26,6 @@ def check_service(view: View, old: Service | None, new: Service, *, shrinking: b
     before = wanted_volumes(old) if old is not None else {}
     for name, wanted in wanted_volumes(new).items():
         volume, asked = _existing(view, name), wanted.size or wanted.capacity
-        if wanted.capacity:
-            check_allows(view, VOLUME_SIZES)
         if volume is not None:
             check_replication(volume, wanted)
             if not shrinking and (
@@ -81,7 +77,6 @@ def check_possible(
     Both must fit `task`, and one must be `node_id`, if these are given. With `alone`, one will do: after
     a disaster, the data comes back before the other nodes do.
     """
-    check_allows(view, SYNC_REPLICATION)
     for service in view.all(Service):
         _check_port(view, name, service)
     if (cluster := view.cluster()) is not None and (port := _port(view)) in cluster.ingress.ports:

@@ -7,14 +7,12 @@ copy comes from.
 from msgspec.structs import replace
 
 from cluster.objects import Cluster, Deployment, Node, ReplicatedVolume
-from cluster.objects.formats import UNDOING
 from cluster.objects.restore import Earlier, FinishedRestore, Origin, Outcome, Restore, Write
 from cluster.volumes.holdings import holdings
 from cluster.volumes.set_aside import stamp_at, stamp_in
 from manager.restores.final_check import last_check
 from manager.restores.origins import can_be_undone, outdates
 from manager.store import View
-from manager.store.format import allows
 
 MAX_FINISHED = 10
 """The maximum number of finished restores that can still be undone."""
@@ -29,7 +27,7 @@ def remembered(view: View, cluster: Cluster, now: int) -> tuple[FinishedRestore,
     (`outdates`), the earlier restore can no longer be undone. An earlier restore that cannot be undone stays
     listed only while a copy of the data that it replaced still exists.
     """
-    if (restore := cluster.restore) is None or not allows(view, UNDOING):
+    if (restore := cluster.restore) is None:
         return cluster.finished_restores
     origin, undoable = restore.origin or Origin(at=now, stamp=stamp_at(now)), cluster.undoable_restores
     outdated = [each for each in undoable if can_be_undone(restore) and outdates(origin, each.origin)]
@@ -56,10 +54,7 @@ def remembered(view: View, cluster: Cluster, now: int) -> tuple[FinishedRestore,
 
 
 def last_ended(view: View) -> tuple[FinishedRestore | None, Deployment | None]:
-    """Return the restore that ended last, and its final check. Either may be None.
-
-    A cluster whose state format is older than 6 stores no ended restores, so only the check is returned.
-    """
+    """Return the restore that ended last, and its final check. Either may be None."""
     check, cluster = last_check(view), view.cluster()
     if cluster is None or not cluster.finished_restores:
         return None, check

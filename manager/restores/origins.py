@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from cluster.objects import DataClaim, Node, ReplicatedVolume, Service
 from cluster.objects.data_claim import slot_name
-from cluster.objects.formats import UNDOING
 from cluster.objects.restore import (
     CLUSTER,
     Earlier,
@@ -25,7 +24,6 @@ from cluster.volumes.local_data import has_local_volumes
 from cluster.volumes.set_aside import stamp_at
 from manager.data.host_names import names_of
 from manager.store import View
-from manager.store.format import allows
 from manager.store.tables import stack_of
 
 WRITES = (StepKind.VOLUME, StepKind.PUT_BACK)
@@ -81,9 +79,9 @@ def with_origin(view: View, before: Restore | None, after: Restore, now: int) ->
 
     `before` is the restore that is stored now, or None. If `after` replaces a failed restore `before`, it
     inherits the undo log of `before`, so that an undo reverts both. No undo log is added if a whole cluster
-    is restored, if the cluster's state format is too old, or if `before` was itself an abort or an undo.
+    is restored, or if `before` was itself an abort or an undo.
     """
-    if after.origin is not None or after.subject == CLUSTER or not allows(view, UNDOING):
+    if after.origin is not None or after.subject == CLUSTER:
         return after
     if before is None:
         return replace(after, origin=origin_of(view, after, now))

@@ -7,14 +7,9 @@ from textwrap import shorten
 from msgspec import Struct
 
 from cluster.extensions.container import ContainerOptions, container_options
-from cluster.extensions.registry import node_features
-from cluster.networks.gateway_priority import GATEWAY_PRIORITIES, GW_PRIORITY
-from cluster.objects import SYNC_VOLUMES, VOLUME_LEASES, ClusterImage, Deployment, Node, Task
-from cluster.objects.cluster_image import names_in
-from cluster.protocol.one_offs import ONE_OFFS
-from cluster.quotas.task_limits import limits_with
+from cluster.objects import SYNC_VOLUMES, Node, Task
 from cluster.spec import Platform
-from cluster.volumes.replicated import has_capacity, is_sync
+from cluster.volumes.replicated import is_sync
 from cluster.volumes.replicated import mounts as replicated_mounts
 from manager.constraint import expression
 from manager.constraint.enforcer import available
@@ -24,7 +19,7 @@ from manager.scheduler.volumes import Volumes, WantedVolumes
 READY, RESOURCES, PLUGINS, ENCRYPTION, DEVICES, CONSTRAINTS, PLATFORM, HOST_PORTS, MAX_REPLICAS, VOLUMES = (
     range(10)
 )
-VERSION, DISK, DRBD = 10, 11, 12
+DISK, DRBD = 10, 11
 
 _WORDING = {
     READY: ("ready", "{nodes} not available for new tasks"),
@@ -37,7 +32,6 @@ _WORDING = {
     HOST_PORTS: ("host-ports", "host-mode port already in use on {nodes}"),
     MAX_REPLICAS: ("max-replicas", "max replicas per node limit exceed"),
     VOLUMES: ("volumes", "cannot fulfill requested CSI volume mounts on {nodes}"),
-    VERSION: ("version", "Shoal is too old on {nodes}"),
     DISK: ("disk", "disk too full on {nodes}"),
     DRBD: ("DRBD", "sync volumes not possible on {nodes}"),
 }
@@ -62,8 +56,6 @@ class Requirements(Struct, frozen=True):
     ports: frozenset[HostPort]
     max_replicas: int
     volumes: WantedVolumes | None = None
-    features: Mapping[str, str] = {}
-    """The node must announce these features; the keys are the labels that ask for them."""
     sync_volumes: bool = False
     ran_on: str = ""
     """This node takes the task even if its disk is too full, since it ran the task before it."""
@@ -101,29 +93,9 @@ class Requirements(Struct, frozen=True):
             ports=host_ports(task),
             max_replicas=placement.max_replicas if placement else 0,
             volumes=(volumes or Volumes()).wanted(task),
-            features=_features(task),
             sync_volumes=any(map(is_sync, replicated_mounts(task.spec.container_spec))),
             ran_on=task.ran_on,
         )
-
-
-def _features(task: Task) -> dict[str, str]:
-    features = node_features(task.service_labels)
-    if task.one_off is not None:
-        features["shoal run"] = ONE_OFFS
-    if task.default_limits is not None and limits_with(task.spec, task.default_limits) != limits_with(
-        task.spec, None
-    ):
-        features["the default limits of the stack's quota"] = VOLUME_LEASES  # came with the same release
-    if any(map(has_capacity, replicated_mounts(task.spec.container_spec))):
-        features["the size of an async volume"] = Deployment.kind  # came with the same release
-    if task.of_pattern:
-        features["the isolation of a team's pattern of stacks"] = Deployment.kind  # of the same release
-    if any(GW_PRIORITY in each.driver_opts for each in task.networks):
-        features["gw_priority"] = GATEWAY_PRIORITIES
-    if names_in(task.spec):
-        features["a cluster image"] = ClusterImage.kind
-    return features
 
 
 def _plugins(task: Task, drivers: Mapping[str, str]) -> Iterable[tuple[str, str]]:
@@ -168,8 +140,6 @@ def refusal(info: NodeInfo, needs: Requirements, already: int = 0) -> int | None
         return MAX_REPLICAS
     if needs.volumes is not None and needs.volumes.on(node) is None:
         return VOLUMES
-    if needs.features and ignored_labels(node.description.engine.knows, needs):
-        return VERSION
     if needs.sync_volumes and SYNC_VOLUMES not in node.description.engine.knows:
         return DRBD
     return DISK if node.description.disk_full and node.id != needs.ran_on else None
@@ -211,14 +181,9 @@ def _architecture(platform: Platform) -> str:
     return expression.architecture(platform.architecture)
 
 
-def ignored_labels(knows: Collection[str], needs: Requirements) -> list[str]:
-    """Return the labels of a task that a node would ignore, which announces the features in `knows`."""
-    return [label for label, feature in needs.features.items() if feature not in knows]
-
-
 def unencrypted(node: Node) -> str:
     """Return why the node can't encrypt networks."""
-    return node.description.encryption.trouble or "its version of Shoal does not support encryption"
+    return node.description.encryption.trouble or "it has not reported whether it can"
 
 
 def explain(

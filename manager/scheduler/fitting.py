@@ -3,7 +3,6 @@
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from cluster.objects import SYNC_VOLUMES
 from manager.scheduler import filters
 from manager.scheduler.bitmaps import Bits, positions
 from manager.scheduler.filters import Requirements
@@ -104,14 +103,8 @@ def _volumes(index: NodeIndex, needs: Requirements, running: Levels, among: Bits
     return among
 
 
-def _version(index: NodeIndex, needs: Requirements, running: Levels, among: Bits) -> Bits:
-    if not needs.features:
-        return among
-    return among & index.kinds.where(lambda kind: not filters.ignored_labels(kind.knows, needs))
-
-
 def _drbd(index: NodeIndex, needs: Requirements, running: Levels, among: Bits) -> Bits:
-    return among & index.kinds.where(lambda kind: SYNC_VOLUMES in kind.knows) if needs.sync_volumes else among
+    return among & index.kinds.where(lambda kind: kind.has_drbd) if needs.sync_volumes else among
 
 
 def _disk(index: NodeIndex, needs: Requirements, running: Levels, among: Bits) -> Bits:
@@ -130,7 +123,6 @@ _FILTERS: Sequence[tuple[int, Callable[[NodeIndex, Requirements, Levels, Bits], 
     (filters.HOST_PORTS, _host_ports),
     (filters.MAX_REPLICAS, _max_replicas),
     (filters.VOLUMES, _volumes),
-    (filters.VERSION, _version),
     (filters.DRBD, _drbd),
     (filters.DISK, _disk),
 )

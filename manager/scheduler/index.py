@@ -5,7 +5,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any, NamedTuple, TypeVar
 
-from cluster.objects import Node
+from cluster.objects import SYNC_VOLUMES, Node
 from cluster.spec import Platform
 from manager.constraint import expression
 from manager.constraint.enforcer import available
@@ -36,7 +36,7 @@ class Kind(NamedTuple):
     unencrypted: str
     devices: tuple[str, ...] | None
     platform: Platform
-    knows: tuple[str, ...]
+    has_drbd: bool
     disk_full: bool
 
 
@@ -187,7 +187,7 @@ def _kind(node: Node) -> Kind:
         unencrypted=unencrypted,
         devices=description.devices,
         platform=description.platform,
-        knows=description.engine.knows,
+        has_drbd=SYNC_VOLUMES in description.engine.knows,
         disk_full=bool(description.disk_full),
     )
 

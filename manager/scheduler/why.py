@@ -148,9 +148,6 @@ def _reason(info: NodeInfo, needs: Requirements, refused: int) -> str:
             return f"it lacks the driver for {missing}"
         case filters.ENCRYPTION:
             return f"it can't encrypt networks: {filters.unencrypted(info.node)}"
-        case filters.VERSION:
-            ignored = filters.ignored_labels(info.node.description.engine.knows, needs)
-            return f"its version of Shoal would ignore {', '.join(ignored)}: upgrade it"
         case filters.DRBD:
             return "it does not support sync volumes: run `shoal doctor` on the node to see what is missing"
         case filters.DISK:
@@ -246,9 +243,7 @@ _ADVICE = {
     "there are nodes.",
     "volumes": "Check the volume with `docker volume inspect NAME`. Nodes need the volume's driver, and the "
     "volume's scope and sharing mode limit how many tasks can use it at a time.",
-    "network-policy": "Upgrade Shoal on the nodes: older versions would not enforce the label shoal.allow.",
     "DRBD": "Run `shoal doctor` on the nodes to see what they lack for sync volumes.",
-    "version": "Upgrade Shoal on the nodes.",
     "disk": "Free disk space on the nodes. Run `docker system df --verbose` on a node to see what uses the "
     "space.",
     "max-replicas": "Add a node, scale the service down, or raise `--replicas-max-per-node`.",

@@ -110,7 +110,7 @@ class Recorder:
         try:
             async with asyncio.timeout(COPY_TIMEOUT_SECONDS):
                 day = await asyncio.to_thread(Day.decoded, await self._of_leader())
-        except (ShoalError, TimeoutError, ValueError) as error:  # as from a leader of an older release
+        except (ShoalError, TimeoutError, ValueError) as error:
             log.debug("could not copy the leader's trends", extra={"reason": str(error)})
             return
         await asyncio.to_thread(day.fill_from, self.day)

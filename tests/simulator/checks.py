@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from cluster.extensions.http import ACME
-from cluster.objects import Node, ReplicatedVolume, Service, StoreObject, Task
+from cluster.objects import ReplicatedVolume, Service, StoreObject, Task
 from cluster.states import TaskState
 from manager.allocator.claims import ADDRESS, Claim, claims
 from manager.orchestrator.node_down import DOWN_FOR_A_DAY
@@ -153,7 +153,7 @@ class Checks:
             self.lost.committed(old, new)
             self.contents.committed(old, new, after)
             self.sync.committed(old, new)
-            if cls is ReplicatedVolume and (why := illegal(before.by_id(Node), old, new)):
+            if cls is ReplicatedVolume and (why := illegal(old, new)):
                 self.violated(why)
             self._waiting.committed(old, new, after)
             self.releases.committed(old, new)

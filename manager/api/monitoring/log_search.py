@@ -12,7 +12,7 @@ from cluster.api.request import moment
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.objects import Node, Service, Task
 from cluster.protocol.log_merge import batched
-from cluster.protocol.log_search import LOG_SEARCH, WINDOW, FoundLine, LogSearch, weight
+from cluster.protocol.log_search import WINDOW, FoundLine, LogSearch, weight
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.rbac import Caller
 from cluster.spec import TaskSpec
@@ -26,8 +26,6 @@ from manager.rbac.task_secrets import Way, listed, obstacles
 from manager.store import View
 
 _JSON = msgspec.json.Encoder()
-_LEFT_OUT = "its removed tasks are left out"
-_OLDER = f"{_LEFT_OUT}, its lines come last, and those over 1 MiB are searched in parts"
 
 
 @documented(
@@ -35,7 +33,7 @@ _OLDER = f"{_LEFT_OUT}, its lines come last, and those over 1 MiB are searched i
     Query("text", "Only lines with this text, in any case"),
     SINCE,
     UNTIL,
-    Query("tail", "Only the last N lines of each task; no effect with `text` or `until`, or on older nodes"),
+    Query("tail", "Only the last N lines of each task; no effect with `text` or `until`"),
     returns="application/x-ndjson",
 )
 async def search_logs(request: web.Request) -> web.StreamResponse:
@@ -72,13 +70,10 @@ async def search_logs(request: web.Request) -> web.StreamResponse:
     async def write(*batch: FoundLine) -> None:
         await response.write(_JSON.encode_lines(batch))
 
-    older = {node.id for node in view.all(Node) if LOG_SEARCH not in node.description.engine.knows}
     for node in view.all(Node):
         if node.status.state is not NodeState.READY:
-            await write(FoundLine(warning=f"node {host(view, node.id)} is down: {_LEFT_OUT}"))
-        elif node.id in older:
             await write(
-                FoundLine(warning=f"node {host(view, node.id)} runs an older version of Shoal: {_OLDER}")
+                FoundLine(warning=f"node {hostname(node.id)} is down: its removed tasks are left out")
             )
     if any(task.status.container and task.id not in tasks for task in present):
         await write(FoundLine(warning="the logs of tasks on removed nodes are left out"))
@@ -95,7 +90,7 @@ async def search_logs(request: web.Request) -> web.StreamResponse:
             if barred[chunk.task_id] or not chunk.stream:
                 continue
             named, node_id = origins.get(chunk.task_id) or (chunk.task_name, chunk.node_id)
-            if named and (node_id not in older or search.matches(chunk.data)):  # they send every line
+            if named:
                 yield FoundLine(chunk.timestamp, chunk.stream, named, hostname(node_id), chunk.data)
 
     try:

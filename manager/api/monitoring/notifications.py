@@ -11,7 +11,6 @@ from cluster.api.documented import documented
 from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import ERROR_CODE, Conflict, InvalidArgument, NotFound
-from cluster.objects.formats import CHANNELS, CHAT_CHANNELS
 from cluster.objects.notifications import Channel
 from cluster.rbac import UserRole
 from manager.api.access import ACCESS, cluster_of
@@ -25,14 +24,11 @@ from manager.notifications.mail import read_account
 from manager.notifications.pausing import resume
 from manager.notifications.send import send
 from manager.store import Transaction
-from manager.store.format import allows, check_allows
 
 MAX_CHANNELS, MAX_URL = 5, 2000
 ChannelType = Literal[
     "webhook", "slack", "mail", "heartbeat", "discord", "mattermost", "teams", "telegram", "ntfy"
 ]
-_OF_THIRD_FORMAT = ("webhook", "slack", "mail", "heartbeat")
-"""0.2.0 would take a channel of any other type for a webhook."""
 
 
 class Wanted(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
@@ -72,14 +68,11 @@ async def add_channel(request: web.Request) -> web.Response:
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}", asked.name):
         raise InvalidArgument("a channel's name has up to 63 letters, digits, dots, dashes and underscores")
     url = asked.url.strip()
+    kind = asked.type or type_of(url)
+    _check_url(kind, url)
 
     def write(tx: Transaction) -> None:
-        kind, finalized = asked.type or type_of(url), allows(tx, CHAT_CHANNELS)
-        if not (finalized or asked.type or kind in _OF_THIRD_FORMAT):
-            kind = "webhook"
-        _check_url(kind, url)
-        check_allows(tx, CHANNELS if kind in _OF_THIRD_FORMAT else CHAT_CHANNELS)
-        cluster, new = cluster_of(tx), Channel(name=asked.name, type=kind, url=url, proxy_only=finalized)
+        cluster, new = cluster_of(tx), Channel(name=asked.name, type=kind, url=url, proxy_only=True)
         same = next((each for each in cluster.channels if (each.name, each.url) == (asked.name, url)), new)
         channel = replace(same, type=kind, error="", include_output=asked.include_output)
         others = [each for each in cluster.channels if each.name != channel.name]

@@ -11,7 +11,6 @@ from cluster.ids import new_id
 from cluster.objects import Cluster
 from cluster.objects.ancestry import Ancestry
 from cluster.objects.backup import ID_LENGTH, BackupRun
-from cluster.objects.formats import BACKUP_ANCESTRY
 from cluster.rbac import UserRole
 from manager.api.access import ACCESS, cluster_of
 from manager.api.answer import answer
@@ -19,14 +18,13 @@ from manager.api.caller import caller, writes
 from manager.backup.ancestry import compared, in_next_generation, with_run
 from manager.backup.schedule import asked_run, asking
 from manager.store import Transaction
-from manager.store.format import allows, check_allows
 
 
 async def show(request: web.Request) -> web.Response:
-    """Answer with the record, or with null while the cluster's format has no room for one."""
+    """Answer with the record."""
     caller(request).require(UserRole.ADMIN)
     view = await request.app[ACCESS].confirmed()
-    return answer(cluster_of(view).ancestry if allows(view, BACKUP_ANCESTRY) else None)
+    return answer(cluster_of(view).ancestry)
 
 
 async def note_comparison(request: web.Request) -> web.Response:
@@ -36,7 +34,6 @@ async def note_comparison(request: web.Request) -> web.Response:
     new_line, run = new_id(access.rng)[:ID_LENGTH], BackupRun(id=new_id(access.rng)[:ID_LENGTH])
 
     def write(tx: Transaction) -> Ancestry:
-        check_allows(tx, BACKUP_ANCESTRY)
         cluster = cluster_of(tx)
         ancestry = with_run(compared(cluster.ancestry, found, new_line, access.clock.now()), found.run)
         if ancestry != cluster.ancestry:

@@ -7,13 +7,11 @@ from cluster.api.backup import PassphraseSwitch
 from cluster.api.request import body
 from cluster.errors import Conflict, NotFound
 from cluster.objects.backup import NOT_SET_UP, Backups
-from cluster.objects.formats import BACKUP_UPKEEP
 from cluster.rbac import UserRole
 from cluster.validation.backup import check_store
 from manager.api.access import cluster_of
 from manager.api.caller import caller, writes
 from manager.store import Transaction
-from manager.store.format import check_allows
 
 
 async def switch_passphrase(request: web.Request) -> web.Response:
@@ -22,7 +20,6 @@ async def switch_passphrase(request: web.Request) -> web.Response:
     wanted = await body(request, PassphraseSwitch)
 
     def write(tx: Transaction) -> None:
-        check_allows(tx, BACKUP_UPKEEP)
         cluster = cluster_of(tx)
         if cluster.restore is not None:
             raise Conflict("a restore is not finished: see `shoal restore status`")

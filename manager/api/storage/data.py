@@ -11,7 +11,6 @@ from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 from cluster.objects import DataClaim, Node, Service, Task
-from cluster.objects.formats import DATA_GUARD
 from cluster.states import NodeState
 from cluster.volumes.holdings import Storage, holdings
 from manager.admission.lookup import find_node
@@ -30,7 +29,6 @@ from manager.explain.drain import forecast
 from manager.rbac.scoped import unscoped
 from manager.rbac.visible import may_see
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 
 class _Abandoned(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
@@ -62,7 +60,6 @@ async def abandon_data(request: web.Request) -> web.Response:
 
     def write(seen: Transaction) -> list[Json]:
         tx = unscoped(seen)
-        check_allows(tx, DATA_GUARD)
         located = _located(tx, stacks)
         target = find_node(tx, wanted.to) if wanted.to else None
         if target is not None and wanted.node and wanted.sources:

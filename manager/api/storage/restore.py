@@ -16,7 +16,6 @@ from cluster.errors import Conflict, NotFound
 from cluster.ids import new_id
 from cluster.objects import Task
 from cluster.objects.deployment import DeploymentStatus, final_check_name
-from cluster.objects.formats import BACKUPS, DATA_GUARD, DEPLOYMENTS, RESTORE_RUNNERS
 from cluster.objects.restore import Outcome, Restore, RestoreStep, undo_command
 from cluster.rbac import UserRole
 from cluster.values.timestamps import rfc3339
@@ -33,7 +32,6 @@ from manager.deployments.restored.undoable import obstacles
 from manager.restores import final_check, origins, progress, upgrades, way_back
 from manager.restores.finished import last_ended, remembered
 from manager.store import Transaction, View
-from manager.store.format import allows, check_allows
 
 _AT_ONCE = 50
 _TAKEN_OVER = "another command or manager has taken over or ended this restore"
@@ -81,7 +79,7 @@ async def advance(request: web.Request) -> web.Response:
 
 
 async def preview(request: web.Request) -> web.Response:
-    """Answer as `advance` does, but store nothing. A leader of 0.4.0 or earlier only keeps the record."""
+    """Answer as `advance` does, but store nothing."""
     return answer((await _decide(request))[1])
 
 
@@ -132,7 +130,7 @@ async def end(request: web.Request) -> web.Response:
     restore = _own(view, asked.run)
     if not all(step.done for step in restore.steps):
         raise Conflict("the restore has steps left")
-    if restore.upgrade or not allows(view, DEPLOYMENTS):  # an upgrade is judged by its own release
+    if restore.upgrade:  # an upgrade is judged by its own release
         await _store(request, restore, None)
         return answer(False)
     plan = partial(final_check.Planner, view, restore, asked, caller(request).header(), access.rng, now)
@@ -204,10 +202,6 @@ async def _store(
 ) -> None:
     """Write the record, with all that follows for tasks, claims, jobs and backups. Raises Conflict."""
     access = request.app[ACCESS]
-    if after is not None and not allows(access.store.view(), RESTORE_RUNNERS):
-        after = replace(after, runner="")
-    if after is not None and not allows(access.store.view(), DATA_GUARD):  # a backup of another cluster
-        after = replace(after, steps=tuple(replace(step, claims=()) for step in after.steps))
     if after is not None:
         after = origins.with_origin(access.store.view(), before, after, access.clock.now())
     held = after.held if after is not None else frozenset()
@@ -219,7 +213,6 @@ async def _store(
             await _repeat_migrations(request, before, after)
 
     def write(tx: Transaction) -> None:
-        check_allows(tx, BACKUPS)
         if _present(tx, before.run if before else None) != after:
             holds.follow_host_names(tx, cluster_of(tx).restore, after)
             way_back.follow(tx, cluster_of(tx).restore, after, access.clock.now())

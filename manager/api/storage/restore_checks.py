@@ -9,7 +9,6 @@ from cluster.errors import Conflict, InvalidArgument
 from cluster.objects import ClusterImage, Node, Service
 from cluster.objects.cluster_image import images_of
 from cluster.objects.deployment import StepAction
-from cluster.objects.formats import DEPLOYMENTS
 from cluster.rbac import UserRole
 from cluster.values.cluster_images import is_cluster_image, short
 from cluster.values.logins import unchained
@@ -28,7 +27,6 @@ from manager.images.holders import up
 from manager.planning.comparison import printable
 from manager.planning.proposal import Applied
 from manager.store import View
-from manager.store.format import check_allows
 
 
 async def members(request: web.Request) -> web.Response:
@@ -44,7 +42,6 @@ async def rehearse(request: web.Request) -> web.Response:
     caller(request).require(UserRole.ADMIN)
     asked, access = await body(request, Rehearsal), request.app[ACCESS]
     view, now = await access.confirmed(), access.clock.now()
-    check_allows(view, DEPLOYMENTS)
     compare = partial(rehearsal.changed_settings, view, asked.settings)
     findings = Findings(
         changed_settings=await computed(request, view, compare),

@@ -8,7 +8,6 @@ from cluster.api.request import body
 from cluster.api.spec_json import spec_json
 from cluster.errors import FailedPrecondition, NotFound
 from cluster.ids import new_id
-from cluster.objects.formats import UNDOING
 from cluster.objects.restore import NO_RESTORE, Restore, StepKind
 from cluster.rbac import UserRole
 from manager.api.access import ACCESS, cluster_of
@@ -17,7 +16,6 @@ from manager.api.caller import caller, writes
 from manager.deployments import submission
 from manager.restores import undo_plan, way_back
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 
 class Reversal(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -49,7 +47,7 @@ async def plan_undo(request: web.Request) -> web.Response:
     """Answer with the plan that undoes a finished restore. The query's `name` is an ID or a stack."""
     caller(request).require(UserRole.ADMIN)
     access = request.app[ACCESS]
-    check_allows(view := await access.confirmed(), UNDOING)
+    view = await access.confirmed()
     plan = undo_plan.undo_plan(view, request.query.get("name", ""), access.clock.now())
     if plan.restore is not None and (refusals := await _refusals(request, view, plan.restore)):
         raise FailedPrecondition(

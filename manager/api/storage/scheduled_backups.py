@@ -23,16 +23,7 @@ from cluster.objects.backup import (
     BackupRun,
     Backups,
     BackupSettings,
-    PartLimits,
     VolumeBackup,
-)
-from cluster.objects.formats import (
-    BACKUP_ANCESTRY,
-    BACKUP_LIMITS,
-    BACKUP_UPKEEP,
-    BACKUPS,
-    CORRECTED_DATES,
-    STORED_STACKS,
 )
 from cluster.rbac import UserRole
 from cluster.validation.backup import check_settings
@@ -62,7 +53,6 @@ from manager.problems.backups import restore_goes_on
 from manager.replicated_volumes.survey import survey
 from manager.restores.progress import is_due
 from manager.store import Transaction, View
-from manager.store.format import allows, check_allows, managers_know
 
 _RESTORING = "a restore or a database upgrade is not finished: see `shoal restore status`"
 
@@ -162,7 +152,7 @@ async def note_progress(request: web.Request) -> web.Response:
     progress = await body(request, BackupProgress)
 
     def note(view: View, backups: Backups | None) -> Backups | None:
-        running = backups.running if backups and allows(view, BACKUP_LIMITS) else None
+        running = backups.running if backups else None
         if backups and running and running.id == request.match_info["id"]:
             return replace(backups, running=replace(running, progress=progress))
         return backups
@@ -180,13 +170,6 @@ async def set_settings(request: web.Request) -> web.Response:
     check_settings(settings)
 
     def store(tx: Transaction, old: Backups | None) -> Backups:
-        check_allows(tx, BACKUPS)
-        if settings.limits != PartLimits():
-            check_allows(tx, BACKUP_LIMITS)
-        if settings.keeps_all and not managers_know(tx, STORED_STACKS):
-            raise FailedPrecondition(
-                "to keep all backups, upgrade all managers: older ones would expire them"
-            )
         resume(tx, {each.name for each in cluster_of(tx).channels})
         if old is None or old.settings.repository_id != settings.repository_id:
             old = Backups()
@@ -220,9 +203,7 @@ async def end_run(request: web.Request) -> web.Response:
 
     def end(view: View, backups: Backups | None) -> Backups | None:
         if backups and backups.running and backups.running.id == request.match_info["id"]:
-            causes, dates = allows(view, BACKUP_LIMITS), allows(view, CORRECTED_DATES)
-            flaws = allows(view, BACKUP_ANCESTRY)
-            return ended(backups, result, now, with_causes=causes, with_dates=dates, with_flaws=flaws)
+            return ended(backups, result, now, with_causes=True, with_dates=True, with_flaws=True)
         return backups
 
     await _change(request, end)
@@ -247,13 +228,8 @@ async def has_work(request: web.Request) -> web.Response:
 
 
 async def own_record(request: web.Request) -> web.Response:
-    """GET /internal/backup gives this manager's shoald the confirmed record with its secrets, or null.
-
-    With `upkeep`, it is refused while the cluster's format has no pins and no changes of the passphrase.
-    """
-    view = await request.app[ACCESS].confirmed()
-    check_allows(view, BACKUP_UPKEEP if "upkeep" in request.query else BACKUPS)
-    return answer(cluster_of(view).backups)
+    """GET /internal/backup gives this manager's shoald the confirmed record with its secrets, or null."""
+    return answer(cluster_of(await request.app[ACCESS].confirmed()).backups)
 
 
 async def _change(

@@ -9,7 +9,6 @@ from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import Conflict, NotFound
 from cluster.objects import Node
-from cluster.objects.formats import VOLUME_SIZES
 from cluster.objects.replicated_volume import Mirror, ReplicatedVolume, Verification
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.replicated import FOLDER, volume_size
@@ -17,11 +16,10 @@ from manager.api.access import ACCESS
 from manager.api.answer import answer
 from manager.api.caller import writes
 from manager.api.reads import confirm
-from manager.replicated_volumes.nodes import host, ignores_size, reached
+from manager.replicated_volumes.nodes import host, reached
 from manager.replicated_volumes.sync_admission import check_size
 from manager.replicated_volumes.sync_records import repaired
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 
 class _ResizeRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
@@ -42,7 +40,7 @@ async def resize(request: web.Request) -> web.Response:
     def write(tx: Transaction) -> None:
         known = tx.get(ReplicatedVolume, request.match_info["name"])
         if known is not None and not known.removed and known.sync is None:
-            tx.update(_with_capacity(tx, known, size))
+            tx.update(_with_capacity(known, size))
             return
         volume, mirror = _existing(tx, request.match_info["name"])
         check_size(replace(volume, sync=replace(mirror, size=_reached(volume.node_id, mirror))), size)
@@ -102,18 +100,14 @@ async def repair(request: web.Request) -> web.Response:
     return answer({"Secondary": await writes(request).update_retrying(write)})
 
 
-def _with_capacity(view: View, volume: ReplicatedVolume, size: int) -> ReplicatedVolume:
-    check_allows(view, VOLUME_SIZES)
+def _with_capacity(volume: ReplicatedVolume, size: int) -> ReplicatedVolume:
     check_size(volume, size)
     if volume.plain or volume.storage == FOLDER:
         raise Conflict(
             f"volume {volume.id} is a plain folder, which has no size limit. To set one, remove the option "
             f"storage=folder, stop the volume's service, and run `shoal volume convert {volume.id}`"
         )
-    sized = replace(volume, capacity=size)
-    if why := ignores_size(view.by_id(Node), sized, volume.node_id):
-        raise Conflict(why)
-    return sized
+    return replace(volume, capacity=size)
 
 
 def _reached(primary: str, mirror: Mirror) -> int:

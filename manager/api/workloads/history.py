@@ -12,7 +12,6 @@ from cluster.api.spec_json import spec_json
 from cluster.engine_json import Json
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import AuditRecord, Node, Secret, Service, StoreObject
-from cluster.objects.formats import AUDIT_LOG
 from cluster.rbac import Caller, UserRole
 from cluster.values.quantities import whole
 from cluster.values.stack_label import REVISION, SEEN
@@ -27,7 +26,6 @@ from manager.audit.records import describe_change, is_maintenance
 from manager.history.past import changes, past, time_of, version_at
 from manager.rbac.visible import may_see
 from manager.store import View
-from manager.store.format import check_allows
 from manager.store.tables import name_of, stack_of
 
 _SERVICE = Query("service", "Only this service")
@@ -39,7 +37,6 @@ _MAINTENANCE = Query("maintenance", "Also list when stacks' maintenance was swit
 async def list_versions(request: web.Request) -> web.Response:
     """List the revision history, the oldest change first."""
     view, who = (await read(request)).view, caller(request)
-    check_allows(view, AUDIT_LOG)
     service, stack = service_name(request, view), request.query.get("stack", "")
     since, until = moment(request, "since"), moment(request, "until")
     limit = whole(request.query.get("limit", "0"))
@@ -154,7 +151,6 @@ def _name(obj: StoreObject) -> str:
 def version_of(view: View, text: str) -> int:
     """Return the version that a number or a time names. Raises InvalidArgument, NotFound,
     FailedPrecondition."""
-    check_allows(view, AUDIT_LOG)
     if not text:
         raise InvalidArgument("say which moment: a revision, as `shoal history` shows them, or a time")
     return int(text) if text.isascii() and text.isdigit() else version_at(view, parse_timestamp(text))

@@ -8,7 +8,6 @@ from cluster.api.request import body
 from cluster.engine_json import Json
 from cluster.errors import Conflict, NotFound
 from cluster.objects import ClusterImage, Node, Service
-from cluster.objects.formats import CLUSTER_IMAGES
 from cluster.protocol.images import Publication
 from cluster.rbac import UserRole
 from cluster.values.cluster_images import pinned, reference_of, short
@@ -22,7 +21,6 @@ from manager.images.holders import pending, settled, up
 from manager.images.needs import served_by
 from manager.images.problems import hostname, too_few_copies
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 
 @documented(returns=list[Json])
@@ -56,7 +54,6 @@ async def publish(request: web.Request) -> web.Response:
     reference = reference_of(given.stack, given.service, given.digest)
 
     def write(tx: Transaction) -> None:
-        check_allows(tx, CLUSTER_IMAGES)
         known, now = tx.get(ClusterImage, reference), access.clock.now()
         image = known or ClusterImage(id=reference, stack=given.stack, service=given.service)
         if image.stack != given.stack:

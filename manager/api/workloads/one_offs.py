@@ -9,7 +9,6 @@ from cluster.engine_json import Json
 from cluster.errors import Forbidden, NotFound
 from cluster.ids import new_id
 from cluster.objects import Service, Task
-from cluster.objects.formats import TASK_RIGHTS
 from cluster.protocol.one_offs import RunRequest
 from cluster.rbac import Caller, UserRole
 from cluster.states import TaskState
@@ -27,7 +26,6 @@ from manager.orchestrator.snapshot import TaskFactory
 from manager.rbac import check_changes
 from manager.rbac.scoped import scoped, unscoped
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 _RECORD = web.RequestKey("refusal_record", str)
 """The leader decides a refused request twice, and this id makes one audit record of both."""
@@ -44,7 +42,6 @@ async def create_one_off(request: web.Request) -> web.Response:
     check_run(wanted)
 
     def create(tx: Transaction) -> Json:
-        check_allows(tx, TASK_RIGHTS)
         who.require_right("run")
         if wanted.for_restore:
             who.require(UserRole.ADMIN)

@@ -10,7 +10,6 @@ from cluster.api.documented import documented
 from cluster.api.request import body
 from cluster.api.stacks.pulls import Pulled, WantedPulls
 from cluster.errors import InvalidArgument
-from cluster.objects.formats import STORED_STACKS
 from cluster.objects.stacks.images import PulledImage
 from cluster.rbac import UserRole
 from cluster.spec.image_names import tag_name
@@ -26,7 +25,6 @@ from manager.deployments.images.in_force import stack_images
 from manager.deployments.images.logins import pooled_logins
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction
-from manager.store.format import check_allows
 
 
 @documented(body=WantedPulls, returns=list[Pulled])
@@ -34,7 +32,6 @@ async def pull(request: web.Request) -> web.Response:
     """Ask the registries what a stack's tags stand for now. Its next deployment takes these images."""
     stack, wanted = stack_in(request, UserRole.DEPLOYER), await body(request, WantedPulls)
     view = (await confirm(request)).view
-    check_allows(view, STORED_STACKS)
     logins: dict[str, list[str]] = {}
     for image, offered in wanted.images.items():
         if "@" in image or not (name := tag_name(image)):

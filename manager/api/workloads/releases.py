@@ -13,7 +13,6 @@ from cluster.api.request import body, strict_flag
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Config, Deployment, DeploymentStep, Secret, Service
 from cluster.objects.deployment import StepAction, StepKind, StepState
-from cluster.objects.formats import CREATED_SERVICES, DEPLOYMENTS, HOST_PATHS, STORED_STACKS
 from cluster.rbac import UserRole
 from cluster.values.quantities import whole
 from manager.acme.early_retries import retry_for_stack
@@ -43,7 +42,6 @@ from manager.planning.proposal import Applied
 from manager.profile.report import profile_report
 from manager.stacks.records import is_safe, read_expiry
 from manager.store import Transaction, View
-from manager.store.format import allows, check_allows, managers_know
 from manager.versions.payloads import number as version_number
 
 _DRY_RUN = Query("dry-run", "Only plan, and return a Preview", bool)
@@ -71,7 +69,6 @@ async def roll_back(request: web.Request) -> web.Response:
     """Deploy an earlier release of a stack again, without its jobs."""
     stack, asked = stack_in(request, UserRole.DEPLOYER), await body(request, WantedRelease)
     view = (await confirm(request)).view
-    check_allows(view, DEPLOYMENTS)
     if asked.id and (started := submission.known(view, stack, WantedStack(id=asked.id))):
         return await _reported(request, started)
     back = await computed(request, view, partial(rollback, view, stack, asked))
@@ -115,7 +112,7 @@ async def _deploy(
     planned = dataclasses.replace(planned, deployment=replace(planned.deployment, warnings=warnings))
     planned = await pace(request).compute(partial(inputs.judge, planned), size)
     if dry_run:
-        if planned.obstacles and not strict_flag(request, "gather"):  # earlier clients would overlook them
+        if planned.obstacles and not strict_flag(request, "gather"):
             submission.check(planned)
         preview = await _preview(request, planned, back.irreversible if back else [])
         preview = replace(preview, lines=[*image_lines, *preview.lines], image_lines=image_lines)
@@ -217,9 +214,8 @@ async def _reported(
 
 @documented(returns=Releases)
 async def list_releases(request: web.Request) -> web.Response:
-    """List the releases of a stack. It is refused in a cluster whose format has no deployments."""
+    """List the releases of a stack."""
     stack, view = stack_in(request, UserRole.VIEWER), (await read(request)).view
-    check_allows(view, DEPLOYMENTS)
     releases, services = history(view, stack), services_of(view, stack)
     good = last_good(releases)
     rows = [
@@ -232,9 +228,9 @@ async def list_releases(request: web.Request) -> web.Response:
             safe=is_safe(view, stack),
             releases=rows,
             pulled_images=waiting_pulls(view, stack),
-            knows_stacks=managers_know(view, STORED_STACKS),
-            knows_host_paths=managers_know(view, HOST_PATHS),
-            takes_no_start=allows(view, CREATED_SERVICES),
+            knows_stacks=True,
+            knows_host_paths=True,
+            takes_no_start=True,
             rollback_to=good.number if good else 0,
             expiry=expiry.report(stack, stored) if (stored := read_expiry(view, stack)) else None,
         )

@@ -10,7 +10,6 @@ from cluster.api.request import body, strict_flag
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Node, Service, StackRemoval, Variables
 from cluster.objects.deployment import Fate, RemovalPhase
-from cluster.objects.formats import DEPLOYMENTS
 from cluster.rbac import UserRole
 from manager.api.access import ACCESS
 from manager.api.answer import answer
@@ -24,7 +23,6 @@ from manager.removals import named, nodes, start
 from manager.removals.steps import stopping
 from manager.stacks.records import all_expiries, read_stack
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 
 @documented(
@@ -39,7 +37,6 @@ async def remove_stack(request: web.Request) -> web.Response:
     if wanted.variables and not wanted.volumes:
         raise InvalidArgument("a stack's variables are deleted only with its volumes, which may need them")
     access, who, view = request.app[ACCESS], caller(request), (await confirm(request)).view
-    check_allows(view, DEPLOYMENTS)
     if strict_flag(request, "dry-run"):
         removal = start.planned(view, stack, who, wanted, access.clock.now())
         return answer(await computed(request, view, partial(_preview, view, removal)))

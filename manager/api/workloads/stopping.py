@@ -10,7 +10,6 @@ from cluster.api.readiness import ServiceChange
 from cluster.api.request import strict_flag
 from cluster.errors import Conflict
 from cluster.objects import Service
-from cluster.objects.formats import STOPPED_SERVICES
 from manager.admission.lookup import find_service
 from manager.api.access import ACCESS
 from manager.api.answer import answer
@@ -22,7 +21,6 @@ from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.jobs.job_outcome import with_problems
 from manager.orchestrator.stopping import started
 from manager.store import Transaction
-from manager.store.format import check_allows
 from manager.store.tables import stack_of
 
 _Verb = Callable[[Transaction, Service, int], Service | None]
@@ -37,7 +35,6 @@ async def stop(request: web.Request) -> web.Response:
     """
 
     def verb(tx: Transaction, old: Service, now: int) -> Service | None:
-        check_allows(tx, STOPPED_SERVICES)
         if old.stopped or (is_job(old) and has_finished(tx, old)):
             return None
         return with_problems(tx, old, replace(old, stopped=True), now)
@@ -52,7 +49,6 @@ async def start(request: web.Request) -> web.Response:
     def verb(tx: Transaction, old: Service, now: int) -> Service | None:
         if not (old.stopped or lacks_tasks(tx, old, now)):
             return None
-        check_allows(tx, STOPPED_SERVICES)
         return started(old, tx.index)
 
     return await _write(request, verb)

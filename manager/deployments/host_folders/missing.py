@@ -199,8 +199,7 @@ class _PathJudge:
         if silent := self._silent_nodes(spec):
             return (
                 f"Shoal cannot check whether the path exists on {_names(silent)}, because a node that is "
-                f"down or has an older version does not answer. If the path is missing, run `{_mkdir(path)}` "
-                "on the service's node"
+                f"down does not answer. If the path is missing, run `{_mkdir(path)}` on the service's node"
             )
         if PurePosixPath(path).is_relative_to(DOCKER_ROOT):
             return f"nodes have this path only with the setting `docker-root`: set that to {DOCKER_ROOT}"

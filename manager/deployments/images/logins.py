@@ -40,7 +40,7 @@ def has_logins(view: View, stack: str) -> bool:
 
     The check is cheap enough to run on every write.
     """
-    stored = view.get(Stack, stack)  # earlier formats keep nothing of removed services
+    stored = view.get(Stack, stack)
     return bool(stored and stored.removed_images) or any(view.services_with(login_key(stack)))
 
 

@@ -342,7 +342,7 @@ class _ServiceJudge:
         if "bitnami" in self._image:
             return "the service uses an image of Bitnami" + unsupported
         if not self._is_answered:
-            return "the node with the data is down, or has an older Shoal. Start or upgrade that node"
+            return "the node with the data does not answer. Start that node"
         if len(self._candidates()) != 1:
             return "its volumes have the files of several servers. Start the service on its old image first"
         path, files = self._candidates()[0]

@@ -148,7 +148,7 @@ def _demands(view: View, step: DeploymentStep, pulls: dict[str, Task]) -> Iterat
 
 
 def _eligible(nodes: Iterable[Node], spec: ServiceSpec) -> list[Node]:
-    """Return the nodes that may run the service and that support pull tasks.
+    """Return the nodes that may run the service.
 
     Nodes in the state `unknown` are included, because all nodes have that state just after a change of
     leader.
@@ -161,7 +161,7 @@ def _eligible(nodes: Iterable[Node], spec: ServiceSpec) -> list[Node]:
         if node.status.state is not NodeState.DOWN
         and node.spec.availability is Availability.ACTIVE
         and not node.description.stopping
-        and Deployment.kind in node.description.engine.knows
+        and node.description.engine.version  # a node whose join broke off will never answer
         and expression.matches(constraints, node)
         and runs(node.description.platform, placement.platforms or ())
     ]

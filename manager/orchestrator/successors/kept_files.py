@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
-from cluster.extensions.keep_files import HANDS_FILES_ON, RESTART_STEP, files_id, is_keeping, keeps_files
+from cluster.extensions.keep_files import RESTART_STEP, files_id, is_keeping, keeps_files
 from cluster.extensions.options import Labels
 from cluster.extensions.secret_env import stored_variables
 from cluster.extensions.storage.writable_configs import SEED
@@ -44,13 +44,8 @@ def _is_stack_rolled_back(snapshot: ServiceSnapshot) -> bool:
 
 
 def would_keep(service: Service, task: Task, node: Node | None) -> bool:
-    """Return whether a task's successor on the same node would get the task's files.
-
-    On an older node the successor starts fresh. It must not be taken for the heir after that node's upgrade.
-    """
-    if node is None or HANDS_FILES_ON not in node.description.engine.knows:
-        return False
-    return is_same_container(service, task, node)
+    """Return whether a task's successor on the same node would get the task's files."""
+    return node is not None and is_same_container(service, task, node)
 
 
 def is_same_container(service: Service, task: Task, node: Node | None) -> bool:

@@ -35,8 +35,7 @@ def can_be_relieved(snapshot: ServiceSnapshot, old: Task) -> bool:
         return False
     if snapshot.safe_profile is not None and snapshot.safe_profile.needs_its_address:
         return False  # a successor that is prepared beside the old task would have another address
-    # A leader of an earlier release would start the successor beside the old task.
-    return not _needs_its_place(service.spec) and not snapshot.has_manager_without_relief
+    return not _needs_its_place(service.spec)
 
 
 def can_serve_on(snapshot: ServiceSnapshot, old: Task) -> bool:

@@ -10,7 +10,7 @@ from cluster.values.cluster_images import short
 from manager.constraint.enforcer import unfit
 from manager.controller.plan import Plan
 from manager.data.first_starts import first_set_up
-from manager.images.holders import is_up, takes_images, up
+from manager.images.holders import is_up, up
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot
 
 _LOOK_AGAIN = 2 * SECOND
@@ -62,7 +62,7 @@ def awaited_image(snapshot: ServiceSnapshot, slot: Slot) -> str:
                 continue
             if not up(image.copies, snapshot.nodes):
                 return f"it waits for image {short(reference)}, which is not stored on any available node"
-            if node is not None and is_up(node) and takes_images(node) and node.id not in image.copies:
+            if node is not None and is_up(node) and node.id not in image.copies:
                 why = (
                     f", which has failed so far: {image.failures[node.id]}"
                     if node.id in image.failures

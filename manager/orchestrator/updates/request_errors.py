@@ -36,7 +36,6 @@ SAFE_CANARY_ERRORS = 0.5
 """A safe stack's canary has this limit unless its file sets one."""
 STARTUP = 30 * SECOND
 """A task without a health check may not listen yet for so long."""
-_BOTH_VERSIONS = " (counted for both revisions together: the nodes that take the requests run an older Shoal)"
 
 Asked = Callable[[Collection[str], Mapping[str, Trial]], Mapping[str, Used]]
 """As `Dispatcher.requests`."""
@@ -108,20 +107,13 @@ class _Watch:
     counted: Samples = field(default_factory=dict)
     own: list[RequestUsage] = field(default_factory=list)
     """These are the new version's requests, by period."""
-    mixed: list[RequestUsage] = field(default_factory=list)
-    """These are both versions' requests at the nodes that can't tell them apart, by period."""
-    exact: bool = False
-    """A node that can tell the versions apart has had requests for the service."""
 
     def note(self, used: Mapping[str, Used], service: Service, *, starting: bool) -> None:
         counted = {id: each.usage for id, each in used.items() if each.heard >= self.since}
-        older = {id: each for id, each in counted.items() if each.trials is None}
-        mixed = between(self.counted, older, service.id)
         # A version that answers others is not to blame for refusals: a task's node may be lost.
         answers = any(each.requests > each.failed for each in self.own[-COUNTS:])
         own = on_trial(self.counted, counted, *_update(service), lenient=starting or answers)
-        self.exact |= bool(own.requests) or between(self.counted, counted, service.id) != mixed
-        self.own, self.mixed = recent([*self.own, own]), recent([*self.mixed, mixed])
+        self.own = recent([*self.own, own])
         self.counted = counted
 
 
@@ -165,19 +157,16 @@ class RequestErrors(PeriodicController):
         now = self.clock.now()
         started = min((task.running_at or now for task in _new_tasks(view, service)), default=now)
         watch.note(used, service, starting=now - started < STARTUP)
-        fallback = not watch.exact and _sum(watch.mixed).requests > 0
-        periods = watch.mixed if fallback else watch.own
-        total = _sum(periods)
+        total = _sum(watch.own)
         reason = f"{total.failed} of the new revision's last {total.visits} HTTP requests failed"
         if total.visits < MIN_REQUESTS:
             reason = (
                 f"the new revision has had {total.visits} of the {MIN_REQUESTS} HTTP requests "
                 "that it takes to judge its errors"
             )
-        caveat = _BOTH_VERSIONS if fallback else ""
-        self.reasons[service.id] = reason + caveat
-        if excess := too_many(periods, _error_limit(service)):
-            return partial(_record, service=service, reason=excess + caveat)
+        self.reasons[service.id] = reason
+        if excess := too_many(watch.own, _error_limit(service)):
+            return partial(_record, service=service, reason=excess)
         if total.visits >= MIN_REQUESTS and awaits_requests(service):
             return partial(_record, service=service, reason="")
         return None

@@ -44,7 +44,7 @@ def by_hand(
         to_host=host(nodes, chosen),
         by=user,
     )
-    if role(nodes, volume, chosen) is ReplicaRole.IN_SYNC:
+    if role(volume, chosen) is ReplicaRole.IN_SYNC:
         return replace(volume, sync=replace(sync, failover_by=user)), failover
     if not force:
         raise FailedPrecondition(

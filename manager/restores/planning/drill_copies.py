@@ -6,12 +6,10 @@ every restore, a drill keeps the data that it replaces as a *set-aside copy*.
 
 from msgspec.structs import replace
 
-from cluster.objects.formats import UNDOING
 from cluster.objects.restore import CopyOrder, Earlier, RestoreStep, StepKind
 from cluster.volumes.set_aside import copy_name
 from manager.restores.planning.proposal import Proposal
 from manager.store import View
-from manager.store.format import allows
 
 
 def propose_discards(proposal: Proposal, present: View) -> None:
@@ -20,8 +18,6 @@ def propose_discards(proposal: Proposal, present: View) -> None:
     For example, drill 2 sets aside the data that drill 1 wrote to a volume, and drill 3 deletes that copy if
     it writes the same volume again. A copy with the stack's own data stays, as that data exists nowhere else.
     """
-    if not allows(present, UNDOING):  # older formats keep no record of ended restores
-        return
     restore, cluster = proposal.restore, present.cluster()
     volumes = {step.target or step.name for step in restore.steps if step.kind is StepKind.VOLUME}
     steps = []

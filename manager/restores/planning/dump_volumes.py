@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from cluster.api.spec_json import spec_json
 from cluster.databases.dumps import gaps_in_dump
 from cluster.objects import Node, Service
-from cluster.objects.formats import RESTORES_INTO
 from cluster.objects.restore import NO_FILES, Restore, RestoreStep, StepKind
 from cluster.states import NodeState
 from cluster.volumes.backup import VolumeSource
@@ -20,7 +19,6 @@ from manager.replicated_volumes.users import services_naming
 from manager.restores.planning.dump_steps import NotLoaded, saved_volumes, volumes_to_fill
 from manager.restores.planning.proposal import Proposal, Saved
 from manager.store import View
-from manager.store.format import allows
 from manager.store.tables import stack_of
 
 
@@ -85,8 +83,6 @@ def with_load_repeated(
     """
     if (service := present.by_name(Service, dump.name)) is None:
         raise NotLoaded("the service no longer exists")
-    if not allows(present, RESTORES_INTO):
-        raise NotLoaded("the cluster's upgrade to this version of Shoal is not finalized")
     to_fill = volumes_to_fill(spec_json(service.spec))
     copies = [each for each in volumes if each.name in to_fill and not each.left_behind]
     for copy in copies:
@@ -119,8 +115,6 @@ def _check_replaceable(volume: VolumeSource, service: Service, present: View) ->
         reason = "the service mounts it read-only"
     elif now is not None and now.stopped:
         reason = "the service is stopped"
-    elif not allows(present, RESTORES_INTO):  # a manager of 0.3.0 could not resume the step
-        reason = "the cluster's upgrade to this version of Shoal is not finalized"
     else:
         return
     raise NotLoaded(

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from cluster.databases.table import Logins
 from cluster.extensions.depends_on import depends_on
 from cluster.objects import Service
-from cluster.objects.formats import RESTORES_INTO
 from cluster.objects.restore import NO_FILES, LoginChange, Restore, RestoreStep, StepKind
 from manager.backup.rehearsal import settings_of
 from manager.deployments.passwords.variables import variables_of
@@ -22,7 +21,6 @@ from manager.orchestrator.replicated import replicas
 from manager.restores.planning.proposal import Proposal, Saved
 from manager.restores.planning.stack_data import Use, server_of, uses_of
 from manager.store import View
-from manager.store.format import allows
 from manager.store.tables import stack_of
 
 
@@ -69,11 +67,9 @@ def propose_logins(proposal: Proposal, saved: Saved, present: View) -> None:
     Also store digests of the backup's other credentials in `proposal.settings`. The user is later warned
     about each of those credentials that has changed since the backup.
     """
-    restore, logins = proposal.restore, list[Login]()
-    if allows(present, RESTORES_INTO):  # an earlier format can't store the step, so the warning stays
-        services = proposal.services(present)
-        logins = own_logins(restore, saved.states, present, services)
-        proposal.restore = with_logins(restore, logins, services)
+    restore, services = proposal.restore, proposal.services(present)
+    logins = own_logins(restore, saved.states, present, services)
+    proposal.restore = with_logins(restore, logins, services)
     if (state := saved.states.get(restore.backup)) is not None:
         proposal.settings = settings_to_compare(restore, state, logins)
 

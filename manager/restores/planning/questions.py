@@ -9,7 +9,6 @@ import msgspec
 from cluster.api.restore import IntoRequest
 from cluster.errors import Conflict
 from cluster.objects import Service
-from cluster.objects.formats import RESTORES_INTO
 from cluster.objects.restore import StepKind
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.replicated import DRIVER
@@ -27,7 +26,6 @@ from manager.restores.planning.proposal import Proposal, Saved, with_users
 from manager.restores.planning.second_writers import check_writers
 from manager.restores.planning.stack_data import StackData
 from manager.store import View
-from manager.store.format import check_allows
 
 
 class _Question(msgspec.Struct, frozen=True, tag=True):
@@ -118,7 +116,6 @@ class IntoRestore(_Question, frozen=True, kw_only=True):
         A resumed restore keeps the steps that it already has. Also set `proposal.renamed` to copies of the
         backups' manifests that use the target stack's names instead of the source stack's. Raises ShoalError.
         """
-        check_allows(present, RESTORES_INTO)
         proposal, restore, backups = self.proposal, self.proposal.restore, list(saved.manifests.values())
         source = StackData(saved.states[restore.backup], restore.source, saved.by_id)
         target = StackData(present, restore.subject.removeprefix("stack "), saved.by_id)

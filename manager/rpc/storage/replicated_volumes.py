@@ -8,7 +8,6 @@ from aiohttp import web
 from cluster.api.request import flag
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound, Unavailable
 from cluster.objects import Node, ReplicatedVolume, Task
-from cluster.objects.formats import REPLICATED_VOLUMES, VOLUME_SIZES
 from cluster.protocol.messages import VolumeWanted
 from cluster.rbac import Caller
 from cluster.volumes import calls
@@ -40,7 +39,8 @@ from manager.data_moves import nodes as moves
 from manager.dispatcher.channel import Sessions
 from manager.removals import nodes as removals
 from manager.replicated_volumes import decide, failover, leases, operations, rediscovery
-from manager.replicated_volumes.nodes import knows_leases, reached
+from manager.replicated_volumes.failover import delay_of
+from manager.replicated_volumes.nodes import reached
 from manager.replicated_volumes.transfers import Transfers
 from manager.rpc.storage import (
     sync_volumes,
@@ -50,7 +50,6 @@ from manager.rpc.storage import volume_records as records
 from manager.rpc.storage.volume_calls import HANDLERS, serves
 from manager.rpc.websocket import connected
 from manager.store import Transaction, View
-from manager.store.format import allows
 
 TRANSFERS: web.AppKey[Transfers] = web.AppKey("volume_transfers", Transfers)
 SESSIONS: web.AppKey[Callable[[], Sessions]] = web.AppKey("volume_sessions")
@@ -99,10 +98,8 @@ async def take(access: Access, node_id: str, asked: Use) -> Answer:
             raise Unavailable(f"volume {asked.volume} has just been created as a sync volume")
         task, wants = records.asking_task(tx, node_id, asked)
         before = tx.get(ReplicatedVolume, asked.volume)
-        if before is None:
-            records.check_managers(tx)
-            if wait := rediscovery.obstacle(tx, asked.volume):
-                return wait
+        if before is None and (wait := rediscovery.obstacle(tx, asked.volume)):
+            return wait
         known = decide.wanted(before, asked.volume, wants, access.clock.now())
         after, answer = decide.take(tx, known, task, access.clock.now(), asked.copied)
         records.put(tx, before, after)
@@ -188,12 +185,8 @@ def _with_report(view: View, folder: Folder, node_id: str, now: int) -> Replicat
         has_data = folder.present or rediscovery.newest_holder(view, folder.volume) is not None
         if not has_data or rediscovery.obstacle(view, folder.volume, node_id):
             return None
-        if not allows(view, REPLICATED_VOLUMES) or records.older_managers(view):
-            return None
         try:
             if options(folder.options).size:  # a report at …/sync brings a sync volume back
-                return None
-            if options(folder.options).capacity and not allows(view, VOLUME_SIZES):
                 return None
             known = rediscovery.founded(view, folder, node_id, now)
         except InvalidArgument:  # options of a later version
@@ -221,17 +214,17 @@ async def lease(access: Access, node_id: str, asked: LeaseRequest) -> Leases:
 
     def renew(tx: Transaction, name: str) -> None:
         if (known := tx.get(ReplicatedVolume, name)) is not None and known.node_id == node_id:
-            records.put(tx, known, leases.renewed(known, leases.offered(tx, known), held.get(name)))
+            records.put(tx, known, leases.renewed(known, delay_of(tx, known), held.get(name)))
 
     news = [
         each.id
         for each in owned(view)
-        if leases.renewed(each, leases.offered(view, each), held.get(each.id)) != each
+        if leases.renewed(each, delay_of(view, each), held.get(each.id)) != each
     ]
     if news:
         await access.store.batch([partial(renew, name=name) for name in news])
         view = access.store.view()
-    grants = (leases.grant(view, each, min(leases.offered(view, each), each.leased)) for each in owned(view))
+    grants = (leases.grant(view, each, min(delay_of(view, each), each.leased)) for each in owned(view))
     return Leases(tuple(grants), lost)
 
 
@@ -325,7 +318,7 @@ async def copy(request: web.Request) -> web.StreamResponse:
     if not access.leading():
         return not_done("this manager does not lead")
     view = await access.confirmed()
-    orders = flag(request, "orders") and knows_leases(view.by_id(Node), source)
+    orders = flag(request, "orders")
     if not (orders and (operations.is_manager(view, node_id) or moves.may_copy(view, name, source, node_id))):
         volume = view.get(ReplicatedVolume, name)
         if volume is None or volume.node_id != source:

@@ -4,7 +4,6 @@ from collections.abc import Callable
 
 from cluster.errors import Conflict
 from cluster.objects import ReplicatedVolume
-from cluster.objects.formats import SYNC_REPLICATION
 from cluster.rbac import SHOAL
 from cluster.volumes.calls import Reply
 from cluster.volumes.replicated import Answer, Mounted, Mounting, Use, options
@@ -19,7 +18,6 @@ from manager.replicated_volumes.drbd.reports import reported
 from manager.replicated_volumes.sync_admission import check_possible
 from manager.rpc.storage import volume_records
 from manager.store import Transaction, View
-from manager.store.format import allows, check_allows
 
 Decision = tuple[ReplicatedVolume | None, Reply]
 
@@ -29,13 +27,13 @@ async def report(access: Access, node_id: str, received: Report) -> Order:
 
     def decide(view: View, volume: ReplicatedVolume | None) -> Decision[Order]:
         now, report = access.clock.now(), received if volume else restored.as_brought(view, received)
-        if volume is None and _may_create(view) and not records.unsupported(view, report.volume, node_id):
+        if volume is None and not records.unsupported(view, report.volume, node_id):
             volume = restored.adopted(view, node_id, report, now)
         if volume is None:
             return volume, no_order(report.volume)
         if foreign.is_foreign(view, volume, node_id, report):
             return foreign.answered(view, volume, node_id, report, now)
-        if volume.sync is None and _may_create(view):
+        if volume.sync is None:
             volume = restored.converted(view, volume, node_id, report, now)
         if volume.sync is None:
             return volume, after_conversion(volume, node_id, report)
@@ -50,8 +48,6 @@ async def use(access: Access, node_id: str, asked: Use, *, starts: bool) -> Answ
     def decide(view: View, volume: ReplicatedVolume | None) -> Decision[Answer]:
         task, wants = volume_records.asking_task(view, node_id, asked)
         now = access.clock.now()
-        if volume is None:
-            _check_managers(view)
         known = tasks.admitted(view, volume, asked.volume, wants, task, now)
         if isinstance(known, Answer):
             return volume, known
@@ -67,7 +63,6 @@ async def create(access: Access, node_id: str, asked: Mounting) -> Mounted:
 
     def decide(view: View, volume: ReplicatedVolume | None) -> Decision[Mounted]:
         if volume is None:
-            _check_managers(view)
             check_possible(view, asked.volume, node_id=node_id)
             wants = options(asked.options)._replace(labels=tuple(sorted(asked.labels.items())))
             volume = records.created(view, asked.volume, wants, node_id, access.clock.now())
@@ -96,12 +91,3 @@ async def _decided(
         return reply
 
     return await access.store.update_retrying(write)
-
-
-def _may_create(view: View) -> bool:
-    return allows(view, SYNC_REPLICATION) and not volume_records.older_managers(view)
-
-
-def _check_managers(view: View) -> None:
-    check_allows(view, SYNC_REPLICATION)
-    volume_records.check_managers(view)

@@ -2,15 +2,13 @@
 
 from collections.abc import Callable
 
-from cluster.errors import Conflict, Unavailable
-from cluster.objects import Node, ReplicatedVolume, Task
-from cluster.objects.formats import REPLICATED_VOLUMES, VOLUME_SIZES
+from cluster.errors import Conflict
+from cluster.objects import ReplicatedVolume, Task
 from cluster.rbac import Caller
 from cluster.volumes.replicated import Use, Wanted, volumes_of
 from manager.api.access import Access
 from manager.rbac import record_own
 from manager.store import Transaction, View
-from manager.store.format import check_allows
 
 
 async def change(
@@ -29,8 +27,6 @@ def put(
     tx: Transaction, before: ReplicatedVolume | None, after: ReplicatedVolume, *, by: Caller | None = None
 ) -> None:
     """Write a record if it has changed; `by`: the user under whose name the audit log tells of it."""
-    if after.capacity:
-        check_allows(tx, VOLUME_SIZES)
     if before is None:
         tx.create(after)
     elif after != before:
@@ -46,17 +42,3 @@ def asking_task(view: View, node_id: str, asked: Use) -> tuple[Task, Wanted]:
     if task is None or wants is None or task.desired_state.stops or task.status.state.terminal:
         raise Conflict(f"task {asked.task_id} is not to use volume {asked.volume} on this node")
     return task, wants
-
-
-def older_managers(view: View) -> list[str]:
-    """Return the managers of a release that does not know such volumes, and would stop at the first one."""
-    older = (node for node in view.all(Node) if node.stops_at(ReplicatedVolume.kind))
-    return [node.display_name for node in older]
-
-
-def check_managers(view: View) -> None:
-    """Raise ShoalError while the cluster's format or a manager has no room for a volume's
-    record."""
-    check_allows(view, REPLICATED_VOLUMES)
-    if older := older_managers(view):
-        raise Unavailable(f"replicated volumes need newer managers: upgrade {', '.join(older)}")

@@ -4,7 +4,6 @@ from msgspec.structs import replace
 
 from cluster.errors import Conflict, Forbidden
 from cluster.objects import Node, ReplicatedVolume
-from cluster.objects.formats import REPLICATED_VOLUMES, VOLUME_IMAGES
 from cluster.volumes import calls
 from cluster.volumes.backup import CopyMarks, RestoredCopy, Survey
 from cluster.volumes.calls import Recorded
@@ -41,7 +40,6 @@ from manager.rpc.storage import sync_volumes
 from manager.rpc.storage import volume_records as records
 from manager.rpc.storage.volume_calls import serves
 from manager.store import Transaction
-from manager.store.format import allows, check_allows
 
 
 @serves(calls.MOUNT)
@@ -58,9 +56,8 @@ async def mount(access: Access, node_id: str, asked: Mounting) -> Mounted:
         return operations.mounted(view, volume, node_id)
     if asked.options and options(asked.options).size:
         check_possible(view, asked.volume, node_id=node_id)
-    if not asked.create or records.older_managers(view):
+    if not asked.create:
         return Mounted()
-    check_allows(view, REPLICATED_VOLUMES)
     if options(asked.options).size or (volume is not None and volume.sync is not None):
         return await sync_volumes.create(access, node_id, asked)
 
@@ -84,8 +81,8 @@ async def mount(access: Access, node_id: str, asked: Mounting) -> Mounted:
 
 @serves(calls.STORAGE)
 async def storage(access: Access, node_id: str, asked: Named) -> Storage:
-    """Tell a node whether it may keep volumes in disk images."""
-    return Storage(images=allows(await access.confirmed(), VOLUME_IMAGES))
+    """Tell a node of 0.5.0, which asks, that it may keep volumes in disk images."""
+    return Storage(images=True)
 
 
 @serves(calls.LOCATE)
@@ -131,8 +128,6 @@ async def replace_data(access: Access, node_id: str, asked: Replace) -> Replaced
 
     def write(tx: Transaction) -> Replaced:
         before = tx.get(ReplicatedVolume, asked.volume)
-        if before is None:
-            records.check_managers(tx)
         after, answer = operations.replaced(tx, before, asked, node_id, access.clock.now())
         if after is not None:
             records.put(tx, before, after, by=asked.user if asked.commit else None)

@@ -40,7 +40,7 @@ class Restored:
         return self.tx.get(ReplicatedVolume, "data")
 
     def put(self, after: ReplicatedVolume) -> None:
-        assert not illegal(self.tx.by_id(Node), self.volume, after)
+        assert not illegal(self.volume, after)
         (self.tx.update if self.volume else self.tx.create)(after)
 
     def connect(self, name: str, state: State) -> None:

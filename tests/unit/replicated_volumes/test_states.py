@@ -37,8 +37,7 @@ async def test_a_failover_goes_through_its_phases() -> None:
     leader = await Leader().begin()
 
     def states() -> tuple[Phase, ReplicaRole, ReplicaRole]:
-        nodes, volume = leader.store.view().by_id(Node), leader.volume
-        return phase(volume), role(nodes, volume, "a"), role(nodes, volume, "b")
+        return phase(volume), role(volume, "a"), role(volume, "b")
 
     assert states() == (Phase.SERVING, ReplicaRole.OWNER, ReplicaRole.COPY)
     await leader.set("a", NodeState.DOWN)
@@ -90,7 +89,7 @@ def test_some_combinations_of_fields_are_illegal(volume: ReplicatedVolume, why: 
 
 def test_a_copy_takes_over_unasked_only_when_released_and_overdue() -> None:
     def judged(volume: ReplicatedVolume, by: str = "", **more: object) -> str:
-        return illegal(NODES, volume, replace(failed_over(NODES, volume, COPY, by, 9), **more))
+        return illegal(volume, replace(failed_over(NODES, volume, COPY, by, 9), **more))
 
     released = replace(ASYNC, copies=(replace(COPY, released=7),), **OVERDUE)
     assert judged(released) == judged(ASYNC, "ann") == ""
@@ -98,15 +97,15 @@ def test_a_copy_takes_over_unasked_only_when_released_and_overdue() -> None:
     assert "that was COPY" in judged(replace(ASYNC, **OVERDUE))
     assert "that is SPARE" in judged(released, overtaken=())
     assert "generation" in judged(released, generation=3)
-    assert "SERVING to OVERDUE" in illegal(NODES, ASYNC, replace(ASYNC, **OVERDUE))
+    assert "SERVING to OVERDUE" in illegal(ASYNC, replace(ASYNC, **OVERDUE))
 
 
 def test_a_secondary_takes_over_only_when_in_sync_and_overdue() -> None:
     overdue, outdated = replace(SYNC, **OVERDUE), replace(mirrored(in_sync=False), **OVERDUE)
-    assert illegal(NODES, overdue, taken_over(overdue, 9)) == ""
-    assert "SERVING to SERVING" in illegal(NODES, SYNC, taken_over(SYNC, 9))
-    assert "that was OUTDATED" in illegal(NODES, outdated, taken_over(outdated, 9))
-    assert "from NONE to IN_SYNC" in illegal(NODES, SYNC, mirrored(secondary="c"))
+    assert illegal(overdue, taken_over(overdue, 9)) == ""
+    assert "SERVING to SERVING" in illegal(SYNC, taken_over(SYNC, 9))
+    assert "that was OUTDATED" in illegal(outdated, taken_over(outdated, 9))
+    assert "from NONE to IN_SYNC" in illegal(SYNC, mirrored(secondary="c"))
 
 
 def test_each_call_has_its_handler() -> None:

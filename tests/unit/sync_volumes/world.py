@@ -161,7 +161,7 @@ class World:
             if old is not None and old.sync.epoch != new.sync.epoch:
                 self.new_epoch.set()
             self.ledger.committed(old, new)
-            if why := illegal(self.view().by_id(Node), old, new):
+            if why := illegal(old, new):
                 self.violated(why)
         if PROCESS.get() is not None and self._goes_wrong():
             raise Unavailable("the leader does not know whether the entry is committed")
