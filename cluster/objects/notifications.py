@@ -32,4 +32,4 @@ class Channel(Record, frozen=True):
     error: str = ""  # why deliveries keep failing
     include_output: bool = False  # its messages may quote what tasks and dumps printed
     paused: bool = False  # the cluster was restored, and may be a trial beside the original
-    proxy_only: bool = False  # channels of 0.2.0 knew no proxy, so they go on without one that fails
+    proxy_only: bool = False  # only a leader of 0.5.0 reads it: without it, that one goes around a proxy

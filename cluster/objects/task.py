@@ -195,7 +195,6 @@ class Task(StoreObject, frozen=True):
     image_node: str = ""  # its slot has run its image there, so that node needs no registry
     pulls_for: str = ""  # it only gets its image, for this step of a deployment, and is no service's task
     claimed_data: tuple[str, ...] = ()  # volumes and folders that its node must have, and may not make anew
-    of_pattern: bool = False  # a pattern made its stack a team's: an older node would not isolate it
     relieves: str = ""  # that task stops once this one is prepared (manager.orchestrator.successors.relief)
     host_name: str = ""  # its container has this name if it has data (manager.data.host_names)
     expectation: Expectation | None = None

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from cluster.errors import FailedPrecondition
-from cluster.objects import Cluster, DataClaim, Node, ReplicatedVolume, Service, Task
+from cluster.objects import DataClaim, Node, ReplicatedVolume, Service, Task
 from cluster.objects.data_claim import DataMark, claim_id, last_uses
 from cluster.seams import SECOND
 from cluster.spec import Mount, RestartPolicy
@@ -562,7 +562,7 @@ class ClaimController(Controller):
     """The controller that keeps claims up to date. It decides for one service name at a time."""
 
     name = "claims"
-    watches = (Service, Task, Node, DataClaim, ReplicatedVolume, Cluster)
+    watches = (Service, Task, Node, DataClaim, ReplicatedVolume)
 
     def subjects(self, view: View) -> set[str]:
         """Return the names of the services that this controller must look at.
@@ -592,20 +592,11 @@ class ClaimController(Controller):
             case Task() as task if _needs_claims(view, task):
                 return {task.service_name}
             case Node() as node:
-                upgraded = (
-                    isinstance(event.old, Node) and event.old.description.engine != node.description.engine
-                )
-                tasks = view.tasks_on_node(node.id) if upgraded else ()
-                named = {task.service_name for task in tasks if host_names.is_unrecorded(view, task)}
                 claims = (*view.claims_at(node.id), *_claims_on_reported(view, event.old, node))
-                return named | {claim.service_name for claim in claims}
+                return {claim.service_name for claim in claims}
             case DataClaim() as claim:
                 users = view.services_using(mount_key(Mount(source=claim.source)))
                 return {claim.service_name, *(each.spec.name for each in users)}
-            case Cluster() as cluster if (
-                isinstance(event.old, Cluster) and event.old.format != cluster.format
-            ):
-                return self.subjects(view)  # running readers get their claims now
             case ReplicatedVolume() as volume:
                 return {claim.service_name for claim in view.claims_on(volume.id)}
         return set()

@@ -24,15 +24,12 @@ _DISCORD_AGENT = f"DiscordBot (shoal, {VERSION})"
 
 
 async def post(channel: Channel, request: Request) -> Outcome:
-    """Send the request. A channel from before proxies were used tries without one that fails."""
+    """Send the request. It never goes around the host's proxy."""
     if channel.type == "discord" or is_at_discord(request.url):
         request = request._replace(headers={**request.headers, "User-Agent": _DISCORD_AGENT})
     if (proxy := proxy_for(request.url, os.environ)) is None:
         return await _attempt(channel, request, None)
-    outcome = (await _attempt(channel, request, proxy)).through_proxy()
-    if outcome.unreachable and not channel.proxy_only:
-        return outcome.then_directly(await _attempt(channel, request, None))
-    return outcome
+    return (await _attempt(channel, request, proxy)).through_proxy()
 
 
 async def _attempt(channel: Channel, request: Request, proxy: str | None) -> Outcome:

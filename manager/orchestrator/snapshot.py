@@ -22,8 +22,7 @@ from cluster.objects import (
     quota_of,
 )
 from cluster.objects.task import Expectation
-from cluster.objects.user import team_stacks
-from cluster.rbac import STACK, matches, patterns_of
+from cluster.rbac import STACK
 from cluster.seams import Random
 from cluster.spec import DriverConfig, EndpointSpec, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState, UpdateState
@@ -85,8 +84,6 @@ class TaskFactory:
     quotas: tuple[Quota, ...] = ()
     view: View | None = field(default=None, compare=False, repr=False)
     bounded_logs: bool = False
-    patterns: tuple[str, ...] = ()
-    """These patterns of stacks are teams'."""
     _shared: dict[str, _Shared] = field(default_factory=dict, init=False, compare=False, repr=False)
 
     def of(self, cluster: Cluster | None) -> "TaskFactory":
@@ -97,7 +94,6 @@ class TaskFactory:
             defaults.log_driver if defaults else None,
             cluster.quotas if cluster else (),
             bounded_logs=cluster is not None and cluster.bounded_logs,
-            patterns=patterns_of(team_stacks(cluster.users)) if cluster else (),
         )
 
     def at(self, view: View) -> "TaskFactory":
@@ -160,7 +156,6 @@ class TaskFactory:
             relieves=relieves,
             image_node=image_node,
             default_limits=quota.default_limits if quota is not None else None,
-            of_pattern=any(matches(each, stack) for each in self.patterns),
         )
 
 
@@ -292,8 +287,7 @@ class Slot:
 
 
 def age(task: Task) -> tuple[int, int]:
-    """Return the key that sorts tasks from the oldest to the newest. (Those of an older Shoal have no
-    `created_version`.)"""
+    """Return the key that sorts tasks from the oldest to the newest."""
     return task.created_version, task.created_at
 
 

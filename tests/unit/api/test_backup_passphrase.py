@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects.backup import BackupRun, Backups, BackupSettings
-from cluster.objects.formats import Format
 from cluster.objects.restore import Restore
 from manager.api.access import cluster_of
 from tests.unit.api.manager import Api
@@ -33,7 +32,6 @@ async def test_only_the_passphrase_changes(api: Api) -> None:
         ({"backups": replace(RECORD, running=BackupRun(id="b"))}, {}, 409),
         ({"backups": replace(RECORD, paused=True)}, {}, 409),
         ({"restore": Restore(subject="stack shop", backup="b", run="r")}, {}, 409),
-        ({"format": Format.FIFTH}, {}, 400),
         ({}, {"Old": "an earlier passphrase"}, 409),
         ({}, {"RepositoryId": "other"}, 409),
         ({}, {"New": "short"}, 400),

@@ -10,13 +10,11 @@ from tests.unit.api.manager import Api
 from tests.unit.api.users import ANN
 
 
-async def test_a_team_searches_only_its_stacks_and_older_nodes_are_filtered(api: Api) -> None:
+async def test_a_team_searches_only_its_stacks(api: Api) -> None:
     id = await api.service("web")
     await api.node("w1", "host1")
     await api.put(Task(id="t1", slot=1, service_id=id, service_name="web", node_id="w1"))
-    api.manager.chunks = [
-        LogChunk(request=0, task_id="t1", timestamp=1, stream=1, data=data) for data in (b"up\n", b"Boom\n")
-    ]
+    api.manager.chunks = [LogChunk(request=0, task_id="t1", timestamp=1, stream=1, data=b"Boom\n")]
     for who, names, task_ids, stacks in (({}, ["web.1.t1"], ("t1",), ()), (ANN, [], (), ("shop",))):
         content = await api.ok("GET", "/shoal/logs?service=web&text=boom", **who)
         assert [line["Task"] for line in map(json.loads, content.splitlines()) if "Task" in line] == names

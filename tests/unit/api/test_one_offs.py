@@ -2,12 +2,10 @@
 
 from typing import Any
 
-import pytest
 from msgspec.structs import replace
 
 from cluster.objects import (
     AuditRecord,
-    EngineDescription,
     Network,
     Node,
     NodeDescription,
@@ -17,7 +15,7 @@ from cluster.objects import (
     TaskStatus,
 )
 from cluster.objects.task import RestartHistory
-from cluster.protocol.one_offs import RUN_TIMEOUT, SHARING_ONE_OFFS
+from cluster.protocol.one_offs import RUN_TIMEOUT
 from cluster.rbac import CALLER, STACK, Caller, UserRole
 from cluster.spec import NetworkSpec
 from cluster.states import TaskState
@@ -196,8 +194,7 @@ async def test_it_is_removed_without_its_client(api: Api) -> None:
     assert change.reason == "its service was removed"
 
 
-@pytest.mark.parametrize("knows", [(), (SHARING_ONE_OFFS,)])
-async def test_it_writes_what_is_shared_or_only_read(api: Api, knows: tuple[str, ...]) -> None:
+async def test_it_writes_what_is_shared_or_only_read(api: Api) -> None:
     def template(read_only: str = "") -> dict[str, Any]:
         mounts = [
             {"Type": "volume", "Source": name, "Target": f"/{name}", "ReadOnly": name == read_only}
@@ -206,8 +203,7 @@ async def test_it_writes_what_is_shared_or_only_read(api: Api, knows: tuple[str,
         return {"ContainerSpec": {"Image": "a", "Mounts": mounts}}
 
     await api.node("n1", "one")
-    store, description = api.manager.store, NodeDescription(engine=EngineDescription(knows=knows))
-    await store.update(lambda tx: tx.update(replace(tx.get(Node, "n1"), description=description)))
+    store = api.manager.store
     own = await api.service(
         "s_web", TaskTemplate=template(), Labels={STACK: "s", "shoal.data.shared": "/media"}
     )
@@ -216,7 +212,7 @@ async def test_it_writes_what_is_shared_or_only_read(api: Api, knows: tuple[str,
     await replica(api, store.view().get(Service, other), TaskState.RUNNING)
     answer = await api.ok("POST", RUN, {})
     mounts = store.view().get(Task, answer["ID"]).spec.mounts
-    assert [each.source for each in mounts if each.read_only] == (["db"] if knows else ["media", "db"])
+    assert [each.source for each in mounts if each.read_only] == ["db"]
     assert "`x-shoal: {data.shared: [/db, /media]}`" in answer["Warnings"][-1]
 
 

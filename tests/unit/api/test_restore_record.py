@@ -127,18 +127,6 @@ async def test_a_cancelled_run_may_tidy_up_unless_it_is_cancelled_again_and_is_n
     assert (backups.running, backups.last_backup.error, backups.last_backup.failures) == (None, CANCELLED, 0)
 
 
-async def test_no_new_field_is_stored_before_the_upgrade_is_finalized(api: Api) -> None:
-    await running(api)
-    await api.manager.store.update(lambda tx: tx.update(replace(tx.cluster(), format=3)))
-    await api.ok("PUT", "/shoal/backup/runs/b2", {"part": "dump of db"})
-    assert api.manager.store.view().cluster().backups.running.progress is None
-    await api.ok("DELETE", "/shoal/backup/runs")
-    last = api.manager.store.view().cluster().backups.last_backup
-    assert (last.error, last.cancelled, last.failures) == (CANCELLED, False, 0)
-    settings = {"store": {"repository": "/b", "passphrase": "a long one"}, "limits": {"dump_size": 1}}
-    assert "finalize" in (await api("POST", "/shoal/backup/settings", settings))[1]["message"]
-
-
 async def test_a_restore_alarms_only_when_it_has_stopped_or_is_silent(api: Api) -> None:
     await add(api, WAITING)
 

@@ -11,13 +11,11 @@ from cluster.objects.user import team_stacks
 from cluster.quotas.measures import TASKS
 from cluster.rbac import CALLER, STACK, Caller, UserRole, caller_in
 from manager.dispatcher.records import teams
-from manager.orchestrator.snapshot import TaskFactory
 from manager.rbac import quotas as quota_checks
 from manager.rbac.stack_use import stack_use
-from manager.scheduler.filters import Requirements, ignored_labels
 from tests.unit.api.manager import Api
 from tests.unit.api.teams import ADMIN, as_, create, payload, route, service, update, volume
-from tests.unit.api.upgrades import THIRD, TODAY, add_node, upgraded
+from tests.unit.api.upgrades import THIRD, add_node, upgraded
 
 PATTERN = "shop-pr-*"
 CI = {CALLER: Caller("ci", UserRole.DEPLOYER, (PATTERN,), patterns=(PATTERN,)).header()}
@@ -128,16 +126,6 @@ async def test_patterns_wait_for_the_upgrade_of_the_cluster_and_its_nodes(api: A
     await api.ok("POST", "/shoal/cluster/finalize")
     await add_node(api, "old", THIRD)
     assert "node old (Shoal 0.2.0) knows no patterns" in (await grant(api, "ci", PATTERN))[1]["message"]
-
-
-async def test_an_older_node_that_joins_later_gets_no_preview(previews: Api) -> None:
-    for name in ("shop-pr-1_web", "shop_web"):
-        await create(previews, service(name), ADMIN)
-    view = previews.manager.store.view()
-    factory = TaskFactory(Random(0)).at(view)
-    needs = [Requirements.of(factory.new_task(each, 0), {}) for each in view.all(Service)]
-    assert [bool(ignored_labels(THIRD.knows, each)) for each in needs] == [True, False]
-    assert not ignored_labels(TODAY.knows, needs[0])
 
 
 async def test_an_admin_is_told_whose_stacks_a_pattern_meets(api: Api) -> None:

@@ -342,7 +342,7 @@ async def test_a_trial_beside_the_original_disturbs_nothing(world: World) -> Non
     assert (original.problems, trial.problems.keys()) == ({}, {"backups-paused"})
 
 
-async def test_an_upgrade_stores_nothing_new_until_it_is_finalized_and_raises_no_alarm(world: World) -> None:
+async def test_backups_from_before_the_record_of_ancestry_raise_no_alarm(world: World) -> None:
     host = await world.boot("host")
     await host.change(format=Format.FIFTH)
     await host.back_up("before")

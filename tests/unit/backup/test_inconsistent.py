@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from cluster.objects import Node, NodeDescription
 from cluster.objects.backup import BACKUP
 from cluster.objects.data_claim import DataMark
-from cluster.objects.formats import Format
 from cluster.objects.node import Rewind
 from manager.backup.schedule import next_time
 from manager.store import Transaction, View
@@ -37,15 +36,6 @@ async def test_a_flaw_is_a_problem_until_a_backup_is_without_it(world: World, fl
     assert host.problems.keys() == {kind, "backup-failed"}
     await host.back_up("good")
     assert host.problems == {}
-
-
-async def test_before_the_upgrade_is_finalized_it_is_a_warning_without_retries(world: World) -> None:
-    host = await world.boot("host")
-    await host.change(format=Format.FIFTH)
-    await host.back_up("flawed", Volumes(inconsistent=WHY))
-    assert WHY in host.problems["backup-failed"]
-    assert host.backups.volumes[0].inconsistent == ""
-    assert next_time(host.backups, BACKUP) > world.time + HOUR
 
 
 async def test_the_newest_consistent_copy_stays_and_the_plan_names_it(world: World) -> None:

@@ -66,12 +66,6 @@ def test_a_node_that_fails_gives_way_to_another_and_nobody_waits_when_all_have()
     assert (found.wanted, pending(found)) == (("b", "c"), [])
 
 
-def test_a_node_of_an_earlier_release_holds_nothing() -> None:
-    world = scene(workers="")
-    world.node("old")
-    assert settle(world, image("a")).wanted == ()
-
-
 def test_an_image_goes_only_when_it_is_old_and_nothing_names_it() -> None:
     world = scene()
     world.put(image("ab"))

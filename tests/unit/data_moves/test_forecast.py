@@ -40,13 +40,8 @@ async def test_data_that_tasks_tie_together_has_one_target_or_one_reason() -> No
         }
 
 
-async def test_a_node_of_an_earlier_release_or_without_rsync_moves_nothing() -> None:
+async def test_a_node_without_rsync_moves_nothing() -> None:
     async with on_host1(stateful("db", "shop_data")) as live:
-        for engine, why in (
-            (EngineDescription(knows=("data_move",)), "rsync is missing"),
-            (EngineDescription(), "Shoal is too old to move volumes"),
-        ):
-            await change(
-                live, "host1", lambda n, e=engine: replace(n, description=replace(n.description, engine=e))
-            )  # type: ignore[misc]
-            assert outcome(live) == {"shop_data": f"{why} on node host1"}
+        bare = EngineDescription()
+        await change(live, "host1", lambda n: replace(n, description=replace(n.description, engine=bare)))
+        assert outcome(live) == {"shop_data": "rsync is missing on node host1"}

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
 from cluster.objects import AuditRecord, Node, NodeStatus, Service, Task, TaskStatus
-from cluster.objects.formats import Format
 from cluster.rbac import UserRole
 from cluster.states import NodeState, TaskState
 from manager.autoscaler.autoscaler import Activator
@@ -273,18 +272,14 @@ async def test_a_refused_line_changes_nothing(
     assert list(live.view.all(Service)) == before
 
 
-async def test_stop_waits_for_a_deployment_and_for_the_end_of_an_upgrade(live: Live) -> None:
+async def test_stop_waits_for_a_deployment(live: Live) -> None:
     release = await live.post(service("web", "slow", port=80))
     await live.run(2)
     status, answer = await live.api("POST", "/shoal/services/shop_web/stop")
     assert status == 409
     assert "shoal cancel --stack shop" in answer["message"]
     await live.ended(release)
-    cluster = live.view.cluster()
-    assert cluster is not None
-    await live.store.update(lambda tx: tx.update(replace(cluster, format=Format.THIRD)))
-    _, answer = await live.api("POST", "/shoal/services/shop_web/stop")
-    assert "shoal cluster finalize" in answer["message"]
+    await live.api.ok("POST", "/shoal/services/shop_web/stop")
 
 
 async def test_only_a_deployer_of_its_stack_stops_a_service(live: Live) -> None:

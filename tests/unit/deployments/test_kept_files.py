@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from cluster.extensions.keep_files import HANDS_FILES_ON, KEEP_FILES, files_id
+from cluster.extensions.keep_files import KEEP_FILES, files_id
 from cluster.extensions.secret_env import LABEL as SECRET_ENV
 from cluster.objects import Cluster, Node, Task, TaskStatus
 from cluster.seams import SECOND
@@ -305,17 +305,3 @@ async def test_a_failover_that_leaves_files_behind_is_explained_until_a_release(
     assert await is_told() is tells
     await live.deploy(service("web", "v2", port=8080))
     assert not await is_told()
-
-
-async def test_an_older_node_runs_the_tasks_in_fresh_containers(live: Live) -> None:
-    def downgrade(tx: Transaction) -> None:
-        for node in list(tx.all(Node)):
-            engine = node.description.engine
-            older = replace(engine, knows=tuple(each for each in engine.knows if each != HANDS_FILES_ON))
-            tx.update(replace(node, description=replace(node.description, engine=older)))
-
-    await live.deploy(WEB)
-    await live.store.update_retrying(downgrade)
-    before = files(live)
-    await crash(live)
-    assert len(files(live) - before) == 1

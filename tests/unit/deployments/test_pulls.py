@@ -92,16 +92,12 @@ async def test_a_pull_that_never_ends_leaves_nothing(live: Live, status: str) ->
     assert (live.service("worker"), pulls(live)) == (before, [])
 
 
-@pytest.mark.parametrize("why", ["down", "old"])
-async def test_a_node_that_cannot_answer_is_not_waited_for(live: Live, why: str) -> None:
+async def test_a_node_that_is_down_is_not_waited_for(live: Live) -> None:
     await live.deploy(service("worker", replicas=2))
     live.pull = lambda task: PULLING if task.node_id == "host2" else None
     await live.post(service("worker", "v2", replicas=2))
     await live.run(2)
-    description = live.view.get(Node, "host2").description
-    old = replace(description, engine=replace(description.engine, knows=()))
-    fields = {"description": old} if why == "old" else {"status": NodeStatus(state=NodeState.DOWN)}
-    await change_node(live, "host2", **fields)
+    await change_node(live, "host2", status=NodeStatus(state=NodeState.DOWN))
     await live.run(2)
     assert (await step(live))["Progress"] == "done"
     assert live.service("worker").spec.task_template.image == "v2"

@@ -186,11 +186,11 @@ def test_a_failed_command_moves_the_address_on_and_only_admins_see_its_output() 
     assert "123" in leader.problems(admin=True)
 
 
-def test_candidates_are_a_few_ingress_nodes_of_this_release() -> None:
+def test_candidates_are_a_few_ingress_nodes() -> None:
     def of(*nodes: Node) -> list[str]:
         return [each.id for each in candidates(Leader(*nodes, holder="").view())[IP]]
 
-    assert of(node("a"), node("b", port=0), node("c", drained=True), node("d", knows=())) == ["a"]
+    assert of(node("a"), node("b", port=0), node("c", drained=True)) == ["a"]
     assert of(node("a", port=0), node("b", port=0)) == ["a", "b"]
     assert len(of(*(node(f"n{n}") for n in range(20)))) == MAX_CANDIDATES
 

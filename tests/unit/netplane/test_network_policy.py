@@ -37,8 +37,6 @@ from manager.allocator.network_policy import check_enforced, wall_warnings
 from manager.dispatcher.dataplane import DataplaneIndex
 from manager.dispatcher.records import endpoint_records, records
 from manager.problems.networks import network_problems
-from manager.scheduler import filters
-from manager.scheduler.table import NodeTable
 from manager.store import Transaction, View
 from tests.unit.scheduler.cluster_of import node, task
 
@@ -189,10 +187,6 @@ def test_older_nodes_stop_a_new_policy_and_get_no_task_that_has_one() -> None:
     with pytest.raises(FailedPrecondition, match="on node old knows no"):
         check_enforced(view, spec("80=api", "app"))
     check_enforced(view, spec("80=api", "app"), spec("80=api", "app"))
-    table = NodeTable(view.all(Node), (), view.all(Network))
-    needs = filters.Requirements.of(replace(task("t"), service_labels={LABEL: "80=api"}), {})
-    refusals = {info.node.id: filters.refusal(info, needs) for info in table}
-    assert refusals == {"new": None, "old": filters.VERSION}
 
 
 @pytest.mark.parametrize(

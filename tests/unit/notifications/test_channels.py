@@ -1,6 +1,5 @@
 """Channels are added, added again, paused and resumed through the API and the command line."""
 
-import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from msgspec.structs import replace
@@ -12,22 +11,17 @@ from tests.unit.notifications.chats import Chats
 PATH, URL = "/shoal/notifications", "http://127.0.0.1:9/hooks/abcdefghijklmnopqrstuvwxyz"
 
 
-async def store(api, *channels, format=4):
-    await api.manager.store.update(
-        lambda tx: tx.update(replace(tx.cluster(), channels=channels, format=format))
-    )
+async def store(api, *channels):
+    await api.manager.store.update(lambda tx: tx.update(replace(tx.cluster(), channels=channels)))
 
 
 def stored(api):
     return api.manager.store.view().cluster().channels
 
 
-@pytest.mark.parametrize(("format", "chosen", "status"), [(3, "webhook", 400), (4, "mattermost", 204)])
-async def test_nothing_new_is_stored_before_the_cluster_is_finalized(api, format, chosen, status):
-    await store(api, format=format)
+async def test_a_new_channel_gets_its_type_and_keeps_a_leader_of_0_5_0_on_the_proxy(api):
     await api.ok("POST", PATH, {"Name": "a", "URL": URL})
-    assert stored(api) == (Channel(name="a", type=chosen, url=URL, proxy_only=format == 4),)
-    assert (await api("POST", PATH, {"Name": "b", "URL": URL, "Type": "discord"}))[0] == status
+    assert stored(api) == (Channel(name="a", type="mattermost", url=URL, proxy_only=True),)
 
 
 async def test_a_channel_that_is_added_again_keeps_its_record_and_its_pause(api):

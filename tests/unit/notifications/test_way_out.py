@@ -98,16 +98,15 @@ async def world(tmp_path, monkeypatch):
 @pytest.mark.parametrize("scheme", SCHEMES)
 async def test_a_message_goes_through_the_proxy(world, scheme):
     world.use_proxy("p%40ssword")
-    assert await send(world.channel(scheme, proxy_only=True), "c1", NO_CHANGE) == ""
+    assert await send(world.channel(scheme), "c1", NO_CHANGE) == ""
     assert (world.proxied, len(world.arrived)) == (["POST" if scheme == "http" else "CONNECT"], 1)
 
 
 @pytest.mark.parametrize("scheme", SCHEMES)
-@pytest.mark.parametrize("proxy_only", [False, True])
-async def test_mail_and_earlier_channels_go_on_without_a_proxy_that_refuses(world, scheme, proxy_only):
+async def test_only_mail_goes_on_without_a_proxy_that_refuses(world, scheme):
     world.use_proxy("wrong-hush")
-    error = await send(world.channel(scheme, proxy_only=proxy_only), "c1", NO_CHANGE)
-    if proxy_only and scheme.startswith("http"):
+    error = await send(world.channel(scheme), "c1", NO_CHANGE)
+    if scheme.startswith("http"):
         assert error.startswith("through the proxy: ")
         assert "407" in error
         assert "hush" not in error

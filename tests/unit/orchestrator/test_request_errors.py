@@ -180,13 +180,6 @@ async def test_a_safe_stack_s_canary_has_a_default_limit_that_awaits_no_requests
     assert not awaits_requests(await Site("new", rate=0).run(labels))
 
 
-async def test_where_only_older_nodes_take_requests_both_versions_count_and_the_verdict_says_so() -> None:
-    service = await Site("old", older=("one", "two")).run()
-    assert service.update_status.failing.startswith(
-        "96% of its HTTP requests fail (counted for both revisions"
-    )
-
-
 async def test_a_version_without_requests_is_not_taken_for_good() -> None:
     site = Site("new", rate=0)
     assert awaits_requests(await site.run())

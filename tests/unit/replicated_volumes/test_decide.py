@@ -111,16 +111,6 @@ def test_copies_go_where_the_service_may_run_also_by_a_constraint_added_later(wo
     assert volume.receivers == ("c",)
 
 
-def test_an_older_node_is_not_asked_to_overwrite_what_a_failover_overtook(world: World) -> None:
-    older = node("b")
-    engine = replace(older.description.engine, knows=())
-    world.put(replace(older, description=replace(older.description, engine=engine)))
-    volume = settled(world.view, replace(on("a"), folders=("a", "b"), overtaken=("b",), receivers=("b",)))
-    assert volume is not None
-    assert volume.receivers == ("c",)
-    assert decide.assignment(world.view, decide.copied(volume, "c", 3, 9), "b") is None
-
-
 def test_the_only_copy_stays_on_a_node_that_is_to_have_none(world: World) -> None:
     for name in ("b", "c"):
         world.set_node(name, to=Availability.DRAIN)

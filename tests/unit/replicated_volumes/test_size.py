@@ -3,26 +3,17 @@
 import pytest
 from msgspec.structs import replace
 
-from cluster.errors import FailedPrecondition, InvalidArgument
-from cluster.objects import Cluster, Deployment, ReplicatedVolume, Service
-from cluster.objects.formats import Format
+from cluster.errors import InvalidArgument
+from cluster.objects import ReplicatedVolume, Service
 from cluster.volumes.replicated import options, options_of
-from manager.replicated_volumes import decide, leases, operations
-from manager.replicated_volumes.copies import receivers
+from manager.replicated_volumes import decide, leases
 from manager.replicated_volumes.problem_kinds import short_name
 from manager.replicated_volumes.problems import volume_problems
 from manager.replicated_volumes.sync_admission import check_service
-from manager.scheduler.filters import Requirements
 from tests.unit.replicated_volumes.sync_volumes import GIB, view_of
-from tests.unit.replicated_volumes.volumes import KNOWS, node, service, task
+from tests.unit.replicated_volumes.volumes import node, service
 
 SIZED = ReplicatedVolume(id="data", node_id="a", generation=1, capacity=2 * GIB)
-
-
-def knowing(name, *more):
-    plain = node(name)
-    engine = replace(plain.description.engine, knows=(*(set(KNOWS) - {Deployment.kind}), *more))
-    return replace(plain, description=replace(plain.description, engine=engine))
 
 
 def test_a_size_does_not_make_a_volume_sync_and_is_read_back():
@@ -51,22 +42,6 @@ def test_a_service_may_leave_the_size_out_but_not_lower_it():
     check_service(view, None, Service(id="db", spec=service()), shrinking=False)
     with pytest.raises(InvalidArgument, match="can't shrink to 1g"):
         check_service(view, None, Service(id="db", spec=service(size="1g")), shrinking=False)
-
-
-def test_a_size_waits_until_the_upgrade_is_finalized():
-    view = view_of(Cluster(id="c", format=Format.THIRD))
-    with pytest.raises(FailedPrecondition, match="finalize"):
-        check_service(view, None, Service(id="db", spec=service(size="1g")), shrinking=False)
-
-
-def test_an_older_node_gets_neither_the_task_nor_a_copy_nor_the_data():
-    view = view_of(knowing("a"), knowing("b"), knowing("c", Deployment.kind), SIZED)
-    assert receivers(view, SIZED) == ("c",)
-    assert "Upgrade Shoal" in decide.take(view, SIZED, task("t", "b"), 0)[1].wait
-    assert not decide.take(view, SIZED, task("t", "c"), 0)[1].wait
-    assert "Upgrade Shoal" in operations.mounted(view, SIZED, "a").refusal
-    sized = replace(task("t", ""), spec=service(size="2g").task_template)
-    assert Deployment.kind in Requirements.of(sized, {}).features.values()
 
 
 @pytest.mark.parametrize(("used", "kinds"), [(GIB, []), (7 * GIB // 4, ["nearly-full"])])

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from cluster.errors import Conflict, FailedPrecondition, Forbidden, InvalidArgument, ShoalError
+from cluster.errors import Conflict, FailedPrecondition, Forbidden, InvalidArgument
 from cluster.objects import Cluster, Quota, Service
 from cluster.objects.formats import Format
 from cluster.rbac import STACK
@@ -122,12 +122,6 @@ def test_a_published_port_and_the_tunnels_exclude_each_other(protocol):
         check_conflicts(view_of(cluster, MIRRORED), ports)
     with pytest.raises(InvalidArgument, match="sync volumes need it"):
         check_ingress_ports(view_of(cluster, MIRRORED), {4786})
-
-
-def test_a_cluster_that_is_not_finalized_gets_no_sync_volume():
-    cluster = Cluster(id="c", format=min(Format))
-    with pytest.raises(ShoalError, match="finalize"):
-        check_service(view_of(cluster, capable("a"), capable("b")), None, db(), shrinking=False)
 
 
 def test_the_option_without_the_driver_is_refused():

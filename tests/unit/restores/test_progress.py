@@ -200,20 +200,6 @@ async def test_a_leader_of_an_earlier_version_only_keeps_the_record(live: Live, 
     assert (len(runner.taken), stored(live), live.images()) == (2, None, {"db": {"v1"}})
 
 
-@pytest.mark.parametrize("format", [Format.THIRD, Format.FIFTH])
-async def test_a_cluster_that_is_not_finalized_stores_no_runner(
-    live: Live, runner: Runner, format: Format
-) -> None:
-    async def take(step, node):
-        assert not stored(live).runner
-        return await runner.take(step, node)
-
-    await change(live, replace(live.view.cluster(), format=format.value))
-    await runner.run(record(DATA, runner="host1"), take=take)
-    await live.run(2)
-    assert (stored(live), live.images()) == (None, {"db": {"v1"}})
-
-
 async def test_a_manager_of_an_earlier_version_takes_the_steps_itself(live: Live, runner: Runner) -> None:
     """These are the requests of shoald 0.4.0, which also restarts the dependents itself."""
     await live.deploy(service("db"), service("web", Spec={"Labels": {"shoal.depends-on": "db"}}))

@@ -10,7 +10,6 @@ from cluster.api.restore import ResumeRequest, UndoRequest
 from cluster.errors import FailedPrecondition, InvalidArgument, NotFound, ShoalError, Unavailable
 from cluster.objects import DataClaim, Node, ReplicatedVolume, Secret, Service
 from cluster.objects.data_claim import DataMark
-from cluster.objects.formats import Format
 from cluster.objects.restore import RestoreStep, StepKind, Write
 from cluster.spec.payload import payload_bytes
 from cluster.states import NodeState
@@ -134,18 +133,6 @@ async def test_what_an_abort_leaves_as_it_is_can_be_undone_later(shop: Cluster) 
     assert (outcome["Services"], shop.volumes) == (list(EVERYONE), ("old", "old"))
     await shop.restorer.undo(UndoRequest())
     assert (shop.volumes, shop.live.images()) == (("new", "new"), TODAY)
-
-
-async def test_a_cluster_that_is_not_finalized_stores_no_origin_and_names_the_volumes(shop: Cluster) -> None:
-    await change(shop.live, replace(shop.live.view.cluster(), format=Format.FIFTH))
-    await shop.restore(*VOLUMES, failing="more")
-    unfinished = shop.live.view.cluster().restore
-    assert (unfinished.origin, [step.stamp for step in unfinished.steps]) == (None, ["", ""])
-    outcome = await shop.restorer.abort(ResumeRequest())
-    assert [any(f": {name}." in each for each in outcome["Warnings"]) for name in ("data", "more")] == [
-        True
-    ] * 2
-    assert shop.live.view.cluster().restore is None
 
 
 async def test_an_undo_is_refused_without_its_copy_or_after_a_move(shop: Cluster) -> None:
