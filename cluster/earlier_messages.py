@@ -8,7 +8,7 @@ named here, except those for `without_output`, and a plan keeps " would stay as 
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 from cluster.errors import ErrorCode
@@ -37,10 +37,6 @@ _TASK_ERRORS = {
     r"No such image": TaskReason.NO_IMAGE,
     r"is in use by": TaskReason.PORT_IN_USE,
 }
-_QUOTE = re.compile(r'; it wrote "|(?:exit code|exited with code) -?\d+(?P<colon>: )')
-_HOOK_COMMAND = re.compile(r"(?<=: hook) .*?(?=: exit code -?\d+\.?$|$)", re.DOTALL)
-_OVERLAPS = ("the run before it had not ended", "it had not ended when the next run was due, and was stopped")
-_DAMAGED = "the repository is damaged, so this backup may be too, and none expires: see `shoal top`"
 
 
 def _lookup(table: Mapping[str, str], text: str) -> str:
@@ -86,46 +82,6 @@ def reason_in(status: Mapping[str, Any]) -> str:
     return status.get("Reason") or task_reason(status.get("Message", ""), status.get("Err", ""))
 
 
-def missing_bind_source(error: str) -> str:
-    """Return the path whose absence a task's error reports, or ""."""
-    return error.partition("bind source path does not exist: ")[2]
-
-
-def is_not_replaced(stopped_because: str) -> bool:
-    """Return whether a task was stopped without a successor."""
-    return stopped_because.startswith("not replaced")
-
-
-def is_automatic_rollback(message: str) -> bool:
-    """Return whether a rollback that is under way began by itself."""
-    return message.startswith("update rolled back")
-
-
-def is_overlap(cause: str) -> bool:
-    """Return whether a job's problem is that a run lasted until the next was due."""
-    return cause in _OVERLAPS
-
-
-def warns_of_damage(warnings: Sequence[str]) -> bool:
-    """Return whether a backup's first warning is that the repository was damaged."""
-    return _DAMAGED in warnings[:1]
-
-
 def blocked_port(detail: str) -> str:
     """Return the port, as "4789/udp", that a node's finding about its firewall names, or ""."""
     return match[1] if (match := re.search(r"\((\d+/\w+)\)", detail)) else ""
-
-
-def without_output(message: str) -> str:
-    """Return a message up to its first quote of a task's output. The rest goes too, since a program can print
-    any end mark. So does a hook's command line, which may hold a password."""
-    if mark := _QUOTE.search(message):
-        message = message[: mark.start("colon") if mark["colon"] else mark.start()] + "."
-    return _HOOK_COMMAND.sub("", message)
-
-
-def repository_without_query(origin: str) -> str:
-    """Return the repository and folder in a project's origin, if a release up to 0.2.0 has stored the
-    remote's query or fragment in it; else ""."""
-    match = re.fullmatch(r"the repository ([^?#]*?)(?:\.git)?/*[?#][^/]*(.*)", origin)
-    return match[1] + match[2] if match else ""

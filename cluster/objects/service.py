@@ -2,7 +2,6 @@
 
 from typing import ClassVar
 
-from cluster import earlier_messages
 from cluster.objects.base import Record, StoreObject
 from cluster.spec import EndpointSpec, PortConfig, ServiceSpec
 from cluster.states import UNDER_WAY, UpdateState
@@ -47,12 +46,7 @@ class JobProblem(Record, frozen=True):
     at: int = 0
     cause: str = ""
     task_id: str = ""  # the task that failed
-    overlap: bool = False  # a run lasted until the next was due; read `is_overlap`
-
-    @property
-    def is_overlap(self) -> bool:
-        """Return `overlap`, also of a problem that an earlier release stored."""
-        return self.overlap or earlier_messages.is_overlap(self.cause)
+    overlap: bool = False  # a run lasted until the next was due
 
 
 class JobStatus(Record, frozen=True):

@@ -2,7 +2,6 @@
 
 from typing import ClassVar
 
-from cluster import earlier_messages
 from cluster.objects.base import Record, StoreObject
 from cluster.objects.data_claim import DataMark
 from cluster.objects.node import Node
@@ -48,7 +47,7 @@ class TaskStatus(Record, frozen=True):
     healthy: bool = True  # False while a health check fails: keeps the task out of the balancer
     ready: bool = True  # False while its readiness check fails: the same, and it goes on
     applied_by: str = ""  # node id of the manager or agent that wrote it
-    reason: str = ""  # a TaskReason, or a later release's; read `known_reason`
+    reason: str = ""  # a TaskReason, or a later version's
     missing_path: str = ""  # the bind source for lack of which it was rejected
     quote: str = ""  # what `error` leaves out, as it may hold secrets: cluster.values.task_output
     listening: tuple[int, ...] = ()  # those of its `outer_ports` that were seen to listen
@@ -63,11 +62,6 @@ class TaskStatus(Record, frozen=True):
     served: Served | None = None  # only in a safe stack, once it runs
     loose_databases: dict[str, str] = {}  # by the container's folder, those that lie outside any volume
     loose_files: str = ""  # one path where a container that keeps its files has written any worth keeping
-
-    @property
-    def known_reason(self) -> str:
-        """Return the `TaskReason`, also of a status that an earlier release wrote."""
-        return self.reason or earlier_messages.task_reason(self.message, self.error)
 
     @property
     def blocked(self) -> bool:
@@ -191,7 +185,7 @@ class Task(StoreObject, frozen=True):
     one_off: OneOff | None = None
     bounded_log: bool = False  # the cluster's `bounded_logs`, when it was made
     ran_on: str = ""  # where the task that it replaces ran: that node takes it even with a full disk
-    not_replaced: bool = False  # it was stopped without a successor; read `has_no_successor`
+    not_replaced: bool = False  # it was stopped without a successor
     image_node: str = ""  # its slot has run its image there, so that node needs no registry
     pulls_for: str = ""  # it only gets its image, for this step of a deployment, and is no service's task
     claimed_data: tuple[str, ...] = ()  # volumes and folders that its node must have, and may not make anew
@@ -224,11 +218,6 @@ class Task(StoreObject, frozen=True):
     def gave_up_on(self, node: Node) -> bool:
         """Return whether the task has stopped waiting for a node that is down, in its present outage."""
         return self.given_up == node.status.down_at
-
-    @property
-    def has_no_successor(self) -> bool:
-        """Return `not_replaced`, also of a task that an earlier release stopped."""
-        return self.not_replaced or earlier_messages.is_not_replaced(self.stopped_because)
 
     @property
     def running(self) -> bool:

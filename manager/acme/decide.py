@@ -117,7 +117,7 @@ def answers_http(view: View) -> bool:
 
 
 def issuer_of(secret: Secret, cluster: Cluster) -> str:
-    """Return the directory that issued a certificate. Earlier releases did not note it."""
+    """Return the directory that issued a certificate. One that names none counts as the first's."""
     noted = (secret.spec.labels or {}).get(DIRECTORY)
     return noted or cluster.acme_state.first_directory or cluster.acme.directory
 

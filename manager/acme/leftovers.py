@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from cluster.extensions.http import acme_secret, is_acme_secret
 from cluster.objects import Cluster, Secret
-from cluster.rbac import CERTIFICATE_OF, DIRECTORY, Caller
+from cluster.rbac import DIRECTORY, Caller
 from cluster.seams import SECOND, Clock
 from manager.acme import records
 from manager.certificate_status import public_part, validity_of
@@ -91,11 +91,9 @@ class LeftoverCollector:
 def is_issued(secret: Secret) -> bool:
     """Return whether a secret is as the cluster stores an issued certificate, and so not a user's own.
 
-    The certificate is for the one host that the secret is named after. The first releases did not label it.
+    The certificate is for the one host that the secret is named after.
     """
-    labels = secret.spec.labels or {}
-    has_our_labels = DIRECTORY in labels or labels.keys() <= {NUMBER, CERTIFICATE_OF}
-    if not (has_our_labels and is_acme_secret(secret.spec.name)):
+    if not (DIRECTORY in (secret.spec.labels or {}) and is_acme_secret(secret.spec.name)):
         return False
     return [acme_secret(host) for host in _host_names(secret)] == [secret.spec.name]
 

@@ -1,6 +1,6 @@
 """Of a `Stack`, the audit log records maintenance and changed variables' names. Releases record the rest."""
 
-from cluster.objects import Stack, StackExpiry, StoreObject, Variables
+from cluster.objects import Stack, StoreObject, Variables
 from manager.stacks.records import read_stack
 from manager.store import Transaction, View
 
@@ -8,12 +8,11 @@ from manager.store import Transaction, View
 def as_audited(
     tx: Transaction, old: StoreObject | None, new: StoreObject | None
 ) -> tuple[StoreObject | None, StoreObject | None]:
-    """Return a change as the audit log shows it, which is the same in every format; None twice to omit it."""
+    """Return a change as the audit log shows it."""
     obj = new or old
     if isinstance(obj, Stack):
         return _variables(tx.base, obj.id), _variables(tx, obj.id)
-    was_migrated = isinstance(obj, Variables) and tx.get(Stack, obj.id) is not None
-    return (None, None) if was_migrated or isinstance(obj, StackExpiry) else (old, new)
+    return old, new
 
 
 def maintenance_change(old: StoreObject | None, new: StoreObject | None) -> str:

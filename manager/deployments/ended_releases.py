@@ -109,7 +109,7 @@ def _crash_messages(view: View, release: Deployment, step: DeploymentStep) -> It
     for slot in group(view.tasks_of_service(service.id)).values():
         failed = [task for task in slot.tasks if has_crashed(task) and task.version > release.version]
         failed = [task for task in failed if _is_of_release(view, step, service, task)]
-        if (len(failed) > 1 or (failed and slot.newest.has_no_successor)) and not interference(view, step):
+        if (len(failed) > 1 or (failed and slot.newest.not_replaced)) and not interference(view, step):
             how = "keeps crashing" if len(failed) > 1 else "has crashed, and is not restarted"
             advice = f". {RESTART_ADVICE}" if is_never_restarted(service) and not step.one_way else ""
             yield f"service {step.name} {how}: {failed[-1].status.error}{advice}"
@@ -135,7 +135,7 @@ def is_never_restarted(service: Service) -> bool:
 def has_crashed(task: Task) -> bool:
     """Return whether a task has failed by its own fault, rather than that of its node, disk or mounts."""
     accidents = (TaskReason.LOST, TaskReason.MACHINE_STOPS, TaskReason.DISK_FULL, TaskReason.MOUNT_FAILED)
-    return task.status.state is TaskState.FAILED and task.status.known_reason not in accidents
+    return task.status.state is TaskState.FAILED and task.status.reason not in accidents
 
 
 def trim(view: View, releases: Sequence[Deployment], now: int, guard: AgeGuard | None = None) -> Plan:

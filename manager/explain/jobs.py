@@ -25,7 +25,7 @@ def job_advice(view: View, service: Service, faults: Problems, *, runs: bool) ->
     """Return what to do about a job's problems. `runs`: a run is under way."""
     task = view.get(Task, faults.failure.task_id) if faults.failure is not None else None
     advice = [failure_advice(task)] if task is not None else []
-    if any(each.is_overlap for each in faults if each is not None):
+    if any(each.overlap for each in faults if each is not None):
         advice.append(f"Schedule the job's runs further apart, or set the label {OVERLAP_LABEL}.")
     if any(faults) and not runs:
         hosts = ", ".join(silent_hosts(view, service))
@@ -40,7 +40,7 @@ def job_advice(view: View, service: Service, faults: Problems, *, runs: bool) ->
 
 def _cause(view: View, failure: JobProblem) -> str:
     task = view.get(Task, failure.task_id)
-    if task is None or failure.is_overlap or task.status.state not in FAILED:
+    if task is None or failure.overlap or task.status.state not in FAILED:
         return failure.cause
     name = f"task {place(task)}" if task.slot else f"its task on {host(view, task.node_id)}"
     return f"{name}: {how_it_ended(view, task)[0]}"

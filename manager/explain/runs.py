@@ -83,7 +83,7 @@ def how_it_ended(view: View, task: Task) -> list[str]:
             number = status.container.exit_code if status.container is not None else 0
             code = f" (exit code {number})" if number else ""
             if number:
-                detail = _BESIDE_EXIT_CODE.get(status.known_reason, detail)
+                detail = _BESIDE_EXIT_CODE.get(status.reason, detail)
             reasons.append(f"it failed{code}{_after_colon(detail)}{_limit(task)}")
         case TaskState.REJECTED:
             reasons.append(f"node {host(view, task.node_id)} could not run it{_after_colon(detail)}")
@@ -91,7 +91,7 @@ def how_it_ended(view: View, task: Task) -> list[str]:
             reasons.append(f"its exit status is unknown{_after_colon(detail)}")
         case _:
             reasons.append(f"it was stopped: {task.stopped_because or status.message}")
-    if status.state != TaskState.SHUTDOWN and task.has_no_successor:
+    if status.state != TaskState.SHUTDOWN and task.not_replaced:
         reasons.append(f"it was {task.stopped_because}")
     return reasons
 
@@ -103,7 +103,7 @@ def failure_advice(task: Task) -> str:
             return (
                 "Set `--limit-memory` on the service that uses too much memory, or give the node more memory."
             )
-        if task.status.known_reason == TaskReason.OUT_OF_MEMORY:
+        if task.status.reason == TaskReason.OUT_OF_MEMORY:
             return (
                 f"Raise the memory limit (`shoal service update --limit-memory … {task.service_name}`), or "
                 "find out why the program uses so much memory."
@@ -112,7 +112,7 @@ def failure_advice(task: Task) -> str:
     if task.status.state == TaskState.REJECTED:
         if _DISK_FULL in task.status.error:  # the kernel's text, whichever program passed it on
             return "Free some space on the node: run `docker system prune` there to remove unused data."
-        return _ADVICE.get(task.status.known_reason, "Check that the node has what the task requires.")
+        return _ADVICE.get(task.status.reason, "Check that the node has what the task requires.")
     return ""
 
 
@@ -123,7 +123,7 @@ def logs_command(task: Task) -> str:
 
 def _node_was_short(task: Task) -> bool:
     status = task.status
-    killed = status.known_reason == TaskReason.OUT_OF_MEMORY
+    killed = status.reason == TaskReason.OUT_OF_MEMORY
     return killed and status.container is not None and status.container.node_out_of_memory
 
 
@@ -131,7 +131,7 @@ def _limit(task: Task) -> str:
     if _node_was_short(task):
         return ", as its node had none left"
     limits = task_limits(task)
-    if task.status.known_reason != TaskReason.OUT_OF_MEMORY or not limits.memory_bytes:
+    if task.status.reason != TaskReason.OUT_OF_MEMORY or not limits.memory_bytes:
         return ""
     return f", with a limit of {amount(limits.memory_bytes)}"
 

@@ -317,7 +317,7 @@ def _lead_with(report: TaskExplanation, why: str) -> None:
 
 def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int) -> None:
     task = report.task
-    if task.status.known_reason == TaskReason.MACHINE_STOPS:
+    if task.status.reason == TaskReason.MACHINE_STOPS:
         report.why.append(
             "its machine is shutting down: the task receives no new connections and is being stopped"
         )
@@ -336,7 +336,7 @@ def _running(report: TaskExplanation, snapshot: ServiceSnapshot | None, now: int
     elif task.status.healthy:
         again = f"it has been running again for {span(now - task.running_at)}"
         report.why.append(AS_IT_SHOULD if report.ended is None else again)
-        if task.status.known_reason == TaskReason.CONNECTIONS_LOST:
+        if task.status.reason == TaskReason.CONNECTIONS_LOST:
             report.why.append(f"it {task.status.message}")
     else:
         _lead_with(report, "its health check fails: the task no longer receives connections")

@@ -11,13 +11,12 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, NotFound
-from cluster.objects import AuditRecord, Config, Node, Stack, StoreObject
+from cluster.objects import AuditRecord, Config, Node, StoreObject
 from cluster.values.timestamps import rfc3339
 from manager.audit.previous_specs import VERSIONED, specified
 from manager.audit.records import KEPT, describe_change
-from manager.stacks.earlier_records import is_record
 from manager.store import View
-from manager.store.tables import KINDS, Table, name_of, stack_of
+from manager.store.tables import KINDS, Table, name_of
 
 
 class Change(NamedTuple):
@@ -66,22 +65,22 @@ def past(view: View, version: int) -> View:
         kind: {each.id: None for each in view.all(cls) if each.created_version > version}
         for kind, cls in VERSIONED.items()
     }
-    contents: dict[str, str] = {}
+    contents: dict[str, str | None] = {}
     for record in view.all(AuditRecord):
         if record.created_version <= version or record.object_kind not in VERSIONED:
             continue
-        contents[record.object_id] = record.content
+        contents[record.object_id] = record.content if record.action == "remove" else None
         changed = changes[record.object_kind]
         if record.object_id not in changed:  # neither came later, nor has an earlier change
             changed[record.object_id] = _before(view, record)
     for id, config in changes[Config.kind].items():
         if isinstance(config, Config):
             present = view.get(Config, id)
-            if present is None and is_record(config) and view.get(Stack, stack_of(config)):
-                changes[Config.kind][id] = None  # it was migrated, and no rollback should bring it back
-                continue
             data = present.spec.data if present else contents[id]
-            changes[Config.kind][id] = replace(config, spec=replace(config.spec, data=data))
+            # No user has removed a config that went without a record, so no rollback brings it back.
+            changes[Config.kind][id] = (
+                None if data is None else replace(config, spec=replace(config.spec, data=data))
+            )
     tables = {kind: view.table(kind).with_changes(changed) for kind, changed in changes.items()}
     return View(version, {kind: tables.get(kind) or Table.empty(kind) for kind in KINDS})
 
@@ -101,7 +100,7 @@ def first_version(view: View) -> int:
     first = view.index
     for record in reversed(records):
         if record.object_kind in VERSIONED and record.action != "create" and not record.before:
-            return first  # written by an earlier release, or its specification has gone
+            return first  # its specification is not kept
         first = record.created_version - 1
     return first if len(records) < KEPT else first + 1  # others of the oldest write may have gone
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from cluster.objects import AuditRecord, Cluster, ReplicatedVolume, Volume
 from cluster.objects.formats import NEWEST_FORMAT, PREVIOUS_FORMAT, Format
-from manager.migrations import privileges
+from manager.migrations import credentials, privileges, sentences, stacks
 from manager.migrations.step import Step, each
 from manager.store import Store, Transaction, View
 
@@ -17,7 +17,11 @@ STEPS: dict[Format, tuple[Step, ...]] = {
     Format.THIRD: (),
     Format.FOURTH: (),
     Format.FIFTH: (),
-    Format.SIXTH: (),
+    Format.SIXTH: (
+        *stacks.STEPS,
+        *sentences.STEPS,
+        *credentials.STEPS,
+    ),
 }
 """These steps lead from a format to the next. A step stands at the last format that can hold its old form."""
 _AT_A_TIME = 1000

@@ -2,7 +2,6 @@
 
 import asyncio
 
-from cluster.earlier_messages import without_output
 from cluster.objects.notifications import Channel
 from cluster.protocol.connection_errors import reason
 from cluster.seams import SECOND
@@ -41,7 +40,7 @@ async def transmit(channel: Channel, message: Message) -> Outcome:
 async def send(channel: Channel, cluster: str, change: Change) -> str:
     """Send a change in as many messages as it takes, or a test message if it has no news. Returns why that
     failed, or "". The reason never holds the URL."""
-    form, empty, news = format_of(channel.type), empty_message(channel, cluster), _news(channel, change)
+    form, empty, news = format_of(channel.type), empty_message(channel, cluster), _news(change)
     while True:
         message = form.filled(empty, news)
         outcome, news = await transmit(channel, message), news[len(message.entries) :]
@@ -53,21 +52,15 @@ async def send(channel: Channel, cluster: str, change: Change) -> str:
 def payload(channel: Channel, cluster: str, change: Change) -> dict[str, object]:
     """Return the JSON body for a whole change; a webhook's, if the channel takes no JSON."""
     form, empty = format_of(channel.type), empty_message(channel, cluster)
-    message = empty._replace(entries=[form.entry(empty, each) for each in _news(channel, change)])
+    message = empty._replace(entries=[form.entry(empty, each) for each in _news(change)])
     bodies = (each.request(message).body for each in (form, FORMATS["webhook"]))
     return next(each for each in bodies if not isinstance(each, str))
 
 
-def _news(channel: Channel, change: Change) -> list[News]:
-    def plain(problem: Problem) -> Problem:
-        """Earlier releases put what tasks printed into the texts that they have stored."""
-        if channel.include_output:
-            return problem
-        return problem._replace(text=without_output(problem.text), advice=without_output(problem.advice))
-
+def _news(change: Change) -> list[News]:
     return [
-        *(News("worse", plain(each)) for each in change.worse),
-        *(News("changed", plain(each)) for each in change.changed),
-        *(News("began", plain(each)) for each in change.began),
-        *(News("ended", plain(Problem(each.key, each.text, ""))) for each in change.ended),
+        *(News("worse", each) for each in change.worse),
+        *(News("changed", each) for each in change.changed),
+        *(News("began", each) for each in change.began),
+        *(News("ended", Problem(each.key, each.text, "")) for each in change.ended),
     ]

@@ -3,7 +3,6 @@
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
-from cluster.earlier_messages import without_output
 from cluster.objects import Node
 from cluster.objects.notifications import Channel, Told
 from cluster.states import NodeState
@@ -42,10 +41,8 @@ def for_channel(channel: Channel, present: Mapping[str, Problem]) -> dict[str, P
 
 
 def _plain(problem: Problem) -> Problem:
-    """Earlier releases put what tasks printed into the errors and warnings that they have stored."""
     return problem._replace(
-        text=without_output(problem.plain or problem.text),
-        advice=without_output(problem.advice),
+        text=problem.plain or problem.text,
         effects=tuple(map(_plain, problem.effects)),
     )
 

@@ -164,7 +164,7 @@ def _is_there(view: View, service: Service, slot: Slot, condition: str, or_busy:
     if task is None or (is_job(service) and condition == READY):
         return False
     status = task.status
-    if condition == HEALTHY and status.known_reason == TaskReason.NEVER_HEALTHY:
+    if condition == HEALTHY and status.reason == TaskReason.NEVER_HEALTHY:
         return False
     if condition == COMPLETED or status.state is TaskState.COMPLETE:
         return status.state is TaskState.COMPLETE and (condition != READY or not slot.runnable)
@@ -248,7 +248,7 @@ def _is_final(task: Task) -> bool:
     """Return whether a stopped task is its slot's last. One whose successor went with a node gets another."""
     policy = task.spec.restart_policy
     once = policy is not None and policy.condition == RestartCondition.NONE
-    return task.has_no_successor or (once and task.status.state in ENDED_BY_ITSELF)
+    return task.not_replaced or (once and task.status.state in ENDED_BY_ITSELF)
 
 
 def _with_update(service: Service, state: Readiness, count: int) -> Readiness:

@@ -37,4 +37,4 @@ def awaits_start(service: Service, task: Task) -> bool:
         return False
     if iteration(service) is None and task.version <= service.started_version:
         return state is not TaskState.COMPLETE
-    return not task.has_no_successor and (state is TaskState.SHUTDOWN or not state.terminal)
+    return not task.not_replaced and (state is TaskState.SHUTDOWN or not state.terminal)

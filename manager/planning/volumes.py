@@ -4,7 +4,6 @@ import re
 from collections.abc import Collection, Iterator
 from itertools import filterfalse
 
-from cluster import earlier_messages
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, ReplicatedVolume, Service, Task, Volume
 from cluster.protocol.diagnosis import DataPath
@@ -209,8 +208,7 @@ def _bind_sources(spec: TaskSpec) -> set[str]:
 def _exists(view: View, node_id: str, source: str) -> bool | None:
     """Return whether the node's latest task that tried to bind a path found it; None if none has tried."""
     for task in sorted(view.tasks_on_node(node_id), key=age, reverse=True):
-        missing = task.status.missing_path or earlier_messages.missing_bind_source(task.status.error)
-        if missing.rstrip("/") == source:
+        if task.status.missing_path.rstrip("/") == source:
             return False
         ran = task.running_at or task.status.state in (TaskState.RUNNING, TaskState.COMPLETE)
         if ran and source in _bind_sources(task.spec):

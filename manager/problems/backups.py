@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from cluster.earlier_messages import warns_of_damage
 from cluster.objects import ClusterImage, Node, ReplicatedVolume, Service
 from cluster.objects.backup import BACKUP, BackupRun, Backups, ended_by, was_stopped
 from cluster.objects.notifications import Told
@@ -190,7 +189,7 @@ def _of_last_backup(view: View, backups: Backups, last: BackupRun, now: int) -> 
         yield _of_error(failed(text, FAILED.cure if last.failures else again), backups, last)._replace(
             severity=1
         )
-    elif faults := last.warnings[(first := last.damaged or warns_of_damage(last.warnings)) :]:
+    elif faults := last.warnings[(first := last.damaged) :]:
         more = f"; and {len(faults) - _NAMED} more" if faults[_NAMED:] else ""
         text, plain = (
             sentence(f"the last backup had errors: {'; '.join(warnings[first:][:_NAMED])}{more}")

@@ -103,7 +103,7 @@ class Standing:
             return []
         tasks = unhealthy_tasks(view, self.service, now)
         if self.service.spec.mode.global_ is not None:  # it wants no task on a node that is down or drained
-            tasks = [each for each in tasks if not each.desired_state.stops or each.has_no_successor]
+            tasks = [each for each in tasks if not each.desired_state.stops or each.not_replaced]
         faults = (_fault(view, task, now) for task in tasks)
         return sorted(faults, key=lambda each: (each.cause is Cause.STARTS, bool(each.node_id), each.cause))
 
@@ -133,9 +133,9 @@ def _fault(view: View, task: Task, now: int) -> Fault:
     if status.state < TaskState.ASSIGNED and status.error and not task.held:
         return Fault(Cause.UNPLACED, task, next(_lost_predecessors(view, task), ""))
     ended = task if status.state in ENDED_BY_ITSELF else ended_before(view, task, now)
-    if ended is not None and (ended.has_no_successor or ended.status.known_reason != TaskReason.LOST):
+    if ended is not None and (ended.not_replaced or ended.status.reason != TaskReason.LOST):
         return Fault(cause_of_end(ended), task, ended=ended)
-    if task.has_no_successor:
+    if task.not_replaced:
         return Fault(Cause.STOPPED, task)
     if task.restarts.count and not task.running and len(siblings(view, task)) == 1:  # no history is kept
         return Fault(Cause.CRASHES, task)
@@ -149,12 +149,12 @@ def _fault(view: View, task: Task, now: int) -> Fault:
 
 def cause_of_end(task: Task) -> Cause:
     """Return why a task has ended by itself."""
-    if cause := _BY_REASON.get(task.status.known_reason):
+    if cause := _BY_REASON.get(task.status.reason):
         return cause
     if task.status.state is TaskState.REJECTED:
         return Cause.REJECTED
-    by_fault = task.status.state is TaskState.FAILED and task.status.known_reason != TaskReason.LOST
-    return Cause.STOPPED if task.has_no_successor and not by_fault else Cause.CRASHES
+    by_fault = task.status.state is TaskState.FAILED and task.status.reason != TaskReason.LOST
+    return Cause.STOPPED if task.not_replaced and not by_fault else Cause.CRASHES
 
 
 def _is_down(view: View, node_id: str) -> bool:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from cluster.api.deployments import WantedRemoval
-from cluster.objects import Deployment, Service
+from cluster.objects import Deployment, Service, Stack
 from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.rbac import caller_in
 from cluster.seams import SECOND, Clock, Random
@@ -23,7 +23,7 @@ from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.deployments.releases import newest
 from manager.removals import start
-from manager.stacks.records import KINDS_WITH_EXPIRY, all_expiries, read_expiry, read_stack, write_stack
+from manager.stacks.records import all_expiries, read_expiry, read_stack, write_stack
 from manager.store import Event, Store, Transaction, View
 from manager.store.tables import stack_of
 
@@ -178,8 +178,8 @@ class Expirer(Controller):
     """This controller counts down each stack's expiry on the monotonic clock."""
 
     name = "expiry"
-    watches = (*KINDS_WITH_EXPIRY, Deployment, Service)
-    works_on = KINDS_WITH_EXPIRY
+    watches = (Stack, Deployment, Service)
+    works_on = (Stack,)
 
     def __init__(
         self, store: Store, clock: Clock, rng: Random, generation: Callable[[], int] = lambda: 0

@@ -1,9 +1,8 @@
-"""The leader migrates stacks once an upgrade is finalized, and forgets those of which nothing remains."""
+"""The leader forgets the stacks of which nothing remains."""
 
 from dataclasses import dataclass
 
 from cluster.objects import (
-    Cluster,
     Config,
     DataClaim,
     Deployment,
@@ -13,12 +12,9 @@ from cluster.objects import (
     Secret,
     Service,
     Stack,
-    StackExpiry,
     StackRemoval,
-    Variables,
     Volume,
 )
-from cluster.objects.formats import STORED_STACKS
 from cluster.seams import SECOND, Clock
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
@@ -30,25 +26,12 @@ from manager.removals.lifetime import (
     remembered,
     stacks_with_volumes_on,
 )
-from manager.stacks import earlier_records, migration
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Event, Store, Transaction, View
-from manager.store.format import allows
 
 PAUSE = 10 * SECOND
 """A stack is remembered so long after its last service, as `docker stack deploy --prune` removes services
 before it creates their successors."""
-
-
-@dataclass(frozen=True)
-class _Migrate(Change):
-    """This change moves a stack's earlier records into its `Stack`."""
-
-    name: str
-
-    def apply(self, tx: Transaction) -> None:
-        """Write the change."""
-        migration.migrate(tx, self.name)
 
 
 @dataclass(frozen=True)
@@ -73,7 +56,7 @@ class StackController(Controller):
 
     name = "stacks"
     watches = (
-        *(Cluster, Stack, Variables, StackExpiry, StackRemoval, Deployment),
+        *(Stack, StackRemoval, Deployment),
         *(Service, Network, Secret, Config, Volume, ReplicatedVolume, DataClaim, Node),
     )
 
@@ -84,18 +67,14 @@ class StackController(Controller):
         """These stacks have just lost their last service. The times are monotonic."""
 
     def subjects(self, view: View) -> set[str]:
-        """Return all stacks, once the upgrade is finalized."""
-        if not allows(view, STORED_STACKS):
-            return set()
-        return earlier_records.stack_names(view).union(view.by_id(Stack))
+        """Return the stored stacks."""
+        return set(view.by_id(Stack))
 
     def touched(self, view: View, event: Event) -> set[str]:
-        """Return the stacks to migrate, and those without services of which something has changed."""
+        """Return the stacks without services of which something has changed."""
         old, new = event.old, event.new
         if isinstance(new, Service) and (not isinstance(old, Service) or old.spec.labels == new.spec.labels):
             return set()  # no stack has lost a service
-        if isinstance(old, Cluster) and isinstance(new, Cluster):
-            return self.subjects(view) if old.format != new.format else set()
         if isinstance(old, Node):
             if not isinstance(new, Node):
                 return stacks_with_volumes_on(old)
@@ -104,7 +83,7 @@ class StackController(Controller):
         if not (name := owner_of(old or event.object)):
             return set()
         is_dormant = view.get(Stack, name) is not None and not view.has_in_stack(Service, name)
-        return {name} if is_dormant or earlier_records.is_record(event.object) else set()
+        return {name} if is_dormant else set()
 
     def note(self, event: Event) -> None:
         """Queue the stacks that an event concerns. Signs of a whole stack's removal end its pause."""
@@ -128,19 +107,15 @@ class StackController(Controller):
             self._survey = None
 
     def decide(self, view: View, subject: str) -> Plan:
-        """Migrate a stack, or forget what is no longer true of it."""
+        """Forget what is no longer true of a stack."""
         plan, now, monotonic = Plan(), self.now(subject), self.clock.monotonic()
         paused_until = self._paused_until.pop(subject, monotonic)
-        if migration.is_due(view, subject):
-            plan.do(_Migrate(subject))
-            return plan
         if (stack := view.get(Stack, subject)) is None:
             return plan
         self._survey = self._survey or Survey(view)
         presence = self._survey.presence(subject)
         if remembered(view, stack, presence) == stack:
             return plan
-        # A client of 0.3.0 takes the lease, and records its project before it creates anything.
         if monotonic < paused_until or self.board.leases.is_held(subject, monotonic):
             self._paused_until[subject] = paused_until
             plan.wake(now + PAUSE, PAUSE)

@@ -1,62 +1,54 @@
-"""Every reader and writer of a stored `Stack` goes through these functions, in every format."""
+"""Every reader and writer of a stored `Stack` goes through these functions."""
 
-from cluster.objects import Stack, StackExpiry
-from cluster.objects.formats import STORED_STACKS
+from cluster.objects import Service, Stack
 from cluster.objects.stacks.expiry import ScheduledExpiry
 from cluster.objects.stacks.stack import Defaults
-from manager.stacks import earlier_records
 from manager.store import Transaction, View
-from manager.store.format import allows
-
-KINDS_WITH_EXPIRY = (Stack, StackExpiry)
-"""A controller that follows expiries watches these kinds."""
 
 
 def read_stack(view: View, name: str) -> Stack:
-    """Return what the cluster remembers of a stack; an empty `Stack` if it remembers nothing."""
-    if not name:
-        return Stack(id=name)
-    return view.get(Stack, name) or earlier_records.derive(view, name)
+    """Return what the cluster remembers of a stack. One with only plain services needs no object."""
+    if name and (stored := view.get(Stack, name)):
+        return stored
+    return (
+        Stack(id=name, defaults=Defaults.PLAIN)
+        if name and view.has_in_stack(Service, name)
+        else Stack(id=name)
+    )
 
 
 def all_stacks(view: View) -> list[Stack]:
     """Return the stacks that have services, or of which the cluster remembers anything, sorted by name."""
-    names = earlier_records.stack_names(view).union(view.by_id(Stack))
-    return [read_stack(view, name) for name in sorted(names)]
+    return [read_stack(view, name) for name in sorted({*view.stacks(), *view.by_id(Stack)} - {""})]
 
 
 def is_safe(view: View, name: str) -> bool:
-    """Return whether a stack has the safe defaults. This is cheap enough to ask for every write."""
-    if not name:
-        return False
+    """Return whether a stack has the safe defaults."""
     stored = view.get(Stack, name)
-    return stored.defaults is Defaults.SAFE if stored else earlier_records.has_safe_label(view, name)
+    return stored is not None and stored.defaults is Defaults.SAFE
 
 
 def read_expiry(view: View, name: str) -> ScheduledExpiry | None:
-    """Return only a stack's expiry. This is cheap enough to ask for every event."""
+    """Return a stack's expiry."""
     stored = view.get(Stack, name)
-    return stored.expiry if stored else earlier_records.expiry(view, name)
+    return stored and stored.expiry
 
 
 def all_expiries(view: View) -> dict[str, ScheduledExpiry]:
     """Return the expiries by stack, sorted by name."""
-    names = sorted({*view.by_id(Stack), *view.by_id(StackExpiry)})
-    return {name: expiry for name in names if (expiry := read_expiry(view, name))}
+    return {name: expiry for name in sorted(view.by_id(Stack)) if (expiry := read_expiry(view, name))}
 
 
 def write_stack(tx: Transaction, stack: Stack) -> None:
-    """Store a changed result of `read_stack`. What is stored already causes no write.
-
-    The first write after the upgrade was finalized also deletes the stack's earlier records.
-    """
-    if not allows(tx, STORED_STACKS):
-        earlier_records.write_back(tx, stack)
-        return
+    """Store a changed result of `read_stack`. What is stored already causes no write."""
     stored = tx.get(Stack, stack.id)
-    if stored is None:
-        earlier_records.delete(tx, stack.id)
-    earlier_records.put(tx, stored, None if stack == emptied(stack) else stack)
+    if stack == emptied(stack):
+        if stored is not None:
+            tx.delete(Stack, stack.id)
+    elif stored is None:
+        tx.create(stack)
+    elif stack != stored:
+        tx.update(stack)
 
 
 def emptied(stack: Stack) -> Stack:

@@ -11,12 +11,10 @@ from cluster.extensions.http import http_routes
 from cluster.extensions.rebalance import may_move
 from cluster.extensions.sidecar import owner_of
 from cluster.objects import Service
-from cluster.objects.stacks.stack import Defaults
 from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.image_names import repository_of
 from cluster.values.logins import registry_in
-from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.file_servers import is_file_server
 from cluster.volumes.task_data import mount_key
 
@@ -76,11 +74,6 @@ def previous_key(reference: str) -> str:
     return f"previous {reference}"
 
 
-def safe_key(stack: str) -> str:
-    """Return the key of a stack's services whose present spec has the label of the safe defaults."""
-    return f"safe {stack}"
-
-
 def login_key(stack: str, source: str = "") -> str:
     """Return the key of a stack's services that have a login; `source` is a repository or a registry."""
     return f"login {stack} {source}"
@@ -109,9 +102,7 @@ def claim_keys(service: Service) -> set[str]:
     stack, *others = {(spec.labels or {}).get(STACK, "") for spec in specs}
     if not others:
         keys |= {in_stack(key, stack) for key in keys}
-    if (labels := service.spec.labels) and labels.get(DEFAULTS) == Defaults.SAFE:
-        keys.add(safe_key(labels.get(STACK, "")))
-    if labels and service.registry_auth:
+    if (labels := service.spec.labels) and service.registry_auth:
         image = service.spec.task_template.image
         keys.update(
             login_key(labels.get(STACK, ""), each) for each in ("", repository_of(image), registry_in(image))

@@ -225,7 +225,7 @@ class TaskDriver:
         """After a restart: compare what was last reported with what is there."""
         if self.status.state < TaskState.PREPARING or self.status.state.terminal:
             return
-        if self.status.known_reason == TaskReason.MACHINE_STOPS:
+        if self.status.reason == TaskReason.MACHINE_STOPS:
             # Whatever its exit code, it has not done its work: a policy of on-failure must replace it.
             ended = await self._executor.stop(self.task)
             self._set(TaskState.FAILED, "stopped", TaskReason.LOST, error=HALTED, container=ended.container)

@@ -1,7 +1,4 @@
-"""One rule says whether a stack, with its services, kept values and left data, is a checkout's. Pure.
-
-The managers apply it. A client does so itself only where the managers are of a release up to 0.3.0.
-"""
+"""One rule says whether a stack, with its services, kept values and left data, is a checkout's. Pure."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -10,7 +7,6 @@ from msgspec.structs import replace
 
 from cluster.api.stacks import marks
 from cluster.api.stacks.checkout import TAKE_OVER, Checkout, NameSource, Purpose, Verdict
-from cluster.earlier_messages import repository_without_query
 from cluster.objects.stacks.project import ProjectIdentity
 
 _PRODUCTION = ("", "production", "prod")
@@ -39,19 +35,6 @@ class Holding:
         # `docker stack rm` notes no services. The stack is then remembered only while something remains.
         may_have_data = bool(self.project.origin) and self.project.removed_services is None
         return not (self.services or self.has_values or may_have_data)
-
-    @property
-    def marks(self) -> tuple[str, ...]:
-        """Return the marks. Up to 0.2.0, that of a remote included its token, which may have changed."""
-        if repository := repository_without_query(self.project.origin):
-            return (*self.project.marks, marks.mark(marks.REMOTE, repository))
-        return self.project.marks
-
-    @property
-    def origin(self) -> str:
-        """Return the origin, without such a token."""
-        repository = repository_without_query(self.project.origin)
-        return f"the repository {repository}" if repository else self.project.origin
 
 
 Holdings = Mapping[str, Holding]
@@ -142,14 +125,16 @@ def _evidence(checkout: Checkout) -> tuple[str, ...]:
 
 
 def _is_proven(checkout: Checkout, stack: Holding) -> bool:
-    return marks.is_proven(_evidence(checkout), stack.marks)
+    return marks.is_proven(_evidence(checkout), stack.project.marks)
 
 
 def _is_foreign(checkout: Checkout, stack: Holding) -> bool:
     ours = _evidence(checkout)
     return not stack.is_empty and (
-        marks.is_another_repository(ours, stack.marks)
-        or marks.is_another(ours, stack.marks, checkout.services, stack.services, named=checkout.named)
+        marks.is_another_repository(ours, stack.project.marks)
+        or marks.is_another(
+            ours, stack.project.marks, checkout.services, stack.services, named=checkout.named
+        )
     )
 
 
@@ -166,14 +151,14 @@ def _foreign(checkout: Checkout, stack: Holding, others: Holdings) -> str:
 
 def _described(stack: Holding) -> str:
     start = f"stack {stack.name} seems to belong to another project"
-    if not stack.services and stack.origin:
-        return f"{start}: it has no services now, but was deployed from {stack.origin}"
+    if not stack.services and stack.project.origin:
+        return f"{start}: it has no services now, but was deployed from {stack.project.origin}"
     if not stack.services:
         return (
             f"{start}: its variables were set from another repository, or from another folder of this "
             "repository"
         )
-    source = f", deployed from {stack.origin}" if stack.origin else ""
+    source = f", deployed from {stack.project.origin}" if stack.project.origin else ""
     holds = "the services" if stack.running else "leftovers of the removed services"
     return f"{start}{source}, with {holds} {', '.join(sorted(stack.services)[:_MAX_NAMED])}"
 
@@ -211,8 +196,8 @@ def _misplaced_values(checkout: Checkout, stack: Holding, others: Holdings) -> I
 
 def _deletion_doubts(checkout: Checkout, stack: Holding) -> list[str]:
     """Return objections to deleting data. This requires proof of ownership, because it cannot be undone."""
-    if stack.origin:
-        doubt = f"stack {stack.name} was deployed from {stack.origin}"
+    if stack.project.origin:
+        doubt = f"stack {stack.name} was deployed from {stack.project.origin}"
     elif checkout.undeclared_volumes:
         doubt = (
             f"stack {stack.name} has data that these files don't declare: "
@@ -241,7 +226,7 @@ def _is_twin(checkout: Checkout, other: Holding) -> bool:
         return False
     if checkout.services and checkout.services.keys().isdisjoint(other.services):
         return False  # one folder may hold the files of several stacks
-    shared = marks.shared_kinds(_evidence(checkout), other.marks)
+    shared = marks.shared_kinds(_evidence(checkout), other.project.marks)
     if marks.FOLDER in shared and checkout.name_source is NameSource.FOLDER:
         return False  # the folder has kept its name, so the user chose that of the other stack
     is_renamed = marks.INODE in shared and marks.are_alike(checkout.services, other.services, named=True)
@@ -255,10 +240,14 @@ def claimed(checkout: Checkout, stack: Holding) -> ProjectIdentity:
     outdated = set(checkout.former_marks) - set(checkout.marks)
     kept = [] if changes_hands else [each for each in stack.project.marks if each not in outdated]
     new = tuple(marks.merged(checkout.marks, kept))
-    if set(new) == set(stack.marks) and stack.origin:  # clones that take turns cause no writes
-        return replace(stack.project, origin=stack.origin, removed_services=None)
+    if (
+        set(new) == set(stack.project.marks) and stack.project.origin
+    ):  # clones that take turns cause no writes
+        return replace(stack.project, origin=stack.project.origin, removed_services=None)
     project = replace(stack.project, marks=new, origin=checkout.origin, removed_services=None)
-    return replace(project, taken_from=stack.marks) if changes_hands and checkout.take_over else project
+    return (
+        replace(project, taken_from=stack.project.marks) if changes_hands and checkout.take_over else project
+    )
 
 
 def relatives(checkout: Checkout, stack: Holding, others: Holdings) -> list[str]:
@@ -266,9 +255,9 @@ def relatives(checkout: Checkout, stack: Holding, others: Holdings) -> list[str]
     lasting = set(_lasting_marks(checkout))
     # Only news is passed on. Otherwise a former owner would get back in through a stack that still knows it.
     former = [
-        each.marks
+        each.project.marks
         for each in _used(checkout, stack, others)
-        if checkout.take_over or (_is_proven(checkout, each) and not lasting.issubset(each.marks))
+        if checkout.take_over or (_is_proven(checkout, each) and not lasting.issubset(each.project.marks))
     ]
     if checkout.take_over:
         former.append(stack.project.taken_from)
@@ -276,7 +265,8 @@ def relatives(checkout: Checkout, stack: Holding, others: Holdings) -> list[str]
         each.name
         for each in others.values()
         if each.environment or each.name == checkout.project or not each.services
-        if not lasting.issubset(each.marks) and any(marks.is_proven(own, each.marks) for own in former)
+        if not lasting.issubset(each.project.marks)
+        and any(marks.is_proven(own, each.project.marks) for own in former)
     ]
 
 

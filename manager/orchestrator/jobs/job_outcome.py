@@ -140,7 +140,7 @@ def _failure(slot: Slot) -> tuple[Task, str] | None:
         status = task.status
         if status.state in FAILED and not task.evicted:  # a lost node reports its tasks when it returns
             return task, status.error or status.message or status.state.word
-        if task.has_no_successor:
+        if task.not_replaced:
             return task, f"its task's node became unavailable, and the task was {task.stopped_because}"
     # An older leader's reaper may have deleted the task that failed.
     return (slot.newest, slot.newest.created_because) if slot.newest.restarts.count else None

@@ -69,7 +69,7 @@ def to_relieve(snapshot: ServiceSnapshot, slot: Slot, replaced: Task) -> Task | 
     """
     if (old := relieved_by(slot, replaced)) is not None:
         return old
-    given_up = slot.newest.has_no_successor and not snapshot.dirty(slot.newest)
+    given_up = slot.newest.not_replaced and not snapshot.dirty(slot.newest)
     is_only_task = len(slot.runnable) == 1
     return replaced if is_only_task and not given_up and can_be_relieved(snapshot, replaced) else None
 

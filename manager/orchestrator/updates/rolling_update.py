@@ -9,7 +9,6 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
-from cluster import earlier_messages
 from cluster.objects import UpdateStatus
 from cluster.spec import UpdateConfig
 from cluster.spec.effective import update_config, update_monitor
@@ -152,8 +151,7 @@ def _complete(plan: Plan, snapshot: ServiceSnapshot, slots: Sequence[Slot], conf
     rolling_back = status.state == UpdateState.ROLLBACK_STARTED
     state = UpdateState.ROLLBACK_COMPLETED if rolling_back else UpdateState.COMPLETED
     message = "rollback completed" if rolling_back else "update completed"
-    automatic = status.automatic or earlier_messages.is_automatic_rollback(status.message)
-    cause = status.message if automatic else ""
+    cause = status.message if status.automatic else ""
     done = replace(status, state=state, completed_at=now, message=message, cause=cause)
     plan.do(SetUpdateStatus(service, done))
     plan.notes["update"] = message

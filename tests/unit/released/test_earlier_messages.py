@@ -37,9 +37,9 @@ from worker.agent.execution.task_images import told
     ],
 )
 def test_a_status_without_a_reason(message: str, error: str, reason: TaskReason) -> None:
-    assert TaskStatus(message=message, error=error).known_reason == reason
+    assert TaskStatus(message=message, error=error).reason == reason
     assert earlier.reason_in({"Message": message, "Err": error}) == reason
-    assert TaskStatus(message=message, error=error, reason="its-own").known_reason == "its-own"
+    assert TaskStatus(message=message, error=error, reason="its-own").reason == "its-own"
 
 
 def test_errors_without_a_code() -> None:
@@ -49,9 +49,9 @@ def test_errors_without_a_code() -> None:
 
 
 def test_records_without_their_fields() -> None:
-    assert Task(id="t", stopped_because=f"{NOT_REPLACED}: its policy is none").has_no_successor
-    assert not Task(id="t", stopped_because="its node is drained").has_no_successor
-    assert [JobProblem(cause=each).is_overlap for each in (OVERLAP, STOPPED, NO_LEADER)] == [
+    assert Task(id="t", stopped_because=f"{NOT_REPLACED}: its policy is none").not_replaced
+    assert not Task(id="t", stopped_because="its node is drained").not_replaced
+    assert [JobProblem(cause=each).overlap for each in (OVERLAP, STOPPED, NO_LEADER)] == [
         True,
         True,
         False,

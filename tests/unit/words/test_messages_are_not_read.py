@@ -73,7 +73,7 @@ def test_the_scan_finds(code: str) -> None:
     "code",
     [
         "error.error_code == ErrorCode.NO_ROUTE",
-        "status.known_reason in (TaskReason.AWAITED, TaskReason.NO_IMAGE)",
+        "status.reason in (TaskReason.AWAITED, TaskReason.NO_IMAGE)",
         'status.error != ""',
         "status.error != reason",
         "warning not in warnings",
