@@ -1,6 +1,5 @@
 # Brings the version of shoal_source and the inventory's settings to every host, one at a time, and stops at the first
-# that does not come back. Containers go on running all the while. `shoal upgrade --dry-run` says beforehand what
-# will mean something else.
+# that does not come back. Containers go on running all the while.
 
 - name: Check the inventory
   ansible.builtin.import_playbook: hosts.yml
@@ -29,5 +28,5 @@
       ansible.builtin.debug:
         msg: >-
           You can downgrade to the previous version until you run `shoal cluster finalize` on a manager, which this
-          playbook never does. Run it when all managers are upgraded and all is well: some new features wait for it.
+          playbook never does. Run it when all nodes are upgraded and all is well.
       run_once: true

@@ -1,4 +1,4 @@
-"""The routing mesh, which keeps the client's address, against plain routing and an earlier release."""
+"""The routing mesh, which keeps the client's address, against plain routing and the previous version."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -24,13 +24,14 @@ from bench.report import Bar
 from bench.web import PORT
 from shoal.tools.playground.layout import CLIENT, CLIENT_ADDRESS
 from shoal.tools.playground.playground import Playground
-from tests.support.releases import SECOND
+from tests.support.releases import RELEASES
 
+PREVIOUS = RELEASES[-1]
 ROUNDS = 25
 HOSTS = 2
 KEEP_ALIVE, CONNECTIONS = 0.95, 0.9
 MESH, LOCAL, PLAIN = "mesh, task on another host", "mesh, task on the entry host", "routed, no NAT"
-EARLIER, OF_EARLIER = f"mesh of {SECOND}, task on another host", 0.95
+EARLIER, OF_EARLIER = f"mesh of {PREVIOUS}, task on another host", 0.95
 KINDS = {"keep-alive": KEEP_ALIVE, "connections": CONNECTIONS}
 
 
@@ -57,7 +58,7 @@ def succeeds(place: Playground, command: list[str]) -> bool:
 
 def measure(flags: tuple[str, ...], options: Options) -> dict[str, Contest]:
     """Measure each kind of requests over each way in turn, with these flags for shoald."""
-    today, earlier = (replace(each, command=(*each.command, *flags)) for each in (SHOAL, released(SECOND)))
+    today, earlier = (replace(each, command=(*each.command, *flags)) for each in (SHOAL, released(PREVIOUS)))
     with (
         playground(today, HOSTS, 1, options.image) as place,
         playground(earlier, HOSTS, 1, options.image) as earlier_place,
@@ -97,7 +98,7 @@ def run(options: Options) -> Bar:
         "18. The routing mesh against plain routing",
         "the client's address kept, against plain routing without NAT: with the fast path at least "
         f"{KEEP_ALIVE} of the requests a second on keep-alive, {CONNECTIONS} of the connections a second; "
-        f"with and without it, at least {OF_EARLIER} of the rates of {SECOND}",
+        f"with and without it, at least {OF_EARLIER} of the rates of {PREVIOUS}",
         ("run", "way", *(word for kind in KINDS for word in (f"{kind}: /s", "CPU", "rate", "CPU"))),
     )
     runs = {FAST_PATH: measure(("--network-fast-path",), options), SHOAL: measure((), options)}
@@ -108,7 +109,7 @@ def run(options: Options) -> Bar:
     for daemon, contests in runs.items():
         for kind, contest in contests.items():
             ratio = contest.rates(MESH, EARLIER)
-            bar.check(ratio >= OF_EARLIER, f"{daemon.name}, {kind}: {ratio:.3f} of {SECOND}")
+            bar.check(ratio >= OF_EARLIER, f"{daemon.name}, {kind}: {ratio:.3f} of {PREVIOUS}")
         for way in (MESH, EARLIER, PLAIN, LOCAL):
             cells = []
             for contest in contests.values():

@@ -60,7 +60,7 @@ class _Command(click.Command):
 
 @click.command(cls=_Command, context_settings={"help_option_names": ["-h", "--help"]})
 @click.option("--config-file", type=click.Path(path_type=Path), help="JSON file with settings")
-@click.option("--validate", is_flag=True, help="Only check flags and configuration file")
+@click.option("--validate", is_flag=True, help="Only check flags, configuration file and upgrade path")
 @_flags
 @version_option("shoald")
 def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
@@ -78,6 +78,10 @@ def main(config_file: Path | None, validate: bool, **flags: Any) -> None:
     given = _given(flags)
     try:
         config = load(given, config_file)
+        if validate and os.geteuid() == 0:  # every version's `shoal upgrade` asks this of all nodes first
+            from shoal.daemon import upgrade_path  # the daemon itself needs no client
+
+            upgrade_path.check(config)
     except ShoalError as error:
         for line in str(error).splitlines():
             click.echo(f"shoald: {line}", err=True)

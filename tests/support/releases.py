@@ -26,13 +26,14 @@ FORMATS |= {EARLY_FOURTH: Format.FOURTH, EARLY_FIFTH: Format.FIFTH}
 VERSIONS = {release: format.release.split()[0] for release, format in FORMATS.items()}
 VERSIONS |= {FOURTH: "0.4.0.dev0", FIFTH: "0.5.0.dev0"}  # released after the next version's number was set
 RECORDED_BY = {release: release for release in RELEASES} | {FOURTH: EARLY_FOURTH, FIFTH: EARLY_FIFTH}
-"""For each release, the commit that wrote its data in tests/stored/state, and its known.json."""
+"""For each release, the commit that wrote its data in tests/stored/state."""
 CACHE = Path("/var/cache/shoal/releases")
 
 _ROOT = Path(__file__).parents[2]
 _METADATA = "Metadata-Version: 2.1\nName: shoal\nVersion: {}\n"
 _DAEMON = """#!/bin/sh
-if [ ! -e {folder}/upgraded-$(hostname) ]; then export PYTHONPATH={code}; fi
+if [ ! -e {folder}/upgraded-$(hostname) ]; then export PYTHONPATH={code}
+elif [ -s {folder}/upgraded-$(hostname) ]; then export PYTHONPATH=$(cat {folder}/upgraded-$(hostname)); fi
 exec {python} -P -c 'import sys; sys.argv[0] = "shoald"
 from shoal.daemon.main import main; sys.exit(main())' "$@"
 """
@@ -78,12 +79,12 @@ class MixedCluster(Cluster):
         self.release, self._folder = release, folder
 
     def upgraded_mark(self, host: str) -> Path:
-        """Return the file whose presence makes a host's daemon start with today's code."""
+        """Return the file that names the folder of a host's later code; today's, if it is empty."""
         return self._folder / f"upgraded-{host}"
 
-    def upgrade(self, host: str) -> None:
-        """Restart a host's daemon with today's code."""
-        self.upgraded_mark(host).touch()
+    def upgrade(self, host: str, to: str = "") -> None:
+        """Restart a host's daemon with a later release's code, or with today's."""
+        self.upgraded_mark(host).write_text(str(code_of(to)) if to else "")
         self._restart(host)
 
     def downgrade(self, host: str) -> None:
@@ -106,11 +107,6 @@ class MixedCluster(Cluster):
             return before is not None and self.curl("host1", "GET", path)[1].get("Version") == before
 
         eventually(f"{path} is settled", unchanged)
-
-    def update_node(self, host: str, *options: str) -> None:
-        """Run `docker node update`, whichever release leads."""
-        self.await_settled(f"/nodes/{host}")
-        self.docker("node", "update", *options, host)
 
     def old_shoal(self, *words: str) -> str:
         """Run the release's own `shoal` command against host1, and return its output."""

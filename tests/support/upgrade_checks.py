@@ -1,4 +1,4 @@
-"""What an upgrade must leave as it is: traffic, processes, and all that users have stored."""
+"""What an upgrade must leave as it is: traffic, containers, and all that users have stored."""
 
 import json
 import subprocess
@@ -6,11 +6,9 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tests.guarantees.hosts import daemon_pid, manager_pid
 from tests.support.cluster import Cluster, Json, eventually
-from tests.support.released_state import PAGE, PORT, SITE
-from tests.support.releases import FIRST, MixedCluster
 
+PORT, PAGE, SITE = 8080, "a page", "web.example.org"
 MANAGERS = ("host1", "host2", "host3")
 _TRAFFIC = """
 import json, select, sys, time, urllib.request
@@ -32,10 +30,9 @@ print(json.dumps([answered, failed]))
 
 
 @contextmanager
-def traffic(cluster: MixedCluster) -> Iterator[None]:
+def traffic(cluster: Cluster) -> Iterator[None]:
     """Ask every host's published port and HTTP ingress all the while; no request may fail."""
-    ports = (PORT,) if cluster.release == FIRST else (PORT, 80)
-    urls = [f"http://{cluster.address(host)}:{port}/" for host in cluster.hosts for port in ports]
+    urls = [f"http://{cluster.address(host)}:{port}/" for host in cluster.hosts for port in (PORT, 80)]
     for url in urls:
         ask = ("curl", "-fsS", "-m", "3", "-H", f"Host: {SITE}", url)
         eventually(f"{url} answers", lambda ask=ask: cluster.from_client(*ask).stdout == PAGE)
@@ -45,11 +42,6 @@ def traffic(cluster: MixedCluster) -> Iterator[None]:
         answered, failed = json.loads(client.communicate("")[0])
     assert failed == []
     assert answered >= len(urls)
-
-
-def processes(cluster: Cluster) -> dict[str, tuple[int, int]]:
-    """Return the processes of shoald and of the manager, by host."""
-    return {host: (daemon_pid(cluster, host), manager_pid(cluster, host)) for host in cluster.hosts}
 
 
 def containers(cluster: Cluster) -> dict[str, tuple[str, int]]:
@@ -64,39 +56,23 @@ def containers(cluster: Cluster) -> dict[str, tuple[str, int]]:
 
 
 def state(cluster: Cluster, host: str = "host1") -> Json:
-    """Return what users have stored, in a version of the API that all releases speak."""
+    """Return what users have stored."""
 
     def get(path: str) -> Json:
-        return eventually(
-            path, lambda: (said := cluster.curl(host, "GET", f"/v1.50{path}"))[0] == 200 and said
-        )[1]
+        return eventually(path, lambda: (said := cluster.curl(host, "GET", path))[0] == 200 and said)[1]
 
-    swarm, services = get("/swarm"), {each["ID"]: each["Spec"] for each in get("/services")}
-    for spec in services.values():
-        spec["TaskTemplate"].setdefault("Placement", {})  # the first release did not show an empty one
+    swarm = get("/swarm")
     return {
         "cluster": [swarm["ID"], swarm["JoinTokens"], swarm["TLSInfo"]],
-        "services": services,
+        "services": {each["ID"]: each["Spec"] for each in get("/services")},
         "secrets": {each["ID"]: each["Spec"] for each in get("/secrets")},
-        "configs": {  # finalizing moves the project configs into their stacks
-            each["ID"]: each["Spec"]
-            for each in get("/configs")
-            if not each["Spec"]["Name"].endswith("_shoal.project")
-        },
+        "configs": {each["ID"]: each["Spec"] for each in get("/configs")},
         "networks": {
             each["Id"]: [each["Name"], each["Labels"]]
             for each in get("/networks")
             if each["Scope"] == "swarm"
         },
     }
-
-
-def images(cluster: Cluster) -> dict[str, set[str]]:
-    return {host: {each["Id"] for each in cluster.client(host).api.images()} for host in cluster.hosts}
-
-
-def tasks(cluster: Cluster) -> dict[str, str]:
-    return {task["ID"]: task["DesiredState"] for task in cluster.client().api.tasks()}
 
 
 def write(cluster: Cluster, host: str, text: str) -> None:

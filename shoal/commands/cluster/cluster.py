@@ -96,20 +96,17 @@ def _duration(nanoseconds: int | None) -> str:
 
 
 @cluster.command()
-@flag("--dry-run", "Only show each node's version of Shoal, and the features that would be turned on")
-@flag("--allow-privileges", "Confirm stored labels that give privileges from now on")
+@flag("--dry-run", "Only show each node's version of Shoal, and what prevents finalizing")
 @format_option
 @pass_session
-def finalize(session: Session, dry_run: bool, allow_privileges: bool, form: str) -> None:
-    """End an upgrade: turn on the features whose data the older version of Shoal can't read.
+def finalize(session: Session, dry_run: bool, form: str) -> None:
+    """End an upgrade: switch the cluster to the new version's storage format.
 
-    All managers must have been upgraded. Until you finalize, you can downgrade. Afterwards, a downgrade
-    requires a backup from before you finalized.
+    All nodes must have been upgraded. Until you finalize, you can go back to the previous version.
+    Afterwards, that requires a backup from before you finalized.
     """
     before = session.engine.get("/shoal/cluster/format")
-    query = {"allowPrivileges": allow_privileges}
-    after = before if dry_run else session.engine.post("/shoal/cluster/finalize", **query)
-    waiting = ", ".join(before["Waiting"])
+    after = before if dry_run else session.engine.post("/shoal/cluster/finalize")
     if form == "json":
         print_json(after)
         return
@@ -119,13 +116,13 @@ def finalize(session: Session, dry_run: bool, allow_privileges: bool, form: str)
     if before["Finalized"]:
         print_line(f"Nothing to finalize: the cluster has format {after['Format']}.")
     elif dry_run:
-        print_line(f"Finalizing would turn on {waiting}, and end the way back to {after['OldestRelease']}.")
-        for service, labels in after["Privileges"].items():
-            print_line(f"New tasks of {service} would get access to their nodes by {', '.join(labels)}.")
-        if older := after["OlderManagers"]:
-            print_line(f"First upgrade or demote {', '.join(older)}.")
+        print_line(f"Finalizing would end the way back to {after['OldestRelease']}.")
+        if older := sorted(
+            each["Hostname"] for each in after["Nodes"] if 0 < each["Format"] < after["Newest"]
+        ):
+            print_line(f"First upgrade or remove {', '.join(older)}.")
     else:
-        print_line(f"The upgrade is finalized: format {after['Format']}. Turned on: {waiting}.")
+        print_line(f"The upgrade is finalized: the cluster has format {after['Format']}.")
 
 
 @cluster.command()

@@ -16,6 +16,7 @@ from shoal import needs
 from shoal.cli.forms import flag
 from shoal.cli.output import activity, eprint
 from shoal.client.engine.requests import Engine, Json
+from shoal.daemon import upgrade_path
 from shoal.daemon.membership import MembershipStore
 from shoal.daemon.settings import config as settings
 from shoal.daemon.settings.values import GROUP
@@ -46,12 +47,12 @@ _SMALL_TOOLS = ("nft", "docker-init")
 @flag("-y --yes", "Install missing system packages without asking")
 @flag("--keep-libraries", "Copy this environment's libraries even if they are not the tested versions")
 @flag("--ignore-memory", "Upgrade even if so little memory is left that the kernel may kill a container")
-def install(yes: bool, keep_libraries: bool = False, ignore_memory: bool = False) -> None:
+def install(yes: bool, keep_libraries: bool, ignore_memory: bool) -> None:
     """Install Shoal on this machine as a service, or upgrade it.
 
     The command copies Shoal to /opt/shoal, creates a systemd unit, starts the daemon, and enables it at boot.
-    To upgrade, run the command from a newer version of Shoal. Settings, data and running containers are
-    preserved.
+    To upgrade, run the command from the next version of Shoal. Settings, data and running containers are
+    preserved. The command refuses to skip a version while the older one runs.
 
     If the libraries in your Python environment are not the versions that Shoal was tested with, the command
     downloads the tested versions for the daemon from the Python package index.
@@ -62,9 +63,8 @@ def install(yes: bool, keep_libraries: bool = False, ignore_memory: bool = False
         _install(service_settings(), yes=yes, keep_libraries=keep_libraries, ignore_memory=ignore_memory)
 
 
-def _install(
-    config: settings.DaemonConfig, *, yes: bool, keep_libraries: bool, ignore_memory: bool = False
-) -> None:
+def _install(config: settings.DaemonConfig, *, yes: bool, keep_libraries: bool, ignore_memory: bool) -> None:
+    upgrade_path.check(config)
     service.check_docker(config)
     memory.check_room(config, ignore=ignore_memory)
     _install_packages(yes)
@@ -79,7 +79,10 @@ def _install(
     settings.DEFAULT_CONFIG_FILE.parent.mkdir(exist_ok=True)
     before = release.in_use()
     release.take_into_use(copy)
-    _answer_as_docker(config, before)
+    if service.has_dockers_socket(config):
+        docker_service.write()
+    else:
+        docker_service.remove()
     service.write_unit(release.PREFIX)
     _put_on_path(_COMMAND)
     if _sudo_lacks(_COMMAND.parent):
@@ -208,16 +211,6 @@ def _wanted(question: str) -> bool:
     return sys.stdin.isatty() and click.confirm(question, default=True, err=True)
 
 
-def _answer_as_docker(config: settings.DaemonConfig, before: Path | None) -> None:
-    """Give shoald the name docker.service if it has Docker's socket, unless that bars the way back."""
-    if not service.has_dockers_socket(config):
-        docker_service.remove()
-    elif before is None or docker_service.known_to(before):
-        docker_service.write()
-    else:
-        eprint("To have shoald answer to docker.service, run `shoal install` again once you won't go back")
-
-
 def _recommend_docker_command() -> None:
     if shutil.which("docker") is None:
         eprint("There is no docker command here, which tools such as Dokploy and Coolify need. Install one")
@@ -251,11 +244,13 @@ def _sudo_lacks(folder: Path) -> bool:
 
 
 def _start(copy: Path, before: Path | None) -> None:
-    """Start the daemon; if it fails, go back to the release that ran before."""
+    """Start the daemon; if it fails, go back to the release that ran before. One that was stopped
+    stays so, as it may be too old to read what the new one has migrated."""
+    ran = service.running()
     try:
         service.start()
     except ShoalError:
-        if before is not None and before != copy:
+        if ran and before is not None and before != copy:
             release.take_into_use(before)
             service.start()
             eprint(f"The previous version of Shoal is running again ({before})")

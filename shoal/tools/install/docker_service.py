@@ -21,9 +21,3 @@ def write(generator: Path = GENERATOR) -> None:
 def remove(generator: Path = GENERATOR) -> None:
     """Remove the generator; the name is gone after systemd's next reload."""
     generator.unlink(missing_ok=True)
-
-
-def known_to(release: Path) -> bool:
-    """Return whether a release knows the name as shoald's. Older ones take it for Docker, and refuse to be
-    installed again."""
-    return any(release.glob(f"lib/python3*/site-packages/shoal/**/install/{_SCRIPT}"))

@@ -23,8 +23,7 @@ _PACKAGE = """\
 $as_root env DEBIAN_FRONTEND=noninteractive apt-get install --yes --reinstall --allow-downgrades "$folder/$1"
 """
 # A new environment, since pip leaves a package alone that has the version of the installed one. An upgrade of
-# the distribution takes the module venv from the release's Python. Releases up to 0.3.0 have no constraints,
-# so pip gets an empty file for them.
+# the distribution takes the module venv from the release's Python.
 _ENVIRONMENT = """\
 /opt/shoal/current/bin/python -m venv "$folder/new" || /usr/bin/python3 -m venv --clear "$folder/new"
 mkdir "$folder/files"
@@ -38,12 +37,6 @@ find "$folder/files" -maxdepth 3 -path '*/shoal/constraints.txt' -exec cat {} + 
 _INSTALL = """\
 $as_root "$folder/new/bin/shoal" install --yes
 """
-# The watchdog of 0.2.0 does not see that 0.1.0 has the node, and would kill containers when their leases end.
-_WITHDRAW = """\
-case $(shoal --version 2>/dev/null) in *" 0.1.0")
-  $as_root sh -c 'rm -f /run/shoal/watchdog/*.order /run/shoal/watchdog/*.note' ;;
-esac
-"""
 _UNPACK = """\
 dpkg-deb --extract "$folder/$1" "$folder/new"
 """
@@ -55,18 +48,11 @@ python=$(dirname "$(find "$folder/new" -path '*/bin/shoald')")/python
     "give this node the package for its version of Debian"
   exit 1
 }
-format=$("$python" -I -B -c '
-from importlib.util import find_spec
-try:
-    from cluster.objects.formats import NEWEST_FORMAT
-    print(int(NEWEST_FORMAT))
-except ImportError:
-    print(2 if find_spec("shoal.upgrade") else 1)
-')
-echo "shoal-format=$format"
-[ "$format" -lt 3 ] ||
-  "$python" -I -B -c 'from cluster.values.version import VERSION; print("shoal-version=" + VERSION)'
-[ "$format" != 1 ] || exit 0 # that version has no --validate
+"$python" -I -B -c '
+from cluster.objects.formats import NEWEST_FORMAT
+from cluster.values.version import VERSION
+print(f"shoal-format={NEWEST_FORMAT:d} version={VERSION}")
+'
 pid=$(systemctl show --property MainPID --value shoald 2>/dev/null) || pid=0
 [ "${pid:-0}" != 0 ] || pid=$($as_root cat /run/shoald.pid 2>/dev/null) || pid=0
 $as_root sed -z '1,/shoald/d' "/proc/$pid/cmdline" 2>/dev/null |
@@ -78,13 +64,11 @@ as_root=
 $as_root shoal swarm unlock
 """
 _OPTIONS = ("-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15")
-_FORMAT_LINE = re.compile(r"^shoal-format=(\d+)$\n?", re.MULTILINE)
-_VERSION_LINE = re.compile(r"^shoal-version=(\S+)$\n?", re.MULTILINE)
+_RELEASE_LINE = re.compile(r"^shoal-format=(\d+) version=(\S+)$\n?", re.MULTILINE)
 
 
 class Checked(NamedTuple):
-    """A release reads formats up to `format` (0: not known); `obstacle` says why it would not start.
-    `version` is empty where the format tells it."""
+    """A release reads formats up to `format` (0: not known); `obstacle` says why it would not start."""
 
     format: int = 0
     obstacle: str = ""
@@ -97,7 +81,7 @@ def installation(file: Path) -> str:
     Raises:
         InvalidArgument: the file is of no kind that can be installed.
     """
-    return _RECEIVE + (_PACKAGE if _is_package(file) else _ENVIRONMENT + _INSTALL) + _WITHDRAW
+    return _RECEIVE + (_PACKAGE if _is_package(file) else _ENVIRONMENT + _INSTALL)
 
 
 def validation(file: Path) -> str:
@@ -137,10 +121,10 @@ def check(file: Path, address: str, login: str) -> Checked:
         obstacle = ""
     except ShoalError as error:
         said = str(error)
-        obstacle = _VERSION_LINE.sub("", _FORMAT_LINE.sub("", said)).strip()
+        obstacle = _RELEASE_LINE.sub("", said).strip()
         obstacle = obstacle or "this version of Shoal can't check the daemon's settings"
-    match, version = _FORMAT_LINE.search(said), _VERSION_LINE.search(said)
-    return Checked(int(match[1]) if match else 0, obstacle, version[1] if version else "")
+    match = _RELEASE_LINE.search(said)
+    return Checked(int(match[1]), obstacle, match[2]) if match else Checked(obstacle=obstacle)
 
 
 def unlock(key: str, address: str, login: str) -> None:

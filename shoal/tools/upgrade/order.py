@@ -24,18 +24,15 @@ class Wait(NamedTuple):
     trouble: str
 
 
-def machines(nodes: Sequence[Json], overview: Json | None) -> list[Machine]:
+def machines(nodes: Sequence[Json], overview: Json) -> list[Machine]:
     """Return all nodes, in the order in which they are upgraded: workers, where a bad release does least
     harm, then managers, and the leader last, so that leadership changes once.
 
     Args:
         nodes: as GET /nodes answers.
-        overview: as GET /shoal/overview does; an older manager does not say who is connected, and the
-            first release has no overview.
+        overview: as GET /shoal/overview does.
     """
-    connected = {
-        row["ID"] for row in (overview["Nodes"] if overview else nodes) if row.get("Connected", True)
-    }
+    connected = {row["ID"] for row in overview["Nodes"] if row["Connected"]}
     listed = [_machine(node, node["ID"] in connected) for node in nodes]
     roles = ("worker", "manager", "leader")
     return sorted(listed, key=lambda machine: (roles.index(machine.role), machine.name, machine.id))
@@ -66,7 +63,7 @@ def next_step(hosts: Sequence[Machine], managers: str, left: Collection[str]) ->
     """Return the next step: a machine to upgrade, a wait, or None when all are done.
 
     Args:
-        found: the machines that this upgrade is for, in their order.
+        hosts: the machines that this upgrade is for, in their order.
         managers: what is wrong with the managers, or "".
         left: ids of those that are still to be upgraded.
     """

@@ -3,7 +3,6 @@
 import copy
 import shlex
 import shutil
-import sys
 
 import pytest
 import yaml
@@ -11,11 +10,9 @@ import yaml
 from tests.apps.real.application import Edit
 from tests.apps.real.applications import Django
 from tests.apps.real.images import EXAMPLES
-from tests.apps.real.project import DEPLOY, Project, on_new_cluster, prepared, version_of
+from tests.apps.real.project import DEPLOY, Project, on_new_cluster, version_of
 from tests.apps.real.visitor import Request
 from tests.apps.stack import soon
-from tests.support.haproxy import path_with_haproxy
-from tests.support.releases import FOURTH, code_of, released_playground
 
 pytestmark = [pytest.mark.playground, pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -128,20 +125,4 @@ def test_every_checkout_gives_the_same_result() -> None:
         laptop.run(DEPLOY)
         team.use_the_application()
         team.set_up_ci()
-        team.take_turns()
-
-
-def test_every_checkout_gives_the_same_result_for_a_stack_of_0_3_0() -> None:
-    with path_with_haproxy() as path, released_playground(FOURTH, path, hosts=1, managers=1) as cluster:
-        team = Team(laptop := prepared(Django(), cluster))
-        old_client = f"env PYTHONPATH={code_of(FOURTH)} {sys.executable} -P -m shoal.cli.main"
-        laptop.run(DEPLOY.replace("shoal", old_client))
-        soon("the site is up", lambda: laptop.page("/"))  # 0.3.0 does not wait for a server behind a proxy
-        team.use_the_application()
-        tasks = team.running_tasks()
-        cluster.upgrade("host1")
-        team.set_up_ci()
-        assert "Nothing would change" in team.from_ci()
-        laptop.run("shoal cluster finalize")
-        assert team.running_tasks() == tasks
         team.take_turns()

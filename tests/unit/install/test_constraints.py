@@ -121,18 +121,15 @@ def test_node_add_uses_the_constraints_of_the_client(tmp_path: Path) -> None:
     assert given_to_pip(new_machine._script("install.sh"), file) == libraries.CONSTRAINTS.read_text()
 
 
-@pytest.mark.parametrize("pins", [PINS, ""], ids=["with constraints", "an earlier release"])
 @pytest.mark.parametrize("kind", ["wheel", "source"])
-def test_upgrade_and_ansible_use_the_constraints_of_the_given_release(
-    kind: str, pins: str, tmp_path: Path
-) -> None:
-    name = "shoal/constraints.txt" if pins else "shoal/__init__.py"
+def test_upgrade_and_ansible_use_the_constraints_of_the_given_release(kind: str, tmp_path: Path) -> None:
+    name = "shoal/constraints.txt"
     if kind == "wheel":
-        (file := tmp_path / wheel.NAME).write_bytes(wheel.pack({name: pins.encode()}, []))
+        (file := tmp_path / wheel.NAME).write_bytes(wheel.pack({name: PINS.encode()}, []))
     else:
         (tmp_path / "shoal-1/shoal").mkdir(parents=True)
-        (tmp_path / "shoal-1" / name).write_text(pins)
+        (tmp_path / "shoal-1" / name).write_text(PINS)
         file = Path(shutil.make_archive(str(tmp_path / "release"), "gztar", tmp_path, "shoal-1"))
-    assert given_to_pip(machine.installation(file), file) == pins
+    assert given_to_pip(machine.installation(file), file) == PINS
     pack = [sys.executable, libraries.HOME / "ansible/roles/shoal/files/pack.py", file, tmp_path]
-    assert json.loads(subprocess.check_output(pack))["constraints"] == pins
+    assert json.loads(subprocess.check_output(pack))["constraints"] == PINS

@@ -54,15 +54,6 @@ def test_only_an_engine_on_docker_s_socket_takes_the_name() -> None:
     assert not service.has_dockers_socket(DaemonConfig(hosts=("unix:///run/shoal.sock",)))
 
 
-@pytest.mark.parametrize("folder", ["install", "tools/install"])
-def test_a_release_from_before_the_name_is_told_apart(tmp_path: Path, folder: str) -> None:
-    packages = tmp_path / "lib/python3.11/site-packages/shoal"
-    packages.mkdir(parents=True)
-    assert not docker_service.known_to(tmp_path)
-    shutil.copytree(Path(docker_service.__file__).parent, packages / folder)
-    assert docker_service.known_to(tmp_path)
-
-
 def test_ansible_writes_the_same_generator(tmp_path: Path) -> None:
     docker_service.write(tmp_path / "generator")
     assert (ROLE / "files/docker-service.sh").read_text() == (tmp_path / "generator").read_text()

@@ -13,7 +13,6 @@ from tests.run import STAGES, plan
 from tests.suite import tiers
 from tests.suite.background import IDLE
 from tests.suite.tiers import Group, Kind, Tiers, group_of, named
-from tests.support.releases import RELEASES
 
 ROOT = Path(__file__).parents[3]
 TIERS = Tiers.read()
@@ -168,12 +167,6 @@ def test_a_plan_has_all_groups_of_its_tiers_and_one_stage_of_playgrounds(wanted:
     assert len({planned[Group(tier, Kind.PLAYGROUND)] for tier in wanted}) == 1
     order = [group.kind for group in planned]
     assert Kind.PURE not in order[order.index(Kind.PLAYGROUND) :], "deterministic tests come before the hosts"
-
-
-def test_ci_upgrades_from_the_oldest_and_the_newest_release() -> None:
-    test = "tests/playground/test_upgrade.py::test_an_upgrade_from_a_release"
-    in_ci = [each for each in RELEASES if group_of(f"{test}[{each}]", ["playground"], LISTED).tier < 3]
-    assert in_ci == [RELEASES[0], RELEASES[-1]], "list the releases between them under `repeats`"
 
 
 def test_no_proof_of_a_guarantee_is_left_out_as_a_repeat() -> None:

@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from shoal.earlier.upgrade.hasty_successor import hasty_successor
 from shoal.tools.upgrade.order import Machine, Wait, machines, next_step, of_managers
 
 
@@ -32,18 +31,6 @@ def overview(*connected: str) -> dict[str, Any]:
 
 def test_workers_come_first_and_the_leader_last() -> None:
     assert [each.name for each in machines(NODES, overview())] == ["host3", "host4", "host2", "host1"]
-
-
-def test_a_leader_that_an_old_manager_would_succeed_gets_a_warning() -> None:
-    *others, leader = machines(NODES, overview())
-    assert "host1 is the leader" in hasty_successor([leader], {"host2id"})
-    assert hasty_successor([leader], {"host1id"}) == ""
-    assert hasty_successor(others, {"host1id", "host2id"}) == ""
-
-
-def test_a_manager_of_an_earlier_release_does_not_say_who_is_connected() -> None:
-    told = {"Nodes": [{"ID": node["ID"]} for node in NODES]}
-    assert not any(each.trouble for each in machines(NODES, told))
 
 
 def test_a_node_whose_daemon_restarts_is_waited_for() -> None:

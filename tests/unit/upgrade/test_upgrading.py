@@ -111,22 +111,6 @@ def test_the_installers_warnings_come_back_from_a_machine(tmp_path: Path, monkey
     assert machine.install(file, "192.0.2.11", "") == ["warning: an old Python"]
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "10.1.0"])
-def test_the_watchdog_s_orders_go_once_a_release_without_leases_is_installed(tmp_path: Path, version: str):
-    scripts = {"apt-get": "", "sudo": 'shift; exec "$@"', "shoal": f"echo shoal, version {version}"}
-    for name, text in scripts.items():
-        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
-        (tmp_path / name).chmod(0o755)
-    (folder := tmp_path / "watchdog").mkdir()
-    names = {"kill-a.order", "kill-a.note", "lock"}
-    for name in names:
-        (folder / name).touch()
-    script = machine.installation(Path("shoal.deb")).replace("/run/shoal", str(tmp_path))
-    environment = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
-    subprocess.run(["sh", "-c", script, "sh", "shoal.deb"], input=b"", env=environment, check=True)
-    assert {each.name for each in folder.iterdir()} == ({"lock"} if version == "0.1.0" else names)
-
-
 def test_the_release_judges_the_flags_and_the_file_of_the_daemon_that_runs(tmp_path: Path) -> None:
     """The package's Python is this one, and an idle process stands for the daemon."""
     (programs := tmp_path / "package/opt/bin").mkdir(parents=True)
@@ -151,7 +135,7 @@ def test_the_release_judges_the_flags_and_the_file_of_the_daemon_that_runs(tmp_p
         environment = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
         done = subprocess.run(command, input="", env=environment, capture_output=True, text=True, check=False)
     assert done.returncode != 0
-    assert done.stdout.startswith(f"shoal-format={NEWEST_FORMAT.value}\nshoal-version={VERSION}\n")
+    assert done.stdout.startswith(f"shoal-format={NEWEST_FORMAT.value} version={VERSION}\n")
     assert "tcp://192.0.2.11:2376 without asking clients for a certificate" in done.stderr
 
 

@@ -53,7 +53,7 @@ def pack(source: Path) -> bytes:
 
 
 def constraints(archive: Path) -> bytes:
-    """The constraints file in a wheel or source archive; empty for versions up to 0.3.0, which have none."""
+    """Return the constraints file in a wheel or source archive."""
     if zipfile.is_zipfile(archive):
         with zipfile.ZipFile(archive) as wheel:
             return b"".join(map(wheel.read, filter(_CONSTRAINTS.fullmatch, wheel.namelist())))

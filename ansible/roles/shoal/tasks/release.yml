@@ -135,6 +135,20 @@
       distribution, or set shoal_python to a final release of a newer Python.
   when: shoal_prerelease.stdout != ""
 
+# The new version judges. On the way back to one that can't, the version in use does.
+- name: Check that the version may replace the one that runs
+  ansible.builtin.shell:
+    cmd: |
+      set -e
+      new={{ shoal_release | quote }}
+      format=$("$new/bin/python" -I -c 'from cluster.objects.formats import NEWEST_FORMAT as f; print(int(f))')
+      for home in "$new" {{ shoal_prefix | quote }}/current; do
+        if "$home/bin/python" -I -c 'import shoal.daemon.upgrade_path' 2>/dev/null; then
+          exec "$home/bin/python" -I -m shoal.daemon.upgrade_path "$format"
+        fi
+      done
+  changed_when: false
+
 - name: Activate the version
   ansible.builtin.file:
     src: "{{ shoal_release }}"

@@ -22,7 +22,6 @@
     argv: "{{ shoal_cli + ['system', 'exposure'] }}"
   register: shoal_exposure
   changed_when: false
-  failed_when: shoal_exposure.rc not in [0, 2] # Shoal versions up to 0.3.0 lack the command
   when: inventory_hostname == shoal_seed and not ansible_check_mode
 
 - name: Warn of unencrypted traffic on a public network
