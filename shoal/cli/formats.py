@@ -29,13 +29,11 @@ class Columns(NamedTuple):
         return cls(spelt | headings, "\t".join(f"{{{{.{name}}}}}" for name in spelt))
 
 
-format_option = options(  # `options` keeps the released name of the parameter
-    one(
-        "--format form",
-        "table, json, 'table TEMPLATE', or a Go template for each line, such as '{{.ID}}'",
-        default=TABLE,
-        show_default=True,
-    )
+format_option = one(
+    "--format form",
+    "table, json, 'table TEMPLATE', or a Go template for each line, such as '{{.ID}}'",
+    default=TABLE,
+    show_default=True,
 )
 
 

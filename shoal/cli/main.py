@@ -71,7 +71,10 @@ _SECTIONS = {
         "support-bundle": ("tools.support.commands", "Write an archive for a bug report, without secrets."),
         "upgrade": ("tools.upgrade.commands", "Perform a rolling upgrade of the cluster."),
         "backup": ("commands.backups.backup", "Manage scheduled backups."),
-        "restore": ("commands.restore", "Restore volumes, stacks, the managers or the cluster."),
+        "restore": (
+            "commands.backups.backup_restore",
+            "Restore volumes, stacks, the managers or the cluster.",
+        ),
         "user": ("commands.access.user", "Manage users, roles and tokens (RBAC)."),
         "quota": ("commands.access.quota", "Manage resource quotas of stacks."),
         "audit": ("commands.access.audit", "Show the audit log: who changed what."),
@@ -93,8 +96,6 @@ _SECTIONS = {
 }
 """Help shows the commands in this order. Each is defined under its name in that module of shoal."""
 _COMMANDS = {name: entry for section in _SECTIONS.values() for name, entry in section.items()}
-_HIDDEN = {"release": _COMMANDS["canary"]}
-"""Older spellings, which work but are left out of help and completion."""
 _LIST_NAMES = ("ls", "list", "ps", "services")
 
 
@@ -122,7 +123,7 @@ class LazyGroup(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Return the command of that name, or None."""
-        entry = _COMMANDS.get(cmd_name) or _HIDDEN.get(cmd_name)
+        entry = _COMMANDS.get(cmd_name)
         if entry is None:
             return None
         module, summary = entry

@@ -9,7 +9,7 @@ _SPANS = ((86400, "days"), (3600, "h"), (60, "min"))
 
 
 def with_details(report: Mapping[str, Any]) -> list[tuple[str, Mapping[str, Any]]]:
-    """Return each problem's text with its fields. A manager of an earlier release gives no fields."""
+    """Return each problem's text with its fields. A report on the managers alone has no fields."""
     texts = report["Problems"]
     return list(zip(texts, report.get("ProblemDetails") or [{}] * len(texts), strict=True))
 

@@ -14,7 +14,7 @@ import click
 from cluster.api.consistency import CONFIRMED, parse
 from cluster.errors import InvalidArgument, NotFound, Unavailable
 from cluster.volumes.empty_volumes import FLAG
-from shoal.cli.forms import flag, one, options
+from shoal.cli.forms import flag, one
 from shoal.cli.output import FORMATS, eprint, show_progress
 from shoal.client.engine.endpoint import (
     Endpoint,
@@ -34,10 +34,10 @@ _Check = Callable[[str, Mapping[str, object], object], None]
 _OF_THE_CLUSTER = frozenset(
     {
         *("audit", "certificate", "config", "cp", "deploy", "exec", "forward", "history", "ingress", "node"),
-        *("plan", "quota", "release", "rollback", "run", "secret", "service", "stack", "task", "top", "user"),
+        *("plan", "quota", "rollback", "run", "secret", "service", "stack", "task", "top", "user"),
         *("cluster backup", "cluster finalize", "swarm ca", "swarm join-token", "swarm unlock-key"),
         *("swarm update", "volume acknowledge", "volume export", "volume failover", "volume import"),
-        *("volume inspect", "volume ls", "volume repair", "volume resize", "volume restore"),
+        *("volume inspect", "volume ls", "volume repair", "volume resize"),
         *("volume verify", "restore set-aside", "cancel", "releases", "compose", "env", "status"),
         *("maintenance", "canary", "notify"),
         *("backup cancel", "backup check", "backup now", "backup rm", "backup status"),
@@ -237,7 +237,7 @@ environment_option = one(
 )
 
 
-format_option = options(  # `options` keeps the released name of the parameter
-    one("--format form", "Output format", click.Choice(FORMATS), default="table", show_default=True)
+format_option = one(
+    "--format form", "Output format", click.Choice(FORMATS), default="table", show_default=True
 )
 """This adds `--format table|json` to a command that lists."""

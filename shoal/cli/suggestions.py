@@ -72,10 +72,7 @@ def _commands(context: click.Context) -> dict[str, str]:
     group = context.command
     if not isinstance(group, click.Group):
         return {}
-    hidden = {name for name, command in group.commands.items() if command.hidden}
-    return {
-        name: f"{context.command_path} {name}" for name in group.list_commands(context) if name not in hidden
-    }
+    return {name: f"{context.command_path} {name}" for name in group.list_commands(context)}
 
 
 def _exact(verbs: tuple[str, ...], commands: dict[str, str]) -> list[str]:

@@ -179,7 +179,7 @@ def stream_service_logs(
         try:
             _search(session, source["Spec"]["Name"], options)
             return
-        except EngineError as error:  # an older manager has only Docker's route
+        except EngineError as error:  # dockerd has only its own route
             if error.status != 404 or searches:
                 raise
     elif searches:

@@ -11,12 +11,10 @@ export class Refused extends Error {
   }
 }
 
-// A tab that an earlier release has logged in has a token of its own.
-export const token = () => sessionStorage.getItem(KEY) ?? localStorage.getItem(KEY);
+export const token = () => localStorage.getItem(KEY);
 export const hasToken = () => token() !== null;
 
 export function forgetToken() {
-  sessionStorage.removeItem(KEY);
   localStorage.removeItem(KEY);
 }
 
@@ -24,7 +22,6 @@ export function forgetToken() {
 export async function openSession(secret) {
   const session = await (await send("/shoal/web/session", { method: "POST" }, secret)).json();
   const before = localStorage.getItem(KEY);
-  sessionStorage.removeItem(KEY);
   localStorage.setItem(KEY, session.Token);
   if (before) await send("/shoal/web/session", { method: "DELETE" }, before).catch(() => {}); // it may have ended
 }
@@ -88,7 +85,7 @@ export async function* jsonLines(path, signal) {
   }
 }
 
-// A manager of an earlier release (404) and a worker (503) know `nothing` of the kind.
+// What is missing (404), or unknown to a worker (503), counts as `nothing`.
 export const getOr = (path, nothing) => get(path).catch((error) => ([404, 503].includes(error.status) ? nothing : Promise.reject(error)));
 
 export const filtered = (path, filters) => `${path}?${new URLSearchParams({ filters: JSON.stringify(filters) })}`;

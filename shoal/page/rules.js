@@ -10,7 +10,7 @@ export function abilities({ Role, Stacks, Rights }) {
   return Object.keys(may).filter((each) => may[each]);
 }
 
-// Where an address of an earlier release's page leads now.
+// Where a short address leads.
 export const currentAddress = (hash) =>
   hash
     .replace(/^(#\/stacks\/?)?$/, "#/")

@@ -10,7 +10,7 @@ import { Problems, problemsOf } from "./problems.js";
 import { named, serviceState } from "./rules.js";
 import { timelineOf } from "./timeline.js";
 
-// A column of what a service or task uses. An older leader does not say whether it has measured.
+// A column of what a service or task uses.
 const usage = (name, value, text) => ({
   name,
   number: true,

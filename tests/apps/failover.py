@@ -78,7 +78,7 @@ def get_back(shop: Shop, losses: dict[Store, list[Entry]]) -> None:
         entries = shop.ledger.entries(store.name)
         meanwhile[store] = [each for each in entries if each.instance == entries[-1].instance]
         shop.ledger.write_off(meanwhile[store])
-        shop.shoal("volume", "restore", store.full_name, kept[store])
+        shop.shoal("restore", "set-aside", store.full_name, kept[store])
         shop.shoal("volume", "acknowledge", store.full_name)
         assert "failover" not in [each["Kind"] for each in shop.volume(store)["Problems"]]
     shop.scale(1)

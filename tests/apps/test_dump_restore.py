@@ -50,7 +50,7 @@ def test_a_dump_is_loaded_only_into_an_empty_volume(tmp_path: Path, driver: str)
         shop.shoal("backup", "setup", *store)
         shop.shoal("backup", "now")
         shop.run_in(DB, *PSQL, "INSERT INTO orders VALUES (0)")
-        said = shop.shoal("backup", "restore", "stack", STACK)
+        said = shop.shoal("restore", "stack", STACK)
         assert "the previous data is" in said
         assert "the dump of shop_db is loaded" in said
         assert rows(shop) == ROWS
@@ -59,12 +59,12 @@ def test_a_dump_is_loaded_only_into_an_empty_volume(tmp_path: Path, driver: str)
         force = ["--force"] if driver == "shoal" else []  # it holds the data that was set aside
         removal = ("volume", "rm", *force, DB.full_name)
         soon("the volume is removed", lambda: not cluster.attempt(*removal).returncode)
-        assert "the dump of shop_db is loaded" in shop.shoal("backup", "restore", "stack", STACK)
+        assert "the dump of shop_db is loaded" in shop.shoal("restore", "stack", STACK)
         assert rows(shop) == ROWS
     with playground(hosts=1, managers=0) as cluster:
         cluster.load(POSTGRES.archive())
         shop, address = Shop(cluster, {}), cluster.address("host1")
-        said = shop.shoal("backup", "restore", "cluster", *store, "--advertise-addr", address)
+        said = shop.shoal("restore", "cluster", *store, "--advertise-addr", address)
         assert "the dump of shop_db is loaded" in said
         assert rows(shop) == ROWS
 

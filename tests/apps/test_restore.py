@@ -40,17 +40,17 @@ def test_the_shop_comes_back(tmp_path: Path) -> None:
         for image in IMAGES:
             cluster.load(image.archive())
         shop, address = Shop(cluster, {}), cluster.address("host1")
-        said = shop.shoal("backup", "restore", "cluster", *store, "--advertise-addr", address, "--detach")
-        assert f"{DB.full_name} host2 pending" in " ".join(shop.shoal("backup", "restore", "status").split())
+        said = shop.shoal("restore", "cluster", *store, "--advertise-addr", address, "--detach")
+        assert f"{DB.full_name} host2 pending" in " ".join(shop.shoal("restore", "status").split())
         assert not cluster.tasks_in(DB.full_name, "running", "host1")
         join = next(line for line in said.splitlines() if "docker swarm join" in line)
         cluster.docker(*join.split()[1:], host="host2")
-        shop.shoal("backup", "restore", "resume", "--repository", *store)
+        shop.shoal("restore", "resume", "--repository", *store)
         check(shop, original, backed_up)
         assert shop.host(DB) == "host2"
 
         shop.shoal("backup", "setup", *store)
-        beside = ("backup", "restore", "volume", DB.full_name, "--as", "beside")
+        beside = ("restore", "volume", DB.full_name, "--as", "beside")
         assert "complete" in shop.shoal(*beside)
         assert "beside" in cluster.docker("volume", "ls", "-q", host="host2").split()
         with pytest.raises(CommandFailed, match="Choose another name"):
@@ -59,11 +59,11 @@ def test_the_shop_comes_back(tmp_path: Path) -> None:
         with writing(cluster, shop.ledger):
             shop.await_writes()
         shop.docker("service", "rm", f"{STACK}_web", DB.full_name)
-        assert shop.shoal("backup", "restore", "stack", STACK).count("the previous data") == len(STORES)
+        assert shop.shoal("restore", "stack", STACK).count("the previous data") == len(STORES)
         check(shop, original, backed_up)
         assert shop.host(DB) == "host2"
 
         before = shop.task(DB)["ID"]
-        assert "the previous data" in shop.shoal("backup", "restore", "volume", DB.full_name)
+        assert "the previous data" in shop.shoal("restore", "volume", DB.full_name)
         assert shop.task(DB)["ID"] != before
         check(shop, original, backed_up)

@@ -73,7 +73,6 @@ def test_data_and_built_images_come_back(tmp_path: Path) -> None:
         address = cluster.address("host1")
         said = shoal(
             cluster,
-            "backup",
             "restore",
             "cluster",
             *store,
@@ -91,8 +90,6 @@ def test_data_and_built_images_come_back(tmp_path: Path) -> None:
 
         # The restored managers have the new passphrase, although their state is from before the change.
         assert "pinned" in shoal(cluster, "backup", "ls", timeout=RESTIC_SECONDS)
-        said = shoal(
-            cluster, "backup", "restore", "stack", "shop", "--repository", *store, timeout=RESTIC_SECONDS
-        )
+        said = shoal(cluster, "restore", "stack", "shop", "--repository", *store, timeout=RESTIC_SECONDS)
         assert "restoring image" not in said
         assert served(cluster) == "two"

@@ -110,7 +110,7 @@ def test_one_survivor_and_a_restored_backup_give_up_root_too(fragile: Cluster, t
     eventually("alone", lambda: fragile.playground.run("host1", force).returncode == 0)
     assert_unprivileged(fragile, "host1")
     assert owners(fragile.playground.host("host1").data / "swarm" / "raft") == {tuple(ACCOUNT)}
-    run(fragile, "host1", "shoal", "cluster", "restore", "--force", passphrase, *at, backup)
+    run(fragile, "host1", "shoal", "restore", "managers", "--force", passphrase, *at, backup)
     assert_unprivileged(fragile, "host1")
     assert owners(fragile.playground.host("host1").data / "swarm" / "raft") == {tuple(ACCOUNT)}
     assert "host1" in run(fragile, "host1", "docker", "node", "ls")

@@ -228,18 +228,18 @@ def test_a_cluster_is_restored_from_a_backup(hosts: Cluster, tmp_path: Path) -> 
     (later,) = hosts.run("notes", *on_host4, "--mount", "type=volume,target=/notes")
     hosts.enter(later, "echo only here > /notes/note")
 
-    refused = shoal(hosts, "host1", "cluster", "restore", str(file))
+    refused = shoal(hosts, "host1", "restore", "managers", str(file))
     assert refused.returncode == 1
     assert "--force" in refused.stderr
     (tmp_path / "broken").write_bytes(file.read_bytes()[:-1])
-    broken = shoal(hosts, "host1", "cluster", "restore", "--force", str(tmp_path / "broken"))
+    broken = shoal(hosts, "host1", "restore", "managers", "--force", str(tmp_path / "broken"))
     assert broken.returncode == 1
     assert "damaged" in broken.stderr
     eventually("nothing has changed", lambda: whole(hosts))
 
     for host in ("host2", "host3"):
         hosts.playground.kill(host)
-    restored = shoal(hosts, "host1", "cluster", "restore", "--force", str(file))
+    restored = shoal(hosts, "host1", "restore", "managers", "--force", str(file))
     assert restored.returncode == 0, restored.stderr
     info = hosts.client().api.info()["Swarm"]
     assert info["Cluster"]["ID"] == cluster_id
@@ -297,7 +297,7 @@ def test_a_node_that_joined_after_the_backup_keeps_its_data_and_joins_again(
         (task,) = pair.running("notes", 1)
         pair.enter(task, "echo only here > /notes/note")
 
-        restored = shoal(pair, "host1", "cluster", "restore", "--force", file)
+        restored = shoal(pair, "host1", "restore", "managers", "--force", file)
         assert restored.returncode == 0, restored.stderr
         node = pair.client("host2").api
         eventually("host2 has left", lambda: not node.info()["Swarm"]["NodeID"])

@@ -142,7 +142,7 @@ def test_the_backups_of_a_release_continue_and_restore_after_its_upgrade(
 
         cluster.playground.stop_daemon("host2")
         address = f"--advertise-addr={cluster.address('host1')}"
-        shoal(cluster, "cluster", "restore", "--force", address, passphrase, state_file)
+        shoal(cluster, "restore", "managers", "--force", address, passphrase, state_file)
         assert state(cluster) == stored
 
 

@@ -282,7 +282,7 @@ def test_a_failure_shows_no_log_that_the_user_may_not_read(
         driver.get(f"{address}#/stack/{STACK}")
         eventually("an admin reads the log", lambda: CAUSE in text(driver, ".problems"))
         (token,) = re.findall(r"shoal-[\w-]{16,}", user)
-        driver.execute_script("sessionStorage.setItem('shoal-token', arguments[0])", token)
+        driver.execute_script("localStorage.setItem('shoal-token', arguments[0])", token)
         driver.refresh()
         for part in (".problems", ".timeline"):
             eventually("he is told why not", lambda part=part: "tim may not read" in text(driver, part))
@@ -438,7 +438,7 @@ def test_a_stacks_actions_are_for_those_with_the_right(cluster: Cluster, page: t
         user = shoal(cluster, "user", "create", "bo", "--role", role, "--stack", "blog")
         try:
             driver.execute_script(
-                "sessionStorage.setItem('shoal-token', arguments[0])", *re.findall(r"shoal-[\w-]{16,}", user)
+                "localStorage.setItem('shoal-token', arguments[0])", *re.findall(r"shoal-[\w-]{16,}", user)
             )
             driver.refresh()
             eventually("all is read", lambda: "Network map" in text(driver, "main"))
@@ -517,12 +517,12 @@ def test_it_says_who_one_is_until_one_logs_out(cluster: Cluster, page: tuple[Chr
     try:
         driver.get(address)
         eventually("the socket's owner is named", lambda: text(driver, "#who") == "root, admin")
-        driver.execute_script("sessionStorage.setItem('shoal-token', arguments[0])", token)
+        driver.execute_script("localStorage.setItem('shoal-token', arguments[0])", token)
         driver.refresh()
         eventually("she is named", lambda: "ann, deployer of shop" in text(driver, "#who"))
         press(driver, "Log out")
         eventually("she is gone", lambda: text(driver, "#who") == "root, admin")
-        assert driver.execute_script("return sessionStorage.length") == 0
+        assert driver.execute_script("return localStorage.getItem('shoal-token')") is None
     finally:
         cluster.playground.run("host1", ["shoal", "user", "rm", "ann"])
 
@@ -594,7 +594,7 @@ def test_a_viewer_sees_volumes_but_no_actions(cluster: Cluster, page: tuple[Chro
     (token,) = re.findall(r"shoal-[\w-]{16,}", cluster.playground.run("host1", create).stdout)
     try:
         driver.get(address)
-        driver.execute_script("sessionStorage.setItem('shoal-token', arguments[0])", token)
+        driver.execute_script("localStorage.setItem('shoal-token', arguments[0])", token)
         for view, words in {
             "service/web": "web.1",
             "node/host1": "Tasks",
@@ -624,7 +624,7 @@ def test_a_terminal_opens_for_those_with_the_right(cluster: Cluster, page: tuple
     create = ["shoal", "user", "create", "vera", "--role", "viewer"]
     (token,) = re.findall(r"shoal-[\w-]{16,}", cluster.playground.run("host1", create).stdout)
     try:
-        driver.execute_script("sessionStorage.setItem('shoal-token', arguments[0])", token)
+        driver.execute_script("localStorage.setItem('shoal-token', arguments[0])", token)
         press(driver, "Reconnect")
         eventually("she is refused", lambda: "exec" in text(driver, ".terminal [role=status]"))
     finally:

@@ -30,6 +30,7 @@ from cluster.quotas.measures import (
 )
 from cluster.rbac import WILDCARD
 from cluster.template import Record
+from cluster.validation.stack_pattern import is_pattern
 from cluster.values.quantities import nano_cpus, size, whole
 from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group, Option, one, value
@@ -37,7 +38,6 @@ from shoal.cli.output import eprint
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
-from shoal.commands.access.patterns import check_patterns
 
 _NONE = -1
 """A flag has this value when it says `none`."""
@@ -113,7 +113,7 @@ def set_quota(session: Session, /, stack: str, **flags: int | None) -> None:
     given = {name: amount for name, amount in flags.items() if amount is not None}
     if not given:
         raise click.UsageError("say what to set, for example --tasks 20")
-    check_patterns(session, [stack])
+    is_pattern(stack)  # refuses an odd pattern before it becomes a path
     known: Json = next((each for each in session.engine.get("/shoal/quotas") if each["Stack"] == stack), {})
     bounds = known.get("Bounds", {}) | {_BOUNDS[name].key: given[name] for name in given.keys() & _BOUNDS}
     defaults = {_DEFAULTS[name]: max(0, given[name]) for name in given.keys() & _DEFAULTS}
@@ -147,7 +147,7 @@ def remove(session: Session, stacks: tuple[str, ...]) -> None:
 
 
 def _amounts(quota: Json) -> tuple[Json, Json]:
-    """Return what is used, and the bounds in force. An earlier release says nothing of what is stored."""
+    """Return what is used, and the bounds in force."""
     return quota["Used"] | quota.get("Stored", {}), quota["Bounds"] | quota.get("StoredBounds", {})
 
 

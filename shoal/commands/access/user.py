@@ -4,12 +4,10 @@ import time
 
 import click
 
-from cluster.errors import InvalidArgument, Unavailable
+from cluster.errors import InvalidArgument
 from cluster.objects import EVERYBODY
-from cluster.objects.formats import Format
 from cluster.rbac import RIGHTS, ROLES, WILDCARD, UserRole, rights_named
 from cluster.template import Record
-from cluster.validation.user import WITH_STACKS
 from cluster.values.age import in_words
 from cluster.values.quantities import duration
 from cluster.values.timestamps import parse_timestamp
@@ -19,7 +17,6 @@ from shoal.cli.output import eprint
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Json
-from shoal.commands.access.patterns import check_patterns, managers_before
 
 _COLUMNS = Columns.of("Name Role Stacks Token Expires LastUsed Allow", CreatedAt="CREATED")
 _role = one("--role", "The user's RBAC role", click.Choice(ROLES, case_sensitive=False))
@@ -61,16 +58,12 @@ def _lifetime(expires: str | None) -> Json:
     return {} if expires is None else {"ExpiresIn": duration(expires)}
 
 
-def _rights(session: Session, allow: tuple[str, ...]) -> Json:
-    """Return the field for `--allow`. Raises InvalidArgument; Unavailable if a manager would pass over it."""
+def _rights(allow: tuple[str, ...]) -> Json:
+    """Return the field for `--allow`. Raises InvalidArgument."""
     if not allow:
         return {}
     names = [word for each in allow for word in each.replace(",", " ").split()]
     rights = () if [word.lower() for word in names] == ["none"] else rights_named(names)
-    if rights and (older := managers_before(session.engine.get("/shoal/cluster/format"), Format.THIRD)):
-        raise Unavailable(
-            f"manager {', '.join(older)} is an older Shoal and knows no rights: upgrade it first"
-        )
     return {"Allow": rights}
 
 
@@ -84,12 +77,7 @@ def user() -> None:
     """Manage users, roles and tokens (RBAC)."""
 
 
-def _print_token(answer: Json, wanted: Json) -> None:
-    if wanted.get("ExpiresIn") and "ExpiresAt" not in answer:
-        raise Unavailable(
-            "the leader's version of Shoal lets no token expire, so the new one is not shown: upgrade the "
-            f"managers, or run `shoal user token {answer['Name']}` without --expires"
-        )
+def _print_token(answer: Json) -> None:
     if answer["Token"]:
         click.echo(answer["Token"])
         eprint("this is shown only once: SHOAL_TOKEN=… shoal, or the header `Authorization: Bearer …`")
@@ -124,9 +112,8 @@ def create(
         "Stacks": stacks,
         "Token": not no_token and name != "*",
     }
-    wanted |= _lifetime(expires) | _rights(session, allow)
-    check_patterns(session, stacks)
-    _print_token(answer := session.engine.post("/shoal/users/create", wanted), wanted)
+    wanted |= _lifetime(expires) | _rights(allow)
+    _print_token(answer := session.engine.post("/shoal/users/create", wanted))
     _warn(answer)
 
 
@@ -161,13 +148,9 @@ def update(
     if stacks and all_stacks:
         raise InvalidArgument("--stack and --all-stacks contradict each other: give one of them")
     known = next((each for each in session.engine.get("/shoal/users") if each["Name"] == name), None)
-    before = known or {"Role": "viewer", "Stacks": []}
-    wanted: Json = {"Role": role or before["Role"], **_rights(session, allow)}
+    wanted: Json = {"Role": role or (known["Role"] if known else "viewer"), **_rights(allow)}
     if stacks or all_stacks:
-        wanted["Stacks"] = stacks
-        wanted |= {"Patterns": True} if check_patterns(session, stacks) else {}
-    elif wanted["Role"] in WITH_STACKS and wanted["Role"] != UserRole.NONE.word:
-        wanted["Stacks"] = before["Stacks"]  # a leader of an earlier release does not keep them by itself
+        wanted |= {"Stacks": stacks, "Patterns": True}
     _warn(session.engine.post(f"/shoal/users/{name}/update", wanted))
     click.echo(name)
 
@@ -181,8 +164,7 @@ def token(session: Session, name: str, expires: str | None) -> None:
 
     Without --expires it lasts as long as the old one did.
     """
-    wanted = _lifetime(expires)
-    _print_token(session.engine.post(f"/shoal/users/{name}/token", wanted), wanted)
+    _print_token(session.engine.post(f"/shoal/users/{name}/token", _lifetime(expires)))
 
 
 @user.command(name="rm")

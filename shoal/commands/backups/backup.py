@@ -19,7 +19,6 @@ from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import EngineError, Json
 from shoal.commands.backups.backup_flaws import has_several_lines, legend, line_of, status_words, volume_flaws
 from shoal.commands.backups.backup_load import load
-from shoal.commands.backups.backup_restore import restore
 from shoal.commands.backups.backup_store import (
     new_passphrase_option,
     read_new_passphrase,
@@ -44,7 +43,6 @@ def backup() -> None:
     """Manage scheduled backups. To restore from a backup, use `shoal restore`."""
 
 
-backup.add_command(restore)
 backup.add_command(load)
 
 

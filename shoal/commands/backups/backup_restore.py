@@ -11,7 +11,7 @@ from urllib.parse import quote
 import click
 from click.core import ParameterSource
 
-from cluster.errors import BadRequest, ErrorCode, ShoalError, Unavailable
+from cluster.errors import ShoalError, Unavailable
 from cluster.objects.restore import CLUSTER
 from shoal.cli.forms import Command, Group, flag, many, one, options
 from shoal.cli.output import eprint, print_line, print_warnings, table
@@ -21,7 +21,9 @@ from shoal.client.engine.errors import EngineError, Unanswered
 from shoal.client.engine.requests import Json, json_lines
 from shoal.commands.address_options import address_options
 from shoal.commands.backups.backup_store import store_options, store_request
+from shoal.commands.cluster.cluster import restore_managers
 from shoal.commands.replacing import LEAVING, will_ask, yes_option
+from shoal.commands.volumes.volume import restore_set_aside
 
 _PATH = "/shoal/backup/restore"
 _PAUSED = (
@@ -88,9 +90,14 @@ class _Group(Group):
     command_class = _Command
 
 
-@click.group(cls=_Group, hidden=True)
+@click.group(cls=_Group, commands=[restore_managers, restore_set_aside])
 def restore() -> None:
-    """An older name for `shoal restore`."""
+    """Restore a volume, a stack, the managers or the whole cluster.
+
+    The subcommands `volume`, `stack` and `cluster` restore from a scheduled backup. `managers` restores the
+    cluster's state, without volumes, from a file created by `shoal cluster backup`. `set-aside` needs no
+    backup: it restores a volume's previous data, which a node kept after an import or a failover.
+    """
 
 
 @restore.command()
@@ -107,7 +114,7 @@ def restore() -> None:
 @yes_option
 @pass_session
 def volume(
-    session: Session, /, name: str, backup: str | None, from_node: str | None, yes: bool = False, **given: Any
+    session: Session, /, name: str, backup: str | None, from_node: str | None, yes: bool, **given: Any
 ) -> None:
     """Restore a volume from a backup.
 
@@ -136,7 +143,7 @@ def volume(
 @_DRY_RUN
 @yes_option
 @pass_session
-def stack(session: Session, /, name: str, backup: str | None, yes: bool = False, **given: Any) -> None:
+def stack(session: Session, /, name: str, backup: str | None, yes: bool, **given: Any) -> None:
     """Restore a stack's services and volumes from a backup.
 
     The stack is stopped during the restore. The replaced data is kept as a separate copy.
@@ -167,7 +174,7 @@ def stack(session: Session, /, name: str, backup: str | None, yes: bool = False,
 @_DRY_RUN
 @yes_option
 @pass_session
-def cluster(session: Session, /, backup: str | None, detach: bool, yes: bool = False, **given: Any) -> None:
+def cluster(session: Session, /, backup: str | None, detach: bool, yes: bool, **given: Any) -> None:
     """Restore a cluster and its volumes from a backup. This node becomes the only manager."""
     if os.path.isfile(given["repository"]):
         raise click.UsageError(
@@ -186,7 +193,7 @@ def cluster(session: Session, /, backup: str | None, detach: bool, yes: bool = F
 @_COMMON
 @many("--without", "Skip this volume, node or failed part. Its services start with the existing data, if any")
 @pass_session
-def resume(session: Session, /, detach: bool, without: tuple[str, ...] = (), **given: Any) -> None:
+def resume(session: Session, /, detach: bool, without: tuple[str, ...], **given: Any) -> None:
     """Continue an unfinished restore."""
     _restore(session, "resume", _common(detach=detach, **given), {"Without": without} if without else {})
 
@@ -199,8 +206,6 @@ def status(session: Session) -> None:
         print_line("No restore is under way.")
         _show_last(session)
         return
-    # 0.4.0 sends no title.
-    title = current.get("Title") or f"the restore of {current['Subject']} from backup {current['Backup']}"
     interrupted, stopped = current.get("Interrupted"), current["StoppedBecause"]
     nodes = ", ".join(current.get("AwaitedNodes", ()))
     state = f"waits for {nodes}" if nodes else "is under way"
@@ -208,7 +213,7 @@ def status(session: Session) -> None:
         state = "has stopped"
     elif interrupted:
         state = "was interrupted" if interrupted == "yes" else "is not finished"
-    print_line(f"{_capitalized(title)} {state}.")
+    print_line(f"{_capitalized(current['Title'])} {state}.")
     rows = [[s["Kind"], s["Name"], s["Node"], _state(s), s.get("Backup", "")] for s in current["Steps"]]
     table(["STEP", "NAME", "FROM NODE", "STATE", "BACKUP"], rows)
     print_line(f"Waiting services: {', '.join(current['WaitingServices']) or 'none'}")
@@ -228,18 +233,9 @@ def status(session: Session) -> None:
 @flag("--as-is", "Put nothing back. The services start with whatever their volumes have now")
 @_WAITING
 @pass_session
-def abort(
-    session: Session, /, as_is: bool = False, detach: bool = False, timeout: float | None = None
-) -> None:
+def abort(session: Session, /, as_is: bool, detach: bool, timeout: float | None) -> None:
     """Abort an unfinished restore, and put back the data and services that it has replaced."""
-    try:
-        left = _follow(session, "abort", _given(as_is=as_is, detach=detach, timeout=timeout))
-    except ShoalError as error:
-        if error.error_code != ErrorCode.NO_ROUTE:
-            raise
-        left = session.engine.delete(_PATH) | {"Errors": [], "Reverses": "abort"}
-        print_warnings("nothing was put back, because this manager runs an older version of Shoal")
-    _conclude(left, {}, ())
+    _conclude(_follow(session, "abort", _given(as_is=as_is, detach=detach, timeout=timeout)), {}, ())
 
 
 @restore.command()
@@ -248,7 +244,7 @@ def abort(
 @_DRY_RUN
 @yes_option
 @pass_session
-def undo(session: Session, /, name: str | None, yes: bool = False, **given: Any) -> None:
+def undo(session: Session, /, name: str | None, yes: bool, **given: Any) -> None:
     """Undo the restore or database upgrade with this ID, or the last one of STACK.
 
     Volumes and services get back what they had before it. Whatever was written since is set aside. To bring
@@ -273,13 +269,7 @@ def _given(**values: object) -> Json:
 
 
 def _show_last(session: Session) -> None:
-    try:
-        last = session.engine.get(f"{_PATH}/last")
-    except ShoalError as error:
-        if error.error_code != ErrorCode.NO_ROUTE:  # 0.4.0 keeps no result
-            raise
-        return
-    if last is None:
+    if (last := session.engine.get(f"{_PATH}/last")) is None:
         return
     ended, skipped = last["Time"][:19].replace("T", " "), ", ".join(last["Skipped"])
     print_line(
@@ -334,7 +324,7 @@ def _common(node: tuple[str, ...], repository: str | None, force: bool, **files:
         for name in ("dry_run", "detach", "timeout", "allow_unready", "allow_incomplete")
     }
     request = {"Store": store_request(repository, **files), "Nodes": nodes, "Force": force}
-    return request | {field: value for field, value in later.items() if value}  # 0.3.0 refuses these fields
+    return request | {field: value for field, value in later.items() if value}
 
 
 def _field(option: str) -> str:
@@ -348,13 +338,8 @@ def _planned(session: Session, path: str, common: Json, own: Json, consequence: 
         print_line("This was a dry run: nothing was changed.")
         return
     if will_ask(yes=yes):
-        try:
-            plan = _follow(session, path, common | own | {"DryRun": True})
-            own = own | {"Backup": plan["Backup"], "Confirmed": True}  # a newer one may be made meanwhile
-        except ShoalError as error:
-            if error.status != BadRequest.status:
-                raise
-            eprint(f"cannot show the plan before restoring: {error}")  # 0.3.0 has no dry run
+        plan = _follow(session, path, common | own | {"DryRun": True})
+        own = own | {"Backup": plan["Backup"], "Confirmed": True}  # a newer one may be made meanwhile
         click.confirm(f"{consequence} Continue?", abort=True, err=True)
     _restore(session, path, common, own)
 
@@ -362,13 +347,7 @@ def _planned(session: Session, path: str, common: Json, own: Json, consequence: 
 def _restore(session: Session, path: str, common: Json, own: Json) -> None:
     """Send the request, and resume the restore whenever a node that it waits for has joined."""
     is_cluster = path == "cluster" or (path == "resume" and _unfinished_subject(session) == CLUSTER)
-    try:
-        left = _follow(session, path, common | own)
-    except ShoalError as error:
-        if error.status != BadRequest.status or "Detach" not in common:
-            raise
-        # 0.3.0 refuses the field, and waits for no service anyway.
-        left = _follow(session, path, {key: common[key] for key in common.keys() - {"Detach"}} | own)
+    left = _follow(session, path, common | own)
     if is_cluster:
         eprint(_PAUSED)
     while absent := left["AbsentNodes"]:

@@ -35,15 +35,13 @@ def cluster() -> None:
 @flag("--managers", "Only count the problems of the managers and of replicated volumes")
 @format_option
 @pass_session
-def health(session: Session, form: str, managers: bool = False) -> int:
+def health(session: Session, form: str, managers: bool) -> int:
     """Show the state of every manager, and all problems; works without a quorum, too.
 
     The exit code is 0 if the cluster is healthy, and 3 if it has a problem (degraded). It is 4 if the cluster
     cannot accept changes, or would be unable to after one more failure (danger).
     """
     report = session.engine.get("/shoal/cluster/health", managers=managers or None)
-    if not managers and "ProblemDetails" not in report:
-        eprint("this manager is an older Shoal: it reports only on managers and volumes; see `shoal top`")
     if form == "json":
         print_json(report)
         return EXIT[report["Status"]]
@@ -197,14 +195,14 @@ def _verify(read: Callable[[int], bytes], secret: str, name: str) -> None:
     )
 
 
-@cluster.command(hidden=True)
+@click.command("managers")
 @click.argument("file")
 @passphrase_option
 @address_options
 @flag("-f --force", "Leave the cluster that this node is in")
 @yes_option
 @pass_session
-def restore(
+def restore_managers(
     session: Session,
     file: str,
     passphrase_file: Path | None,
@@ -212,7 +210,7 @@ def restore(
     listen_addr: str,
     data_path_addr: str,
     force: bool,
-    yes: bool = False,
+    yes: bool,
 ) -> None:
     """Restore the managers' state, without volumes, from a FILE of `shoal cluster backup`.
 

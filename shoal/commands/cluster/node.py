@@ -87,7 +87,7 @@ def update(
     role: str | None,
     label_add: tuple[str, ...],
     label_rm: tuple[str, ...],
-    dry_run: bool = False,
+    dry_run: bool,
 ) -> None:
     """Update NODE."""
 
@@ -110,7 +110,7 @@ def update(
 
 
 def _forecast(session: Session, id: str, *, dry_run: bool) -> None:
-    """Say what a drain does to the node's data. Docker and earlier managers can't tell."""
+    """Say what a drain does to the node's data. Docker can't tell."""
     try:
         fates = session.engine.get(f"/shoal/nodes/{id}/drain")["Data"]
     except EngineError as error:

@@ -33,11 +33,10 @@ def notify() -> None:
 )
 @flag("--include-output", "Quote what failing tasks, hooks and dumps printed. That may hold secrets")
 @pass_session
-def add(session: Session, name: str, url: str, kind: str | None, include_output: bool = False) -> None:
+def add(session: Session, name: str, url: str, kind: str | None, include_output: bool) -> None:
     """Add a channel, or replace the one of that name. With - as URL, read it from standard input."""
     url = text_file.input_line() if url == "-" else url
-    output = {"IncludeOutput": True} if include_output else {}  # managers of 0.2.0 refuse the key
-    session.engine.post(_PATH, {"Name": name, "URL": url, "Type": kind, **output})
+    session.engine.post(_PATH, {"Name": name, "URL": url, "Type": kind, "IncludeOutput": include_output})
     print_line(name)
     for stored in (each for each in session.engine.get(_PATH) if each["Name"] == name):
         if kind is None:

@@ -19,7 +19,7 @@ from shoal.version import own_version
 
 _COMMAND_WIDTH = 20
 _WITH_ALL_FIELDS = (1, 51)
-"""Later versions of the API drop fields of /info that the first release printed."""
+"""Later versions of the API drop fields of /info that `shoal info` prints."""
 
 
 def _with_own_version(answer: Json, field: str) -> Json:

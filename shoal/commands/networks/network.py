@@ -228,7 +228,7 @@ def show_trace(told: Json) -> None:
     """Print a packet trace, one line for each stage, and then the verdict."""
     for step in told["Steps"]:
         sign, colour = ("✔", "green") if step["Good"] else ("✘", "red")
-        if not step.get("Checked", True):  # older daemons say nothing of it
+        if not step["Checked"]:
             sign, colour = "?", "yellow"
         head = f"{step['Stage']:<9}"
         first, *rest = textwrap.wrap(step["Text"], 100, initial_indent=head, subsequent_indent=" " * 13) or [

@@ -39,8 +39,7 @@ def service_explain(session: Session, name: str, as_json: bool) -> None:
         print_json(report)
         return
     print_line(report["Summary"])
-    role = [f"It is {report['Profile']['Text']}."] if "Profile" in report else []  # 0.4.0 sends none
-    _print_sections(_with_problems(report) | {"Role": role})
+    _print_sections(_with_problems(report) | {"Role": [f"It is {report['Profile']['Text']}."]})
     for task in report["Tasks"]:
         print_line("", f"{task['Summary']} ({task['ID']})")
         _print_sections({key: value for key, value in task.items() if key != "Advice"})

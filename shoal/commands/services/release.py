@@ -1,9 +1,7 @@
 """`shoal canary` lists, promotes and aborts canary deployments."""
 
 import click
-from msgspec.structs import replace
 
-from cluster.api.spec_json import spec_json
 from cluster.extensions.canary import ALL, CANARY
 from cluster.extensions.registry import changed_options
 from cluster.spec import ServiceSpec
@@ -17,11 +15,11 @@ from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.answers import ServiceJson
 from shoal.client.api import write_service
-from shoal.client.engine.requests import EngineError, Json
+from shoal.client.engine.requests import Json
 from shoal.client.task_ends import is_retired, newest_tasks
 from shoal.client.typed import typed
 from shoal.commands.service_names import named_service
-from shoal.commands.services.service import post, roll_back
+from shoal.commands.services.service import roll_back
 
 _COLUMNS = Columns.of("Name State Since Canary Promoted LastGood OnTrial Changes Message", Name="SERVICE")
 
@@ -107,16 +105,9 @@ def _version(version: Json | None) -> str:
     return name if ":" in name.rpartition("/")[2] else short(image)
 
 
-def _ask(session: Session, service: Json, verb: str, body: Json | None = None) -> bool:
-    """Ask the managers to promote or abort; return False if they are too old to have these routes."""
+def _ask(session: Session, service: Json, verb: str, body: Json | None = None) -> None:
     path = f"/shoal/services/{service['ID']}/{verb}"
-    try:
-        write_service(session.engine, path, body, "", session.allow_empty_volumes, {})
-    except EngineError as error:
-        if error.status != 404:  # of a service that is gone the older way says so, too
-            raise
-        return False
-    return True
+    write_service(session.engine, path, body, "", session.allow_empty_volumes, {})
 
 
 @canary.command()
@@ -126,13 +117,7 @@ def _ask(session: Session, service: Json, verb: str, body: Json | None = None) -
 def promote(session: Session, name: str, to: str) -> None:
     """Promote the canary of SERVICE: update more of its tasks to the new revision."""
     service = named_service(session, name)
-    if not _ask(session, service, "promote", {"To": to}):
-        spec = typed(service["Spec"], ServiceSpec)
-        post(session, service, spec_json(replace(spec, labels={**(spec.labels or {}), CANARY: to})))
-        eprint(
-            f"warning: the managers run an older version of Shoal, so {CANARY} is now {to}: "
-            "set it again for the next update"
-        )
+    _ask(session, service, "promote", {"To": to})
     print_line(name)
 
 
@@ -144,7 +129,8 @@ def abort(session: Session, name: str) -> None:
     """Abort the update of SERVICE, and roll all its tasks back to the last good revision."""
     service = named_service(session, name)
     state = (service.get("UpdateStatus") or {}).get("State", "")
-    if service.get("Rollout") and _ask(session, service, "abort"):
+    if service.get("Rollout"):
+        _ask(session, service, "abort")
         print_line(name)
     elif state in ("rollback_started", "rollback_completed"):
         eprint(f"service {name} is rolled back already: there is nothing to abort")
@@ -155,6 +141,3 @@ def abort(session: Session, name: str) -> None:
                 f"warning: the update of {name} has completed, so this rolls it back to the previous revision"
             )
         roll_back(session, service["Spec"]["Name"], detach=True, quiet=True)
-
-
-release = Group("release", canary.commands, help="An older spelling of `shoal canary`.", hidden=True)

@@ -13,7 +13,6 @@ from shoal.cli.forms import flag, many, one
 from shoal.cli.output import eprint, print_warnings
 from shoal.cli.session import Session, pass_session
 from shoal.cli.signals import exit_on_signals
-from shoal.client.engine.errors import OlderEngine
 from shoal.client.engine.requests import Engine, Json
 from shoal.client.engine.tunnel import Lost, Tunnel
 from shoal.commands.service_names import in_project, named_service
@@ -95,10 +94,7 @@ def run_one_off(engine: Engine, service: str, request: Json, *, terminal: bool, 
 
 def create_one_off(engine: Engine, service: str, body: Json) -> Json:
     """Post a `RunRequest`, and return the one-off's `ID` and `Warnings`. Raises ShoalError."""
-    try:
-        return dict(engine.post(f"/shoal/services/{service}/run", body))
-    except OlderEngine as error:
-        raise ShoalError("this manager's version of Shoal has no one-off commands: upgrade it") from error
+    return dict(engine.post(f"/shoal/services/{service}/run", body))
 
 
 def wait_for_node(engine: Engine, task_id: str) -> None:

@@ -30,9 +30,7 @@ def abandon(session: Session, sources: tuple[str, ...], node: str, to: str) -> N
     answer = session.engine.post("/shoal/data/abandon", {"Sources": sources, "Node": node, "To": to})
     for each in answer["Abandoned"]:
         print_line(each["Source"])
-        outcome = each.get(
-            "Outcome", f"continues with the data on {to or 'its next node'}"
-        )  # 0.3.0 tells none
+        outcome = each["Outcome"]
         if to and to in (each["Node"], node):
             eprint(f"{each['Source']} stays on {to} unchanged. Its task {outcome}")
             continue

@@ -9,7 +9,6 @@ from cluster.volumes.catalog import Standing
 from shoal.cli.formats import Columns, show_list
 from shoal.cli.output import ago, eprint, parse_time, print_warnings, size
 from shoal.cli.session import Session
-from shoal.client.engine.errors import OlderEngine
 from shoal.client.engine.requests import Json, segment
 
 COLUMNS = Columns.of("Node Name Size Services Writers LastBackup Status", Name="LOCAL VOLUME OR FOLDER")
@@ -40,17 +39,8 @@ class Catalog(NamedTuple):
 
 
 def catalog(session: Session, name: str = "", *, sizes: bool = False) -> Catalog:
-    """Return the local volumes and claimed folders, or those of one name. Raises OlderEngine, ShoalError."""
-    try:
-        listed = session.engine.get("/shoal/local-volumes", name=name or None, size=1 if sizes else None)
-    except ShoalError as error:
-        if error.status != 404:
-            raise
-        raise OlderEngine(
-            404,
-            "this manager runs an older version of Shoal, which can't manage local volumes. Upgrade the "
-            "manager with `shoal upgrade FILE`, or use `docker volume` on the volume's node",
-        ) from error
+    """Return the local volumes and claimed folders, or those of one name. Raises ShoalError."""
+    listed = session.engine.get("/shoal/local-volumes", name=name or None, size=1 if sizes else None)
     return Catalog(listed["Volumes"], listed["Warnings"])
 
 

@@ -11,12 +11,11 @@ from cluster.template import Record
 from cluster.values.quantities import duration_text
 from shoal.cli.archive_files import archive_source, archive_target, download
 from shoal.cli.formats import Columns, format_option, inspect_option, pretty_option, show_list
-from shoal.cli.forms import Group, flag, many, one
+from shoal.cli.forms import Command, Group, flag, many, one
 from shoal.cli.inspecting import show_objects
 from shoal.cli.output import ago, eprint, parse_time, print_line, print_warnings, size
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
-from shoal.client.engine.errors import OlderEngine
 from shoal.client.engine.requests import Json, segment
 from shoal.commands.replacing import confirm_replacing, yes_option
 from shoal.commands.volumes import local
@@ -67,13 +66,12 @@ def _node(session: Session, node: str) -> str:
     return session.node_id(node) if node == "self" else node
 
 
-def _local_node(session: Session, name: str, node: str | None) -> str | None:
-    """Return the value of --node, once the manager is known not to pass over it, as an older one would."""
+def _local_node(session: Session, node: str | None) -> str | None:
+    """Return the value of --node as a node's name or id."""
     if node is None:
         return None
     if not node:
         raise InvalidArgument("--node needs a node's name or id: `shoal volume ls` shows them")
-    local.catalog(session, name)
     return _node(session, node)
 
 
@@ -83,9 +81,7 @@ def _local_node(session: Session, name: str, node: str | None) -> str | None:
 @flag("-a --all everything", "Include local volumes in the output of --quiet and --format")
 @flag("--set-aside copies", "List only the copies that were set aside, with their size, age and origin")
 @pass_session
-def list_volumes(
-    session: Session, form: str, quiet: bool, everything: bool = False, copies: bool = False
-) -> None:
+def list_volumes(session: Session, form: str, quiet: bool, everything: bool, copies: bool) -> None:
     """List the volumes of all nodes, with size, writers and last backup.
 
     Replicated volumes are listed first, with the age of each copy. They are followed by local volumes, and by
@@ -171,7 +167,7 @@ def _copy(copy: Json) -> str:
 @pretty_option
 @one("--node", "Show only this node's local volume", default="")
 @pass_session
-def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool, node: str = "") -> None:
+def inspect(session: Session, names: tuple[str, ...], form: str, pretty: bool, node: str) -> None:
     """Show details of volumes: copies, failovers, set-aside data and problems.
 
     If Shoal keeps a service on the node that has its bind-mounted folder, you can inspect that folder by its
@@ -185,10 +181,7 @@ def _inspected(session: Session, name: str, node: str) -> list[Json]:
     if not node and not name.startswith("/"):
         with suppress(NotFound):
             return [session.engine.get(_path(name))]
-    try:
-        volumes = local.on_node(local.catalog(session, name, sizes=True).volumes, node)
-    except OlderEngine as error:
-        raise NotFound(f"replicated volume {name} not found, and {error}") from error
+    volumes = local.on_node(local.catalog(session, name, sizes=True).volumes, node)
     if not (name and volumes):
         raise NotFound(f"volume {name} not found{node and f' on {node}'}: `shoal volume ls` shows them")
     return volumes
@@ -221,7 +214,7 @@ def _readable(entry: Json) -> Json:
 )
 @one("--node", "The node of the local volume, if several nodes have a volume with this name")
 @pass_session
-def export(session: Session, name: str, file: str, set_aside: str | None, node: str | None = None) -> None:
+def export(session: Session, name: str, file: str, set_aside: str | None, node: str | None) -> None:
     """Write the data of VOLUME to FILE as a tar archive (default: standard output).
 
     The archive is a point-in-time snapshot, even while a task writes to the volume. FILE is created with mode
@@ -229,7 +222,7 @@ def export(session: Session, name: str, file: str, set_aside: str | None, node: 
     """
     if set_aside == "":
         raise InvalidArgument("--set-aside needs an id: `shoal volume ls` shows them")
-    path, query = _path(name, "export"), {"set-aside": set_aside, "node": _local_node(session, name, node)}
+    path, query = _path(name, "export"), {"set-aside": set_aside, "node": _local_node(session, node)}
     with (
         archive_target(file) as target,
         session.engine.stream("GET", path, query=query) as response,
@@ -250,9 +243,7 @@ def export(session: Session, name: str, file: str, set_aside: str | None, node: 
     "The stack that owns a new local volume. `stack rm --volumes` deletes the volume with the stack",
 )
 @pass_session
-def import_(
-    session: Session, name: str, file: str, force: bool, node: str | None = None, stack: str | None = None
-) -> None:
+def import_(session: Session, name: str, file: str, force: bool, node: str | None, stack: str | None) -> None:
     """Replace the data of VOLUME with the tar archive FILE (default: standard input).
 
     The archive may be compressed. If the volume exists, its previous data is set aside (kept, but no longer
@@ -261,7 +252,7 @@ def import_(
     If the volume does not exist, it is created as a replicated volume. With --node it is created as a local
     volume, and its service starts on that node.
     """
-    node = _local_node(session, name, node)
+    node = _local_node(session, node)
     with archive_source(file) as source:
         done = _post(session, name, "import", source, force=1 if force else None, node=node, stack=stack)
         _tell_result(name, done)
@@ -376,7 +367,7 @@ def repair(session: Session, name: str) -> None:
     )
 
 
-@volume.command(hidden=True)
+@click.command("set-aside", cls=Command)
 @click.argument("name", metavar="VOLUME")
 @click.argument("id")
 @flag(
@@ -385,7 +376,7 @@ def repair(session: Session, name: str) -> None:
 )
 @yes_option
 @pass_session
-def restore(session: Session, name: str, id: str, force: bool, yes: bool = False) -> None:
+def restore_set_aside(session: Session, name: str, id: str, force: bool, yes: bool) -> None:
     """Restore a replicated volume's set-aside data, without a backup.
 
     Set-aside data is previous data that Shoal kept, for example after an import or a failover. `shoal volume
@@ -406,14 +397,14 @@ def restore(session: Session, name: str, id: str, force: bool, yes: bool = False
 @one("--node", "The node of the local volume, if several nodes have a volume with this name")
 @pass_session
 def remove(
-    session: Session, names: tuple[str, ...], set_aside: tuple[str, ...], force: bool, node: str | None = None
+    session: Session, names: tuple[str, ...], set_aside: tuple[str, ...], force: bool, node: str | None
 ) -> None:
     """Remove volumes and their copies from any node, or delete only set-aside data."""
     if set_aside and node is not None:
         raise InvalidArgument("--set-aside is for a replicated volume, and --node for a local one")
     if set_aside and len(names) > 1:
         raise InvalidArgument("--set-aside requires exactly one volume")
-    where = _local_node(session, names[0], node)
+    where = _local_node(session, node)
 
     def one(id: str) -> None:
         session.engine.delete(_path(names[0], f"set-aside/{segment(id, 'set-aside data')}"))

@@ -8,7 +8,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, replace
 from statistics import median_low
 
-from cluster import earlier_messages
 from cluster.networks.encryption import tunnel_port
 from cluster.protocol.diagnosis import ClusterDiagnosis, NodeDiagnosis, NodeFinding, NodeReport
 from cluster.protocol.reachability import needs_plain, plain_advice, tunnel_advice
@@ -84,7 +83,7 @@ _SILENT: Mapping[str, tuple[Level, str, str, str]] = {
         "what it found is not known",
         "look again when it is less busy, or run `shoal doctor` on it",
     ),
-    "old": (Level.NOTE, "is of a version too old to say", "its paths were not probed", "upgrade Shoal on it"),
+    "old": (Level.NOTE, "connected too late to be asked", "its paths were not probed", "look again"),
 }
 
 
@@ -245,7 +244,7 @@ def _opening(nodes: Sequence[NodeDiagnosis], ports: Sequence[str]) -> str:
         each.remedy
         for node in nodes
         for each in (node.report.findings if node.report is not None else ())
-        if each.subject == "firewall" and (each.port or earlier_messages.blocked_port(each.detail)) in ports
+        if each.subject == "firewall" and each.port in ports
     }
     if own:
         return "on it: " + "; ".join(sorted(own))

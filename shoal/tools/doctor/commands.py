@@ -5,7 +5,7 @@ from dataclasses import asdict
 import click
 import msgspec
 
-from cluster.errors import NotFound, ShoalError, Unavailable
+from cluster.errors import ShoalError, Unavailable
 from cluster.protocol.diagnosis import HUNG_SECONDS, ClusterDiagnosis, NodeDiagnosis, NodeFinding
 from cluster.seams import MILLISECOND
 from shoal import needs
@@ -18,7 +18,7 @@ from shoal.tools.doctor import cluster
 from shoal.tools.doctor.findings import Finding, Level, fit
 
 _SIGNS = {Level.OK: ("✔", "green"), Level.NOTE: ("!", "yellow"), Level.MISSING: ("✘", "red")}
-_ANSWERS = {"full": "yes", "part": "in part", "silent": "no", "away": "not connected", "old": "too old"}
+_ANSWERS = {"full": "yes", "part": "in part", "silent": "no", "away": "not connected", "old": "not asked"}
 
 
 def _show(level: Level, what: str, cost: str, remedy: str) -> None:
@@ -64,7 +64,7 @@ def doctor(session: Session, form: str, verbose: bool, whole: bool) -> int:
 
 
 def _of_shoald(path: str) -> list[Finding]:
-    """What only shoald knows of this machine; nothing where it does not run, or is of an older version."""
+    """What only shoald knows of this machine; nothing where it does not run."""
     if not path:
         return []
     try:
@@ -118,10 +118,6 @@ def _ask(session: Session) -> Json:
         try:
             answer: Json = session.engine.request("GET", "/shoal/cluster/diagnosis", timeout=2 * HUNG_SECONDS)
         except EngineError as error:
-            if error.status == NotFound.status:
-                raise Unavailable(
-                    "this node's Shoal, or the leading manager's, is too old to ask the others: upgrade it"
-                ) from error
             if error.status != Unavailable.status or not again:
                 raise
             again = False

@@ -1,7 +1,5 @@
 """Starts a command as a member of a cgroup."""
 
-import os
-import sys
 from collections.abc import Sequence
 
 from shoal.tools.playground import cgroups
@@ -13,7 +11,3 @@ def joined(cgroup: str, command: Sequence[str]) -> list[str]:
     """Return the command line that runs `command` in a cgroup's leaf. A shell does it, as it starts at
     once."""
     return ["sh", "-c", _JOIN, "sh", *map(str, cgroups.member_lists(cgroup, leaf=True)), "--", *command]
-
-
-if __name__ == "__main__":  # earlier releases run `python -m shoal.playground.joiner CGROUP COMMAND…`
-    os.execvp("sh", joined(sys.argv[1], sys.argv[2:]))  # noqa: S606 - the caller's command, as the caller

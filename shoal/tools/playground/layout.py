@@ -148,11 +148,6 @@ class Layout:
         return self.directory / ".disposable"
 
     @property
-    def lock(self) -> Path:
-        """Return the lock file that earlier versions used."""
-        return self.directory / ".playground.lock"
-
-    @property
     def cuts(self) -> Path:
         """Return the file that records the current network partitions."""
         return self.directory / "partitions.json"

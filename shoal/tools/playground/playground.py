@@ -213,7 +213,6 @@ class Playground:
             if ours:  # else the folder is not, or no longer, a playground's
                 _mark(layout.disposable)
                 self._remove_files()
-            layout.lock.unlink(missing_ok=True)
             if not any(layout.directory.iterdir()):
                 layout.directory.rmdir()
         return ended

@@ -15,7 +15,6 @@ from cluster.errors import ShoalError
 from shoal.tools.playground import cgroups
 
 MODULE = "shoal.tools.playground.supervisor"
-_MODULES = (MODULE.encode(), b"shoal.playground.supervisor")  # the second in playgrounds of earlier releases
 _END_SECONDS = 60.0
 
 
@@ -32,7 +31,7 @@ class Supervisor:
 def parse_command_line(raw: bytes) -> tuple[str, str] | None:
     """Return the (folder, host) that a /proc/PID/cmdline names, if it is a supervisor's."""
     arguments = raw.rstrip(b"\0").split(b"\0")
-    if len(arguments) < 4 or arguments[-3] not in _MODULES or arguments[-4] != b"-m":
+    if len(arguments) < 4 or arguments[-3] != MODULE.encode() or arguments[-4] != b"-m":
         return None
     return os.fsdecode(arguments[-2]), os.fsdecode(arguments[-1])
 

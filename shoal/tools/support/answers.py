@@ -5,9 +5,8 @@ from typing import Any
 
 import msgspec
 
-from cluster.errors import InvalidArgument
 from cluster.protocol.diagnosis import HUNG_SECONDS, ClusterDiagnosis
-from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.engine.requests import Engine
 from shoal.tools.doctor.cluster import judge
 from shoal.tools.support.bundle import Bundle
 from shoal.tools.support.phrases import own_words
@@ -131,17 +130,9 @@ class Answers:
             self._add_problems()
 
     def _add_problems(self) -> None:
-        try:
-            problems, allowed = self._get("/shoal/problems", output="false"), {**_PROBLEM, "Text": _TEXT}
-        except EngineError as error:
-            if error.status != InvalidArgument.status:
-                raise
-            problems, allowed = self._get("/shoal/problems"), dict(_PROBLEM)
-            self._bundle.missing["the problems' texts"] = (
-                "the leader's version of Shoal quotes tasks' output in them"
-            )
+        problems = self._get("/shoal/problems", output="false")
         self._names.update(each["Stack"] for each in problems)
-        self._add("problems.json", problems, allowed)
+        self._add("problems.json", problems, {**_PROBLEM, "Text": _TEXT})
 
     def _add_diagnosis(self) -> None:
         told = self._engine.request("GET", "/shoal/cluster/diagnosis", timeout=2 * HUNG_SECONDS)

@@ -46,30 +46,6 @@ def test_warnings_are_shown(tmp_path: Path, engine: FakeEngine, run: Run) -> Non
     assert (done.status, done.err) == (0, "warning: db can't run there\n" + starting)
 
 
-@pytest.mark.parametrize(
-    ("today", "earlier", "arguments", "path"),
-    [
-        ("volume", "backup restore volume", ["db"], "/shoal/backup/restore/volumes/db"),
-        ("stack", "backup restore stack", ["shop"], "/shoal/backup/restore/stacks/shop"),
-        ("cluster", "backup restore cluster", ["s3:example.com/b"], "/shoal/backup/restore/cluster"),
-        ("resume", "backup restore resume", [], "/shoal/backup/restore/resume"),
-        ("managers", "cluster restore", [__file__], "/shoal/cluster/restore"),
-        ("set-aside", "volume restore", ["db", "a1"], "/shoal/volumes/db/restore"),
-    ],
-)
-def test_an_earlier_spelling_does_the_same_and_only_todays_is_offered(
-    engine, run, monkeypatch, today, earlier, arguments, path
-):
-    monkeypatch.setenv("SHOAL_BACKUP_PASSPHRASE", "a passphrase")
-    engine.on("POST", path, (409, "not now"))
-    results = [run(*command, *arguments) for command in (["restore", today], earlier.split())]
-    assert [(each.status, each.err) for each in results] == [(1, "shoal: not now\n")] * 2
-    first, second = engine.asked("POST", path)
-    assert first.body == second.body
-    assert f"\n  {today} " in run("restore", "--help").out
-    assert "\n  restore " not in run(earlier.split()[0], "--help").out.partition("Commands:")[2]
-
-
 def test_the_wrong_kind_of_backup_names_the_command_that_reads_it(run: Run, tmp_path: Path) -> None:
     done = run("restore", "cluster", __file__)
     assert done.status == 2

@@ -116,7 +116,7 @@ def test_a_file_that_can_not_be_is_one_line(
     file = str(tmp_path / "none" / "b")
     result = run("cluster", "backup", "--passphrase-file", passphrase, file)
     assert (result.status, result.err) == (1, f"shoal: can't write {file}: No such file or directory\n")
-    result = run("cluster", "restore", "--passphrase-file", passphrase, file)
+    result = run("restore", "managers", "--passphrase-file", passphrase, file)
     assert (result.status, result.err) == (2, f"shoal: can't read {file}: No such file or directory\n")
 
 
@@ -128,7 +128,7 @@ def test_restore_sends_the_options_and_then_the_file(
     file.write_bytes(content)
     engine.on("POST", "/shoal/cluster/restore", {"NodeID": "new", "ClusterID": "c1"})
     engine.on("GET", "/nodes", [{}, {}])
-    result = run("cluster", "restore", "--advertise-addr", "192.0.2.9", "--force", str(file))
+    result = run("restore", "managers", "--advertise-addr", "192.0.2.9", "--force", str(file))
     assert result.status == 0, result.err
     assert "Cluster c1 restored: this node (new) is its only manager." in result.out
     assert "the restored cluster has 2 nodes" in result.err
@@ -150,11 +150,11 @@ def test_a_restore_that_is_refused_says_why(
     file = tmp_path / "b"
     file.write_bytes(b"x")
     engine.on("POST", "/shoal/cluster/restore", (409, "this node is part of a cluster"))
-    result = run("cluster", "restore", "--passphrase-file", passphrase, str(file))
+    result = run("restore", "managers", "--passphrase-file", passphrase, str(file))
     assert (result.status, result.err) == (1, "shoal: this node is part of a cluster\n")
     engine.on("POST", "/shoal/cluster/restore", {"NodeID": "new", "ClusterID": "c1"})
     engine.on("GET", "/nodes", (503, "no leader"))
-    result = run("cluster", "restore", "--passphrase-file", passphrase, str(file))
+    result = run("restore", "managers", "--passphrase-file", passphrase, str(file))
     assert result.status == 0
     assert "still starting: no leader" in result.err
 

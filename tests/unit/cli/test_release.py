@@ -24,16 +24,12 @@ def test_the_list_shows_the_rollout(engine: FakeEngine, run: Run) -> None:
 
 
 @pytest.mark.parametrize("verb", ["promote", "abort"])
-@pytest.mark.parametrize("older", [False, True])
-def test_only_older_managers_get_an_update(engine: FakeEngine, run: Run, verb: str, older: bool) -> None:
+def test_the_managers_promote_and_abort(engine: FakeEngine, run: Run, verb: str) -> None:
     engine.on("GET", "/services/web", WEB)
-    engine.on("GET", "/shoal/cluster/format", (404, "page not found"))
-    engine.on("POST", f"/shoal/services/s1/{verb}", (404, "page not found") if older else {})
-    engine.on("POST", "/services/s1/update", {})
+    engine.on("POST", f"/shoal/services/s1/{verb}", {})
     done = run("canary", verb, "web")
     assert (done.status, done.out) == (0, "web\n")
-    assert any(call.path.endswith("/update") for call in engine.calls) == older
-    assert ("set it again" in done.err) == (older and verb == "promote")
+    assert len(engine.asked("POST", f"/shoal/services/s1/{verb}")) == 1
 
 
 @pytest.mark.parametrize(

@@ -139,7 +139,7 @@ def test_convert_and_restore(engine: FakeEngine, run: Run) -> None:
     for action in ("convert", "restore"):
         engine.on("POST", f"/shoal/volumes/db/{action}", DONE)
     assert run("volume", "convert", "db", "--node", "host2", "-o", "copies=2").status == 0
-    assert run("volume", "restore", "db", "a1", "-f").status == 0
+    assert run("restore", "set-aside", "db", "a1", "-f").status == 0
     assert run("volume", "convert", "db", "-o", "copies").status == 2
     assert [call.body for call in engine.calls] == [
         {"Node": "host2", "Options": {"copies": "2"}},
@@ -170,4 +170,4 @@ def test_rm_deletes_only_what_is_named(engine: FakeEngine, run: Run) -> None:
 
 def test_a_nodes_warnings_are_shown(engine: FakeEngine, run: Run) -> None:
     engine.on("POST", "/shoal/volumes/db/restore", DONE | {"Warnings": ["a2 may be incomplete"]})
-    assert "warning: a2 may be incomplete" in run("volume", "restore", "db", "a1").err
+    assert "warning: a2 may be incomplete" in run("restore", "set-aside", "db", "a1").err

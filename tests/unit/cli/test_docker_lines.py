@@ -1,36 +1,14 @@
-"""The released commands and flags exist, and take their lines as docker does."""
+"""Commands take their lines as docker does."""
 
 import shlex
-from pathlib import Path
 
-import click
 import pytest
 
-from shoal.cli.main import shoal
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.beside_docker.cluster import furnish
 from tests.unit.cli.conftest import Run
 
-RELEASED = Path(__file__).with_name("released_flags.txt")
-"""Each line has a released command and its flags; one that takes a value ends with `=`."""
 CREATE = "service create -d --no-resolve-image"
-
-
-def test_every_released_flag_is_there() -> None:
-    for line in RELEASED.read_text().splitlines():
-        name, _, flags = line.partition(":")
-        command: click.Command | None = shoal
-        for word in name.split()[1:]:
-            assert isinstance(command, click.Group), name
-            command = command.get_command(click.Context(command), word)
-        assert command is not None, name
-        known = {
-            flag + "=" * (not option.is_flag)
-            for option in command.params
-            if isinstance(option, click.Option)
-            for flag in (*option.opts, *option.secondary_opts)
-        }
-        assert not set(flags.split()) - known, name
 
 
 @pytest.mark.parametrize("line", ["service ls", "stack services s", "network ls", "ps"])
