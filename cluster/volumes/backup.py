@@ -147,13 +147,12 @@ class OtherData(msgspec.Struct, frozen=True):
 class Held(msgspec.Struct, frozen=True):
     """A node lists its named local volumes; `used` names those that a task or a container could write to.
 
-    `others` is all other data of its containers. Nodes up to 0.2.0 don't tell,
-    nor which volumes are `of_containers`: a plain container may write to them.
+    `others` is all other data of its containers. A plain container may write to those `of_containers`.
     """
 
     volumes: tuple[VolumeSource, ...] = ()
     used: frozenset[str] = frozenset()
-    others: tuple[OtherData, ...] | None = None
+    others: tuple[OtherData, ...] = ()
     of_containers: frozenset[str] = frozenset()
     devices: dict[str, dict[str, str]] = {}
     """Guarded tasks keep data in these volumes, whose options mount a folder or a disk of the node."""

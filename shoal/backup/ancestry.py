@@ -19,7 +19,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.api.backup import Comparison
-from cluster.errors import NotFound, ShoalError
+from cluster.errors import ShoalError
 from cluster.objects.ancestry import Ancestry, Rival
 from cluster.objects.backup import MAX_LINES
 from cluster.objects.restore import Restore
@@ -235,17 +235,9 @@ class Lines:
         return {id for id, time in times.items() if time > since} - self.manifests.keys() - set(record.runs)
 
 
-async def read_ancestry(call: Call) -> Ancestry | None:
-    """Fetch the managers' record of their own backups. Raises ShoalError.
-
-    Return None if the managers keep no such record yet, because an upgrade of Shoal is not finalized.
-    """
-    try:
-        return msgspec.convert(await call("GET", RECORD, None), Ancestry | None)
-    except ShoalError as error:
-        if error.status != NotFound.status:  # a manager of an earlier version has no such route
-            raise
-        return None
+async def read_ancestry(call: Call) -> Ancestry:
+    """Fetch the managers' record of their own backups. Raises ShoalError."""
+    return msgspec.convert(await call("GET", RECORD, None), Ancestry)
 
 
 async def lines_by_cluster(node: ThisNode, snapshots: Sequence[Snapshot]) -> dict[str, Lines]:
@@ -280,7 +272,7 @@ class Comparer:
         """Classify the cluster's backups among the snapshots, using the managers' current record."""
         return Lines(snapshots, self.cluster_id, await read_ancestry(self.call))
 
-    async def compare(self, snapshots: Sequence[Snapshot] | None, run: str = "") -> Origin | None:
+    async def compare(self, snapshots: Sequence[Snapshot] | None, run: str = "") -> Origin:
         """Tell the managers whether `snapshots` include backups made by another copy of this cluster.
 
         Pass None as `snapshots` if the repository could not be listed. The managers then keep the result of
@@ -288,10 +280,9 @@ class Comparer:
         one of their own.
 
         Return the `Origin` to put in that backup's manifest, which says what history of the data the backup
-        belongs to. Return None if the managers keep no record of their backups.
+        belongs to.
         """
-        if (record := await read_ancestry(self.call)) is None:
-            return None
+        record = await read_ancestry(self.call)
         lines = Lines(snapshots or (), self.cluster_id, record)
         found = Comparison(record.generation, record.rival, record.stale)
         if snapshots is not None:
@@ -306,17 +297,15 @@ class Comparer:
         Return the managers' updated record of their backups. The cluster's data stops being stale once every
         stack and volume in the other copy's backup (`Lines.rival`) has been restored.
 
-        Report nothing, and return None, in any of these cases:
+        Report nothing, and return None, in either case:
 
         - the managers already know the restored backup, as when they made it themselves;
-        - the restore wrote to another stack or volume than the original, or skipped some data;
-        - the managers keep no record of their backups.
+        - the restore wrote to another stack or volume than the original, or skipped some data.
         """
         is_copy = restore.source or any(step.target for step in restore.steps)
         if is_copy or any(step.brings_data and step.is_given_up for step in restore.steps):
             return None
-        if (record := await read_ancestry(self.call)) is None:
-            return None
+        record = await read_ancestry(self.call)
         lines = Lines(await self.repository.snapshots([TAG]), self.cluster_id, record)
         if restore.backup not in lines.foreign:
             return None

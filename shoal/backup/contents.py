@@ -70,7 +70,7 @@ class ClusterContents:
                 )
                 readable.append((volume, Source(part, what, f"{volume.name}.tar", read, save)))
         await self._add_services(images)
-        images.sources.extend(await self._with_captures(readable, with_layers=survey.allows_layers))
+        images.sources.extend(await self._with_captures(readable))
         named = {each.key for each in images.left_out}
         images.left_out.extend(each for each in others_left_out(survey, held) if each.key not in named)
         images.sources.sort(
@@ -78,18 +78,12 @@ class ClusterContents:
         )  # images last: they don't change
         return images._replace(released=self._changed_stacks)
 
-    async def _with_captures(
-        self, volumes: Sequence[tuple[VolumeSource, Source]], *, with_layers: bool
-    ) -> list[Source]:
+    async def _with_captures(self, volumes: Sequence[tuple[VolumeSource, Source]]) -> list[Source]:
         """Return the volumes' `Source` objects, set up to read related volumes together, databases first.
 
         Each source gets a `capture`, which reads a group of volumes as of one moment and stores them in
-        reusable layers. Older versions of Shoal cannot read layers, so `with_layers` is False until an
-        upgrade is finalized. The sources are then returned unchanged, and each volume is read separately, as
-        one archive.
+        reusable layers.
         """
-        if not with_layers:
-            return [source for _, source in volumes]
         captures = await captures_of(self._swarm, [volume for volume, _ in volumes])
         ranked = sorted(zip(captures, volumes, strict=True), key=lambda each: each[0].rank)
         return [source._replace(capture=capture) for capture, (_, source) in ranked]

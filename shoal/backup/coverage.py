@@ -84,16 +84,15 @@ def _without_repeats(volumes: Sequence[VolumeSource], answering: Collection[str]
 def others_left_out(survey: Survey, held: Mapping[str, Held]) -> list[Missing]:
     """Return a "left out" entry for each bind mount and anonymous volume that the nodes report.
 
-    A node that is unreachable, or too old to report such data, gets one general entry.
+    A node that is unreachable gets one general entry.
     """
     missing = []
     for host in survey.hosts:
         answer = held.get(host.node_id)
-        if answer is None or answer.others is None:
-            reason = (
-                host.problem or "the node runs an older version of Shoal, which does not report such data"
+        if answer is None:
+            missing.append(
+                Missing(f"node:{host.node_id}", f"any other data on {host.hostname}", host.problem)
             )
-            missing.append(Missing(f"node:{host.node_id}", f"any other data on {host.hostname}", reason))
         else:
             missing += (_missing(each, host.hostname) for each in answer.others)
     return list({each.key: each for each in missing}.values())  # a service's tasks have the same mounts

@@ -13,7 +13,7 @@ import msgspec
 
 from cluster.api.backup import RunResult
 from cluster.cancellation import cancel_and_wait
-from cluster.errors import Conflict, InvalidArgument, ShoalError
+from cluster.errors import Conflict, ShoalError
 from cluster.objects.backup import BACKUP, BackupProgress, BackupRun, Backups
 from cluster.seams import SECOND, Clock
 from shoal.backup.ancestry import Comparer
@@ -64,17 +64,7 @@ async def run_due(swarm: ThisNode, clock: Clock) -> None:
     level = logging.WARNING if reason else logging.INFO
     log.log(level, "a backup run ended", extra={"id": run.id, "kind": run.kind, "reason": reason})
     path = f"/shoal/backup/runs/{run.id}/result"
-    try:
-        await _with_retries(partial(proxy.call, "POST", path, msgspec.to_builtins(result)), clock)
-    except ShoalError as error:
-        if error.status != InvalidArgument.status or not (
-            result.quotes or result.error_type or result.unsaved
-        ):
-            raise
-        plain = msgspec.structs.replace(
-            result, quotes=(), error_type="", unsaved=()
-        )  # for a leader of an earlier version
-        await _with_retries(partial(proxy.call, "POST", path, msgspec.to_builtins(plain)), clock)
+    await _with_retries(partial(proxy.call, "POST", path, msgspec.to_builtins(result)), clock)
 
 
 async def _result(

@@ -223,7 +223,7 @@ async def _await_report(node: ThisNode, there: Located, name: str, is_new: Calla
 async def room_for(node: ThisNode, target: VolumeTarget) -> Room | None:
     """Ask how much disk space is free where a volume would be written.
 
-    Return None if the node does not answer, or is too old (0.3.0) to tell.
+    Return None if the node does not answer.
     """
     order = Order("room-local", options=target.options, labels=target.labels)
     with suppress(ShoalError):

@@ -26,5 +26,5 @@ async def with_heartbeat(
             yield chunk
             if now() - reported >= _INTERVAL_SECONDS:
                 reported = now()
-                with suppress(ShoalError):  # a leader of 0.4.0 lacks the route, and the data matters more
+                with suppress(ShoalError):  # the data matters more
                     await proxy.call("POST", f"{PRIVATE}/heartbeat")

@@ -3,14 +3,13 @@
 import msgspec
 
 from cluster.api.restore import MigrationReport, MigrationState
-from cluster.errors import ShoalError
 from cluster.objects import Service
 from cluster.objects.restore import Restore
 from manager.deployments.restored.application import Member, question_for
 from manager.deployments.restored.migrations import left_text
 from manager.store import View
 from shoal.backup.node import Manager
-from shoal.backup.restoring.run import EARLIER_LEADER, PRIVATE
+from shoal.backup.restoring.run import PRIVATE
 
 STATE_ONLY = (
     "the services are restored to their definitions in the backup, but the data on the workers is newer. "
@@ -52,9 +51,4 @@ async def servers_to_restart(proxy: Manager, restore: Restore) -> list[str]:
 
 
 async def _ask(proxy: Manager, path: str, body: object) -> object:
-    try:
-        return await proxy.call("POST", f"{PRIVATE}/{path}", msgspec.to_builtins(body))
-    except ShoalError as error:
-        if error.status in EARLIER_LEADER:
-            return []
-        raise
+    return await proxy.call("POST", f"{PRIVATE}/{path}", msgspec.to_builtins(body))

@@ -16,7 +16,6 @@ from cluster.objects import ClusterImage
 from cluster.objects.restore import NO_FILES, Earlier, RestoreStep
 from cluster.values.cluster_images import short
 from cluster.volumes.backup import VolumeTarget
-from cluster.volumes.bound_folder import ASIDE
 from cluster.volumes.replicated import DRIVER
 from manager.store import View
 from shoal.backup.images import has_image, write_image
@@ -134,12 +133,6 @@ async def restore_volume(
         done = await write_volume(swarm, replace(target, stamp=stamp), chunks)
     for warning in done.warnings:
         report(f"warning: {warning}")
-    if part.seeded and not done.seeded:
-        report(
-            f"warning: {hostname} runs an older version of Shoal, which may replace the application's edits "
-            f"of project files in volume {name}, and rename them to NAME{ASIDE}. Upgrade it, and restore "
-            "again"
-        )
     earlier = await tell_set_aside(done, name, hostname if local else "", "previous", report)
     return Replaced(str(node["ID"]) if node is not None and local else "", earlier)
 

@@ -30,7 +30,7 @@ from shoal.backup.restoring.present_nodes import name_of, present_names, ready_b
 from shoal.backup.restoring.room import Need, image_size, low_space_warnings, room_obstacles
 from shoal.backup.restoring.run import read_restore
 from shoal.backup.restoring.source import Source
-from shoal.backup.restoring.stack import is_unsupported
+from shoal.backup.restoring.stack import TOO_LARGE
 from shoal.backup.volumes import claimed_data, list_volumes
 from worker.replicated_volumes.disk import spare
 
@@ -242,7 +242,7 @@ class Preflight:
             body = msgspec.to_builtins(rehearsal)
             findings = await self._swarm.proxy.call("POST", _REHEARSAL, body, timeout=PLAN_SECONDS)
         except ShoalError as error:
-            if not is_unsupported(error):
+            if error.status != TOO_LARGE:
                 raise
             self._proposal.warnings.append(
                 "ports, images and placement were not checked, because the leading manager cannot plan "

@@ -469,10 +469,6 @@ class Restorer:
         also = frozenset(name for part, _ in to_follow for name in part.services)
         is_checked = await run.end(Ending(run=restore.run, also=also, timeout=int(asked.timeout * SECOND)))
         self.only_waits = True
-        if not (is_checked or restore.upgrade) and (names := await servers_to_restart(self._proxy, restore)):
-            outcome["Warnings"].append(
-                f"restart these services if they migrate their database on startup: {', '.join(names)}"
-            )
         if asked.detach or not is_checked:
             return outcome
         result = await run.result()

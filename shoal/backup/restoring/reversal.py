@@ -6,12 +6,12 @@ from urllib.parse import urlencode
 import msgspec
 
 from cluster.engine_json import Json
-from cluster.errors import NotFound, ShoalError
+from cluster.errors import NotFound
 from cluster.objects.restore import NO_RESTORE, Restore, StepKind, undo_command
 from manager.restores.origins import can_be_undone
 from manager.restores.undo_plan import Plan
 from shoal.backup.node import Manager
-from shoal.backup.restoring.run import EARLIER_LEADER, PRIVATE, read_restore, write_restore
+from shoal.backup.restoring.run import PRIVATE, read_restore, write_restore
 
 
 async def reverse(proxy: Manager, runner: str) -> Plan:
@@ -23,14 +23,7 @@ async def reverse(proxy: Manager, runner: str) -> Plan:
     """
     if await read_restore(proxy) is None:
         raise NotFound(NO_RESTORE)
-    try:
-        return msgspec.convert(await proxy.call("POST", f"{PRIVATE}/reversal", {"runner": runner}), Plan)
-    except ShoalError as error:
-        if error.status not in EARLIER_LEADER:
-            raise
-    return Plan(
-        restore=None, warnings=("nothing can be put back: the leader runs an older version of Shoal",)
-    )
+    return msgspec.convert(await proxy.call("POST", f"{PRIVATE}/reversal", {"runner": runner}), Plan)
 
 
 async def plan_undo(proxy: Manager, name: str) -> Plan:

@@ -56,7 +56,7 @@ async def room_obstacles(swarm: ThisNode, needs: Sequence[Need]) -> list[Conflic
             placed = Need(replace(need.target, hostname=hostname), size, room.path, dump_size)
             by_disk[hostname, room.disk].append(placed)
             free[hostname, room.disk] = room.free
-    if unanswered:  # a node of 0.3.0 does not tell its room, but answers this
+    if unanswered:  # the question can fail on a node that is up, too
         survey, _ = await ask_nodes(swarm)
         answering = {
             name for host in survey.hosts if not host.problem for name in (host.hostname, host.node_id)

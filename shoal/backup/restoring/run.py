@@ -21,7 +21,6 @@ from shoal.backup.restoring.present_nodes import ready_by_name
 PAUSE_SECONDS = 0.5
 PRIVATE = "/shoal/backup/restore"
 RECORD = f"{PRIVATE}/record"
-EARLIER_LEADER = (404, 405)
 _ATTEMPTS = 120
 """The most attempts for a request while the cluster has no leader."""
 
@@ -142,16 +141,10 @@ class Run:
     async def end(self, ending: Ending) -> bool:
         """Tell the leader that all steps are done, and return whether the leader will run a final check.
 
-        The final check waits for the restored services to become ready. There is no such check while the
-        managers run a version of Shoal that can't store one.
+        The final check waits for the restored services to become ready. An upgrade of a database has none,
+        as its release judges it.
         """
-        try:
-            return bool(await self._ask("POST", "end", ending))
-        except ShoalError as error:
-            if error.status not in EARLIER_LEADER:
-                raise
-        await write_restore(self._proxy, ending.run, None)
-        return False
+        return bool(await self._ask("POST", "end", ending))
 
     async def result(self) -> Result:
         """Wait for the final check to end, reporting its progress meanwhile, and return its result."""
@@ -186,14 +179,7 @@ class Run:
 
     async def _next_order(self) -> Order:
         request, self._request = self._request, replace(self._request, attempt=None)
-        try:
-            return msgspec.convert(await self._ask("POST", "advance", request), Order)
-        except ShoalError as error:
-            if error.status not in EARLIER_LEADER:
-                raise
-        order = msgspec.convert(await self._ask("POST", "preview", request), Order)
-        await write_restore(self._proxy, request.run, order.restore)
-        return order
+        return msgspec.convert(await self._ask("POST", "advance", request), Order)
 
     async def _attempt(self, order: Order) -> None:
         step, request = order.restore.steps[order.index], self._request

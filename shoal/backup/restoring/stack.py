@@ -4,9 +4,7 @@ All changes go through the API, so they get its usual checks and appear in the a
 """
 
 import asyncio
-import json
 from collections.abc import Callable, Sequence
-from urllib.parse import urlencode
 
 import msgspec
 from msgspec.structs import replace
@@ -14,11 +12,9 @@ from msgspec.structs import replace
 from cluster.api.deployments import Progress, Release, Releases, WantedExpiry, WantedService, WantedStack
 from cluster.api.spec_json import spec_json
 from cluster.engine_json import Json
-from cluster.errors import Conflict, ErrorCode, ShoalError
-from cluster.objects import Stack
+from cluster.errors import Conflict, ShoalError
 from cluster.objects.deployment import StepAction
 from cluster.objects.restore import Restore
-from cluster.objects.stacks.project_config import config_spec
 from cluster.values.timestamps import rfc3339
 from manager.deployments import expiry
 from manager.deployments.judging.commits import running_commit
@@ -33,8 +29,8 @@ from shoal.backup.node import Manager
 from shoal.backup.restoring.planner import PLAN_SECONDS, ask
 
 _POLL_SECONDS = 0.1
-_ONE_BY_ONE = (404, 413)
-"""The HTTP statuses that make a restore write services one by one: leader too old, or stack too large."""
+TOO_LARGE = 413
+"""The managers answer with this HTTP status if a stack is too large for one release."""
 
 
 async def restore_stack(
@@ -61,22 +57,17 @@ async def restore_stack(
         wanted, services=[replace(e, spec=with_object_ids(e.spec, ids)) for e in wanted.services]
     )
     path, saved = f"/shoal/stacks/{stack}/deployments", read_stack(state, stack)
-    listed = await _releases(proxy, path)
-    wanted = _with_commit(replace(wanted, expires=_expiry(state, stack, listed)), state, stack, listed)
+    listed = msgspec.convert(await proxy.call("GET", path), Releases)
+    wanted = _with_commit(replace(wanted, expires=_expiry(state, stack, listed)), state, stack)
     if wanted.expires is not None:
         report(expiry.plan_line(state, stack, wanted.expires))
-    if knows_stacks := listed.knows_stacks:
-        wanted = replace(wanted, remembered=packed(saved))
-    else:
-        await _restore_project_config(proxy, saved)
+    wanted = replace(wanted, remembered=packed(saved))
     try:
         posted = await proxy.call("POST", path, spec_json(wanted), timeout=PLAN_SECONDS)
     except ShoalError as error:
-        if not is_unsupported(error):
+        if error.status != TOO_LARGE:
             raise
         await _write_services(proxy, wanted.services, report)
-        if knows_stacks:
-            await _restore_project_config(proxy, saved)
         return
     release = await await_writes(proxy, path, posted, report)
     if _lost_releases(state, stack, msgspec.convert(await proxy.call("GET", path), Releases)):
@@ -106,28 +97,6 @@ async def await_writes(proxy: Manager, path: str, posted: Json, report: Callable
     return release
 
 
-def is_unsupported(error: ShoalError) -> bool:
-    """Return whether an API error means that the stack can't be deployed as one release.
-
-    That happens if the leader or the cluster's format is too old for releases, or the stack is too large.
-    """
-    return error.error_code == ErrorCode.NOT_FINALIZED or error.status in _ONE_BY_ONE
-
-
-async def _releases(proxy: Manager, path: str) -> Releases:
-    """Fetch a stack's releases (its deployments) from the API path `path`.
-
-    If the leader does not support releases, return a placeholder: an existing stack that has no releases and
-    no automatic removal (`expiry`).
-    """
-    try:
-        return msgspec.convert(await proxy.call("GET", path), Releases)
-    except ShoalError as error:
-        if not is_unsupported(error):
-            raise
-        return Releases(exists=True, safe=False)
-
-
 def _expiry(state: View, stack: str, present: Releases) -> WantedExpiry | None:
     """Return the setting for when a restored stack is removed automatically, or None if it never is.
 
@@ -140,22 +109,14 @@ def _expiry(state: View, stack: str, present: Releases) -> WantedExpiry | None:
     return WantedExpiry(after=own.after, volumes=own.volumes, variables=own.variables) if own else None
 
 
-def _with_commit(wanted: WantedStack, state: View, stack: str, present: Releases) -> WantedStack:
+def _with_commit(wanted: WantedStack, state: View, stack: str) -> WantedStack:
     """Return `wanted` with the Git commit that the stack ran at the time of the backup, if it had one.
 
     The plan of the next deployment can then show which commit is running.
     """
     if (commit := running_commit(state, stack)) is None:
         return wanted
-    return replace(wanted, commit=commit.name, commit_time=commit.time if present.knows_stacks else 0)
-
-
-async def _restore_project_config(proxy: Manager, saved: Stack) -> None:
-    """Create the config object in which Shoal 0.3.0 stores a stack's Compose project, if it is missing."""
-    spec = config_spec(saved.id, saved.project, saved.environment)
-    named = urlencode({"filters": json.dumps({"name": [spec.name]})})
-    if saved.project.origin and not await proxy.call("GET", f"/configs?{named}"):
-        await proxy.call("POST", "/configs/create", spec_json(spec))
+    return replace(wanted, commit=commit.name, commit_time=commit.time)
 
 
 def _lost_releases(state: View, stack: str, present: Releases) -> bool:
@@ -186,7 +147,7 @@ async def _write_services(
 ) -> None:
     """Create the missing services, and update those whose specs differ, with one API request each.
 
-    This is the fallback for a stack that can't be deployed as one release (`is_unsupported`).
+    A backup can hold a stack that is too large for one release, and its data must come back all the same.
     """
     present = {each["Spec"]["Name"]: each for each in await proxy.call("GET", "/services")}
     for service in services:

@@ -12,7 +12,6 @@ from cluster.api.restore import (
 )
 from cluster.objects import Node, Service
 from cluster.objects.data_claim import slot_name
-from cluster.objects.formats import BACKUP_ANCESTRY
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.holdings import holdings
@@ -26,7 +25,6 @@ from manager.restores.planning.dump_volumes import propose_dumps
 from manager.restores.planning.logins import propose_logins
 from manager.restores.planning.proposal import Proposal
 from manager.store import Transaction, View
-from manager.store.format import allows
 from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import migrations
@@ -123,14 +121,14 @@ def starting_state(
       higher generation take precedence, so the cluster's next backups would otherwise count as stale.
     """
     cluster, record = contents.cluster, contents.cluster.backups
-    has_room, ancestry = allows(contents.view, BACKUP_ANCESTRY), cluster.ancestry
+    ancestry = cluster.ancestry
     if record and record.running and record.running.id == backup.id:
         result = result_of(backup, damaged=bool(record.damage))
-        record = ended(record, result, backup.time, with_flaws=has_room)
+        record = ended(record, result, backup.time, with_flaws=True)
     if record and passphrase:
         store = replace(record.settings.store, passphrase=passphrase)
         record = replace(record, settings=replace(record.settings, store=store))
-    if has_room and latest > ancestry.generation:
+    if latest > ancestry.generation:
         ancestry = replace(ancestry, generation=latest)
     if (record, ancestry) != (cluster.backups, cluster.ancestry):
         tx = Transaction(contents.view)
