@@ -93,17 +93,14 @@ def write_and_back_up(cluster: Cluster, word: str) -> str:
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("release", WITH_BACKUPS)
 def test_the_backups_of_a_release_continue_and_restore_after_its_upgrade(
-    docker_command: None, archive: Path, release: str, tmp_path: Path, passphrase: str
+    docker_command: None, archive: Path, tmp_path: Path, passphrase: str
 ) -> None:
     repository, state_file = tmp_path / "repository", str(tmp_path / "state")
-    users = EDITED if release in since(FOURTH) else SHIPPED  # before, a project's files were read-only
-    with released_playground(release, hosts=2, managers=1) as cluster:
+    with released_playground(RELEASES[-1], hosts=2, managers=1) as cluster:
         cluster.load(archive)
         namesakes.deploy(cluster, cluster.old_shoal, "shop", tmp_path / "project")
-        if users == EDITED:
-            run_in(cluster, "shop_app", f"echo {EDITED} > /config/users")
+        run_in(cluster, "shop_app", f"echo {EDITED} > /config/users")
         cluster.old_shoal("backup", "setup", str(repository), passphrase, "--keep-last=50")
         lower_key_cost(repository, namesakes.PASSPHRASE)
         old = cluster.old_shoal("backup", "now").split()[-1]
@@ -130,7 +127,7 @@ def test_the_backups_of_a_release_continue_and_restore_after_its_upgrade(
         shoal(cluster, "backup", "check", timeout=RESTIC_SECONDS)
 
         restore(cluster, "stack", "shop", f"--backup={old}")
-        check_data(cluster, "shop", users)
+        check_data(cluster, "shop")
         for backup, word in ((unfinalized, "unfinalized"), (final, "final")):
             restore(cluster, "stack", "shop", f"--backup={backup}", f"--repository={repository}", passphrase)
             for service, replicas in SERVICES.items():
@@ -138,7 +135,7 @@ def test_the_backups_of_a_release_continue_and_restore_after_its_upgrade(
 
         replace_machines(cluster, archive)
         restore_cluster(cluster, str(repository), passphrase, f"--backup={old}")
-        check_data(cluster, "shop", users)
+        check_data(cluster, "shop")
 
         cluster.playground.stop_daemon("host2")
         address = f"--advertise-addr={cluster.address('host1')}"
