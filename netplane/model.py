@@ -227,8 +227,7 @@ class Interface(msgspec.Struct, frozen=True):
     direct6: bool = False  # and at `address6`
     trusted: bool = False  # they are from some links of the host (Segment.trusted)
     gives_way: bool = False
-    """It is an overlay's, and leaves the default route to a macvlan or ipvlan link. A sandbox of an earlier
-    version lacks this, and so keeps the route that it has."""
+    """It is an overlay's, and leaves the default route to a macvlan or ipvlan link."""
 
     @property
     def cidr(self) -> str:

@@ -250,7 +250,9 @@ class NetPlane:
             lambda: self._balancers.routes,
         )
         registry = Sandboxes(self._storage, names, watching, sandboxes)
-        self._resolver = Resolver(self.run_dir, self._storage, records, registry, local, self._withdrawn)
+        self._resolver = Resolver(
+            self.run_dir, self._storage.namespaces, records, registry, local, self._withdrawn
+        )
         shared = self._shared = Shared(
             work=self._work,
             records=records,
@@ -404,10 +406,6 @@ class NetPlane:
     async def tell_hosts(self, sandbox_id: str, extra_hosts: tuple[str, ...]) -> Sandbox:
         """Replace a sandbox's `extra_hosts`, and return it with the new hosts file."""
         return await self._attaching.tell_hosts(sandbox_id, extra_hosts)
-
-    async def tell_stack(self, sandbox_id: str, stack: str) -> None:
-        """Set the stack of a task's sandbox; releases before 0.2.0 noted none."""
-        await self._attaching.tell_stack(sandbox_id, stack)
 
     async def tell_ipv4_only(self, sandbox_id: str, targets: Collection[str]) -> None:
         """Relay the IPv6 clients of the host ports that lead to these targets, such as "80:tcp"."""

@@ -48,8 +48,6 @@ class Peer:
     address: str
     port: int
     inside: str
-    greet: bool = False
-    """This has no effect, and is accepted for older callers. Every peer gets keepalives."""
     keep_endpoint: bool = False
     """If set, a change leaves the endpoint that the device has, which it may have learned from packets."""
     prefix: int = 128

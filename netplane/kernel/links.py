@@ -193,7 +193,7 @@ def ensure_bridge(
     none; `more` are additional).
 
     Returns its index. An existing bridge keeps its ports. Unless `routed`, the routes to the subnets are
-    the caller's to make, and an address that it has narrowed to a /32 stays so.
+    the caller's to make, and an address that the bridge holds as a /32, as 0.5.0 leaves some, stays so.
     """
     flags = 0 if routed else _NO_ROUTE
     with rtnetlink(f"making bridge {name}") as route:
@@ -264,7 +264,7 @@ def _single(address: str) -> str:
 
 
 def held_addresses(index: int, wanted: Iterable[str]) -> set[str]:
-    """Return those of the `wanted` addresses that a link has, with that prefix or narrowed to a /32."""
+    """Return those of the `wanted` addresses that a link has, with that prefix or as a /32."""
     with rtnetlink("listing addresses") as route:
         held = {f"{each.get_attr('IFA_ADDRESS')}/{each['prefixlen']}" for each in route.get_addr(index=index)}
     return {each for each in wanted if each in held or _single(each) in held}

@@ -13,8 +13,6 @@ NET_ADMIN = 12
 """CAP_NET_ADMIN is needed to mark packets."""
 SYS_ADMIN = 21
 """CAP_SYS_ADMIN is needed to enter a network namespace."""
-LEASE = 28
-"""CAP_LEASE is needed for a lease on a file of root's."""
 
 # <linux/prctl.h>, <linux/capability.h>
 _PR_SET_KEEPCAPS, _PR_CAPBSET_READ, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 8, 23, 24, 38

@@ -47,8 +47,6 @@ class Storage:
         self._teams = state_dir / "teams.json"
         self._sandboxes = run_dir / "sandboxes"
         self.namespaces = run_dir / "netns"
-        self.tripwire = self._sandboxes / ".resolver.json"
-        """Opening this file kills a resolver that has no shoald (`netplane.names.resolver.tripwire`)."""
 
     def open(self) -> None:
         """Make the directories."""
@@ -101,7 +99,8 @@ class Storage:
         for path in self._sandboxes.glob("*.partial"):
             path.unlink()
         records: list[SandboxRecord] = []
-        for path in sorted(set(self._sandboxes.glob("*.json")) - {self.tripwire}):
+        # Opening the hidden file of 0.5.0's resolver would kill it, before the next one answers.
+        for path in sorted(self._sandboxes.glob("[!.]*.json")):
             try:
                 records.append(_sandbox.decode(path.read_bytes()))
             except UNREADABLE as error:

@@ -118,13 +118,6 @@ class Attacher:
                 self._sandboxes.change(before, after)
             return after.sandbox
 
-    async def tell_stack(self, sandbox_id: str, stack: str) -> None:
-        """Set the stack of a sandbox that is in no network but the default bridge; others have their
-        service's record. A missing sandbox is no error."""
-        async with self._sandboxes.alone(sandbox_id) as before:
-            if before is not None and not before.dns_port and before.spec.stack != stack:
-                await self._lead(before, replace(before, spec=replace(before.spec, stack=stack)))
-
     async def tell_ipv4_only(self, sandbox_id: str, targets: Collection[str]) -> None:
         """Relay the IPv6 clients of the host ports that lead to these targets, such as "80:tcp"."""
         async with self._sandboxes.existing(sandbox_id) as before:

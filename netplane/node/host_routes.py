@@ -12,7 +12,6 @@ from cluster.objects.claims import Claim, Use
 from cluster.values.addresses import is_ip
 from netplane.errors import NetworkError
 from netplane.kernel import routing, sysctl
-from netplane.kernel.netlink.route import address, delete_address
 from netplane.kernel.netlink.wire import NetlinkError, NetlinkSocket
 from netplane.kernel.routing import Route, Rule
 from netplane.model import Interface, Segment
@@ -90,10 +89,7 @@ class HostRoutes:
         unknown = set(seen.bridges.values()) - {each.bridge for each in segments}
         held = {rule for rule in routing.rules(self._host) if rule.incoming not in unknown}
         self._add(wanted - present, rules - held)
-        leaving = present - wanted
-        for segment in segments if leaving else ():
-            self._narrow(segment, leaving)
-        self._delete(leaving, held - rules)
+        self._delete(present - wanted, held - rules)
         self._copy_underlay(seen, wanted)
 
     def update(self, addresses: Mapping[str, Collection[str]]) -> None:
@@ -188,17 +184,6 @@ class HostRoutes:
     def _delete(self, routes: Collection[Route], rules: Collection[Rule] = ()) -> None:
         messages = [routing.route_message(each, add=False) for each in routes]
         self._execute([*messages, *(routing.rule_message(each, add=False) for each in rules)])
-
-    def _narrow(self, segment: Segment, leaving: Collection[Route]) -> None:
-        """Hold an IPv4 address that leaves the table `local` as a /32. An earlier release takes that for a
-        stale one and adds the address anew. Without its local route it could not open the network."""
-        given_up = {
-            each.source for each in leaving if (each.table, each.kind) == (routing.LOCAL, routing.OWN_ADDRESS)
-        }
-        for subnet, own in segment.subnets:
-            if own and own in given_up:
-                self._execute([address(segment.index, own, 32)])
-                self._execute([delete_address(segment.index, own, subnet.prefixlen)])
 
     def _execute(self, messages: Sequence[bytes]) -> None:
         if messages:

@@ -84,7 +84,7 @@ class Lifecycle:
         except NetworkError as error:
             log.warning("sandbox %s: %s", sandbox.id, error)
         else:
-            record = replace(record, sandbox=replace(sandbox, ports=ports))  # an older version relayed none
+            record = replace(record, sandbox=replace(sandbox, ports=ports))
         handles = builder.Handles()
         if sandbox.netns is not None and record.dns_port:
             handles = await netns.inside(

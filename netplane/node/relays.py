@@ -44,7 +44,7 @@ class Relays:
 
     async def close(self) -> None:
         """Leave the IPv6 relay running for the next daemon if a rule points at it; otherwise stop it."""
-        await self.end_former()  # the next daemon may be of an older version, which would leave them
+        await self.end_former()
         await self.ipv6.close(leave=await self._work.run(self._balancers.host.relays))
 
     async def expect(self, ports: Collection[HostPort], undo: contextlib.AsyncExitStack) -> None:

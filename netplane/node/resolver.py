@@ -7,7 +7,6 @@ the next one.
 import asyncio
 import contextlib
 import logging
-import os
 import socket
 from collections.abc import Collection
 from dataclasses import dataclass, field
@@ -15,9 +14,7 @@ from pathlib import Path
 
 from cluster.cancellation import whole
 from cluster.protocol.dataplane import DataplaneChanges
-from netplane.kernel.storage import Storage
 from netplane.model import SandboxRecord
-from netplane.names.resolver import tripwire
 from netplane.names.resolver.handles import Child, Predecessor, bind
 from netplane.names.resolver.messages import Counts, LocalState, Update, full_batch
 from netplane.names.resolver.replica import Sockets
@@ -44,8 +41,6 @@ class _Running:
     local: LocalState = field(default_factory=LocalState)
     sandboxes: dict[str, SandboxRecord] = field(default_factory=dict)
     sockets: dict[str, Sockets] = field(default_factory=dict)
-    listens: bool = False
-    has_tripwire: bool = False
 
 
 class Resolver:
@@ -54,14 +49,14 @@ class Resolver:
     def __init__(
         self,
         run_dir: Path,
-        storage: Storage,
+        namespaces: Path,
         records: ClusterRecords,
         sandboxes: Sandboxes,
         local: LocalNetworks,
         withdrawn: Collection[str],
     ) -> None:
         self._address = run_dir / "resolver.sock"
-        self._storage = storage
+        self._namespaces = namespaces
         self._records = records
         self._sandboxes = sandboxes
         self._local = local
@@ -184,7 +179,7 @@ class Resolver:
 
     async def _start(self) -> None:
         self._ended = False
-        child = Child(self._address, self._storage.namespaces)
+        child = Child(self._address, self._namespaces)
         child.ended.add_done_callback(lambda _: self._wake.set())
         records = full_batch(self._inherited or self._records, self._sandboxes.records.values())
         running = self._running = _Running(child, [records], self.counts)
@@ -205,7 +200,6 @@ class Resolver:
     async def _end(self) -> None:
         await self._predecessor.retire()
         self._address.unlink(missing_ok=True)
-        self._storage.tripwire.unlink(missing_ok=True)
         await self._kill()
         self._ended = True
 
@@ -215,8 +209,6 @@ class Resolver:
         if running.child.ended.done():
             raise ConnectionResetError("it has exited")
         sandboxes, sockets, local = dict(self._sandboxes.records), self._sockets(), self._local_state()
-        running.listens |= take_office
-        guarded = running.listens and bool(sockets)
         update = Update(
             batches=tuple(running.batches),
             local=local if local != running.local else None,
@@ -225,13 +217,10 @@ class Resolver:
             closed=tuple(id for id, pair in running.sockets.items() if sockets.get(id) != pair),
             opened=tuple(id for id, pair in sockets.items() if running.sockets.get(id) != pair),
             listener=take_office,
-            tripwire=guarded and not running.has_tripwire,
         )
         if update == Update() and not self._counting:
             return
-        if running.has_tripwire and not guarded:
-            self._storage.tripwire.unlink(missing_ok=True)
-        running.batches, running.local, running.has_tripwire = [], local, guarded
+        running.batches, running.local = [], local
         running.sandboxes, running.sockets, self._counting = sandboxes, sockets, False
         with contextlib.ExitStack() as opened:
             # Copies, because a sandbox may be removed while the update is under way.
@@ -240,11 +229,7 @@ class Resolver:
             ]
             if update.listener:
                 sent.append(opened.enter_context(bind(self._address)))
-            descriptors = [each.fileno() for each in sent]
-            if update.tripwire:
-                descriptors.append(tripwire.lay(self._storage.tripwire))
-                opened.callback(os.close, descriptors[-1])
-            counts = await running.child.tell(update, descriptors)
+            counts = await running.child.tell(update, [each.fileno() for each in sent])
         before = running.counted_before
         self.counts = Counts(before.answered + counts.answered, before.forwarded + counts.forwarded)
 

@@ -28,15 +28,14 @@ def rows(text: str) -> Iterator[dict[str, str]]:
     return csv.DictReader(text.lstrip().removeprefix("# ").splitlines())
 
 
-def counts(text: str, owners: Mapping[str, str] | None = None) -> Counts:
+def counts(text: str, owners: Mapping[str, str]) -> Counts:
     """Parse HAProxy's answer to COMMAND into request counts.
 
-    Args: owners: the service's id of each backend; if not given, backends are named after their services.
+    Args: owners: the service's id of each backend.
     """
     totals: Counts = Counter()
     for row in rows(text):
-        name = row["pxname"].partition(".")[0]
-        service_id = name if owners is None else owners.get(name)
+        service_id = owners.get(row["pxname"].partition(".")[0])
         for column, code in _COUNTED.items():
             if service_id and (number := (row.get(column) or "").strip()):
                 totals[service_id, code] += int(number)

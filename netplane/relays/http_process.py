@@ -67,11 +67,11 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 class Handle(msgspec.Struct, frozen=True):
     """A later daemon reaches a process by its id and its socket. `files` has the paths by which it knows its
-    maps and its crt-list; a process of an earlier release has none."""
+    maps and its crt-list."""
 
     pid: int
     stats: str
-    files: dict[str, str] = {}
+    files: dict[str, str]
 
 
 class Process:
@@ -273,13 +273,13 @@ class Process:
     async def count(self) -> None:
         """Bring `counted` up to date, unless the process has ended."""
         with contextlib.suppress(OSError):
-            if self.handle.files and not self.sure:
+            if not self.sure:
                 owners = (await self.asked(f"show map {self.handle.files[OWNERS]}")).splitlines()
                 known = {each[1]: each[2] for each in map(str.split, owners) if len(each) == 3}
             else:
                 known = dict(self.layout.owners)
             if said := await self.asked(COMMAND):
-                self.counted = await asyncio.to_thread(counts, said, known if self.handle.files else None)
+                self.counted = await asyncio.to_thread(counts, said, known)
 
     async def count_trials(self, services: Collection[str]) -> None:
         """Bring `trials` up to date for these services, unless the process has ended."""

@@ -221,7 +221,7 @@ class HttpProxy:
             await asyncio.gather(*map(self._steer, self._processes))
 
     async def _steer(self, process: Process) -> None:
-        if self._wanted is None or not process.handle.files or process.gone.is_set():
+        if self._wanted is None or process.gone.is_set():
             return
         try:
             await process.steer(*self._wanted)
@@ -301,7 +301,7 @@ class HttpProxy:
                 if former is not None:
                     self._retiring.append(former)
                     former.retired = asyncio.get_running_loop().time()
-                retiring = tuple(each.handle for each in self._retiring if each.handle.files)
+                retiring = tuple(each.handle for each in self._retiring)
                 left = _Left(new.pid, new.handle.stats, new.handle.files, dict(ports), sockets, retiring)
                 self._state.write_bytes(msgspec.json.encode(left))
                 if self._wanted is None:
@@ -313,7 +313,7 @@ class HttpProxy:
 
     async def _retire(self, process: Process) -> None:
         with contextlib.suppress(OSError):
-            if self._wanted is not None and process.handle.files and await _stop_accepting(process):
+            if self._wanted is not None and await _stop_accepting(process):
                 await self._steer(process)
                 return
         await self._stop(process)
@@ -376,7 +376,7 @@ class HttpProxy:
     async def refused_ports(self) -> tuple[tuple[str, int], ...]:
         """Return the services, by id, and ports at which requests got no connection to any task."""
         process = self._running
-        return await process.refused_ports() if process is not None and process.handle.files else ()
+        return await process.refused_ports() if process is not None else ()
 
     @property
     def server_errors(self) -> int:
@@ -391,7 +391,7 @@ class HttpProxy:
 
     async def trial_counts(self) -> dict[str, Counter[str]]:
         """Return the counts of the versions on trial, by service id; none if no process counts them."""
-        if self._running is None or not self._running.handle.files:
+        if self._running is None:
             return {}
         for process in self._processes:
             await process.count_trials(list(self._trials))

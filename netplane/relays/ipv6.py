@@ -11,8 +11,6 @@ from typing import TypeVar
 
 from cluster.cancellation import whole
 from netplane.errors import NetworkError
-from netplane.relays.datagrams import DATAGRAMS
-from netplane.relays.ipv4_relay import LIMITED, RELAY_VIA
 from netplane.relays.supervisor import ExitWatch, RelaySupervisor
 
 log = logging.getLogger("shoal.netplane")
@@ -66,7 +64,7 @@ class Ipv6Relay:
         async with self._lock:
             if self._end is None and (soon or self._wanted()):
                 try:
-                    ports = await _in_thread(self._ensure)
+                    ports = await _in_thread(self._supervisor.ensure)
                 except NetworkError as error:
                     log.warning("published ports don't answer at ::1: %s", error)
                     return
@@ -107,13 +105,6 @@ class Ipv6Relay:
         """Have the relays that were replaced exit."""
         async with self._lock:
             await _in_thread(lambda: self._supervisor.end_former(time.monotonic()))
-
-    def _ensure(self) -> Mapping[str, int]:
-        ports = self._supervisor.ensure()
-        if {RELAY_VIA, DATAGRAMS, LIMITED} <= ports.keys():
-            return ports
-        self._supervisor.release()  # an older version's, which ends with its last connection
-        return self._supervisor.ensure()
 
     async def _retire(self, after: float) -> None:
         """End the process if it is still not needed after so many seconds, and clear what one left."""

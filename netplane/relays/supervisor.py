@@ -47,7 +47,7 @@ INSTALLATION = _installation()
 
 
 class _State(NamedTuple):
-    """A relay's file has these. Relays of 0.4.0 and older name no installation."""
+    """A relay's file has these. The daemon adds the installation when the relay listens."""
 
     pid: int
     ports: Mapping[str, int]

@@ -22,10 +22,6 @@ from netplane.relays.proxy_protocol import MARK, VERSIONS
 from netplane.rules import internal, marks, transit, walls
 
 TABLE = "shoal"
-LAYOUT = "layout_14"
-"""An earlier release keeps tables that have an empty chain with its layout's name until its records arrive,
-and replaces others at once. So the frame has those chains, and all sets and chains that they stand for."""
-_MARKERS = "\n  ".join(f"chain {name} {{\n  }}" for name in ("layout_12", LAYOUT))
 FAMILIES = ("ip", "ip6")
 Place = tuple[str, str]
 """A place is the family and name of a set or a map."""
@@ -112,7 +108,6 @@ _GUARD = """table bridge {table} {{
   set senders {{ type ifname . ether_addr . ipv4_addr; }}
   set senders6 {{ type ifname . ether_addr . ipv6_addr; }}
   map guarded {{ type ifname : counter; }}
-  {markers}
   {advertisements}
   {walls}
   chain prerouting {{
@@ -170,7 +165,6 @@ def _frame(family: str) -> str:
   {own}
   {internal.chains(family)}
   {transit.chains(family)}
-  {_MARKERS}
   {marks.chains(family)}
   chain proxy_v1 {{
   }}
@@ -268,7 +262,6 @@ def check_advertised() -> str:
 def _guard(*, advertised: bool) -> str:
     return _GUARD.format(
         table=TABLE,
-        markers=_MARKERS,
         port=PORT_PREFIX,
         walls=walls.chains(advertised=advertised),
         advertisements=_ADVERTISEMENTS if advertised else "",

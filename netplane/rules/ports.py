@@ -105,7 +105,7 @@ def relay(ports: Mapping[str, int]) -> str:
     if DATAGRAMS in ports:
         to = f"meta l4proto {Protocol.UDP.number} dnat ip6 to th dport map"
         rules += [(f"relaying_{name}", f"{to} @{name}:{ports[DATAGRAMS]}") for name in maps]
-    if {RELAY_VIA, DATAGRAMS} <= ports.keys():  # an older relay would pass these on to the wrong port
+    if {RELAY_VIA, DATAGRAMS} <= ports.keys():
         rules += [
             (
                 "relaying_via",
@@ -261,7 +261,7 @@ def _elsewhere(family: str, places: Sequence[str]) -> list[str] | None:
 
 
 def _subnet(place: str) -> str:
-    """An address or a subnet as nft reads it: without a mask, whatever an older version let pass."""
+    """An address or a subnet as nft reads it: without a mask, which a stored label may have."""
     return str(ip_network(place, strict=False)) if "/" in place else place
 
 

@@ -2,7 +2,7 @@
 
 Until the cluster's records arrive, only the kernel knows the routing mesh's ports, the HTTP routes and the
 overlays. These are elements of sets and maps, and chains that the maps lead to. A renewal replaces the rules
-of the frame (`netplane.rules.host.frame`) and leaves all else alone, whichever release wrote it. So a set
+of the frame (`netplane.rules.host.frame`) and leaves all else alone, whichever version wrote it. So a set
 never changes its type under its name, nor a chain its hook or priority. Pure.
 """
 
@@ -16,7 +16,7 @@ _CHAIN = re.compile(r"^\s*chain (\w+) \{\s*(\}|type \w+ hook|)", re.MULTILINE)
 _SET = re.compile(r"^\s*(set|map) (\w+) \{", re.MULTILINE)
 _COUNTER = re.compile(r"^\s*counter ((?:isolated|to_host|spoofed)_\S+) \{", re.MULTILINE)
 _OF_A_CLUSTER = re.compile(r"(set nodes|map ports|map http) \{[^}]*elements")
-_EMPTY, _MARKER = "}", "layout_"
+_EMPTY = "}"
 
 
 def serves_a_cluster(listing: str) -> bool:
@@ -47,7 +47,7 @@ def clearing(listing: str, frame: str, known: Iterable[Place]) -> str:
             chain = f"chain {family} {TABLE} {name}"
             if wanted.get(name, _EMPTY) != _EMPTY:
                 lines.append(f"flush {chain}")
-            elif name not in wanted and (beginning.startswith("type") or name.startswith(_MARKER)):
+            elif name not in wanted and beginning.startswith("type"):
                 lines += [f"flush {chain}", f"delete {chain}"]
         lines += [
             f"flush {kind} {family} {TABLE} {name}"

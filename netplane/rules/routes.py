@@ -2,8 +2,8 @@
 
 The proxy (`netplane.relays.http_proxy`) connects to tasks directly. It uses a virtual IP only while requests
 wait for a task: the rules then drop the attempt and note it, which wakes a service that is scaled to zero.
-Each further route has a port of its own there. A proxy that an earlier release started knows only the virtual
-IP, so the rules also balance connections to the tasks, round-robin.
+Each further route has a port of its own there. Once there are tasks, the rules balance the waiting
+connections to them, round-robin.
 
 A virtual IP is a key of the map `http` that jumps to its own chain. The functions do no I/O.
 """

@@ -102,7 +102,7 @@ class HostTable:
         self._framed = False  # True once the kernel holds what is remembered here
 
     def start(self, segments: Collection[Segment], sandboxes: Iterable[SandboxRecord]) -> None:
-        """Renew the tables of an earlier run, of any release. All that they serve goes on."""
+        """Renew the tables of an earlier run. All that they serve goes on."""
         self._sandboxes = {record.sandbox.id: record for record in sandboxes}
         self._segments = tuple(segments)
         try:

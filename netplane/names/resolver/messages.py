@@ -24,7 +24,7 @@ class Update(msgspec.Struct, frozen=True, omit_defaults=True):
     """The resolver applies an update as one, and replies with its `Counts`.
 
     The descriptors that come with it are, in this order: the UDP and TCP socket of each sandbox in `opened`,
-    then the `listener` for the next shoald, then the `tripwire`.
+    then the `listener` for the next shoald.
     """
 
     batches: tuple[DataplaneChanges, ...] = ()
@@ -34,7 +34,6 @@ class Update(msgspec.Struct, frozen=True, omit_defaults=True):
     closed: tuple[str, ...] = ()
     opened: tuple[str, ...] = ()
     listener: bool = False
-    tripwire: bool = False
 
 
 class Counts(msgspec.Struct, frozen=True):

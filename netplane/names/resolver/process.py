@@ -14,8 +14,8 @@ import socket
 import sys
 
 from cluster.cancellation import race
-from netplane.kernel.privileges import LEASE, SYS_ADMIN, become_nobody, renounce
-from netplane.names.resolver import channel, tripwire
+from netplane.kernel.privileges import SYS_ADMIN, become_nobody, renounce
+from netplane.names.resolver import channel
 from netplane.names.resolver.messages import Counts, Update
 from netplane.names.resolver.replica import Replica
 
@@ -26,7 +26,6 @@ class _Process:
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
         self._listener: socket.socket | None = None
-        self._tripwire: int | None = None
 
     async def run(self, daemon: socket.socket) -> None:
         """Serve until SIGTERM, or until shoald is gone and no later one could take over."""
@@ -43,14 +42,10 @@ class _Process:
             while True:
                 self._apply(*await channel.receive(daemon, Update))
                 await channel.send(daemon, Counts(servers.answered, servers.forwarded))
-        if self._replica.sockets and self._listener is not None and self._tripwire is not None:
-            await race(self._hand_over(self._listener), tripwire.watch(self._tripwire))
+        if self._replica.sockets and self._listener is not None:
+            await self._hand_over(self._listener)
 
     def _apply(self, update: Update, descriptors: list[int]) -> None:
-        if update.tripwire:
-            if self._tripwire is not None:
-                os.close(self._tripwire)
-            self._tripwire = descriptors.pop()
         sockets = map(channel.as_socket, descriptors)
         self._replica.apply(update, {each: (next(sockets), next(sockets)) for each in update.opened})
         if update.listener:
@@ -69,7 +64,7 @@ def _main() -> None:
     os.set_blocking(sys.stderr.fileno(), False)  # a shoald that hangs must not stop the answers
     logging.basicConfig(format="%(message)s")
     renounce()
-    become_nobody(SYS_ADMIN, LEASE)  # the first for name servers that only a sandbox reaches
+    become_nobody(SYS_ADMIN)  # for name servers that only a sandbox reaches
     asyncio.run(_Process(Replica()).run(channel.as_socket(os.dup(0))))
 
 

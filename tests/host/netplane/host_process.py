@@ -108,7 +108,7 @@ async def carry_out(plane: NetPlane, verb: str, arguments: list[Any]) -> Any:
     match verb:
         case "start" | "stop" | "leave":
             return await getattr(plane, verb)()
-        case "join" | "tell_teams" | "tell_stack":
+        case "join" | "tell_teams":
             return await getattr(plane, verb)(*arguments)
         case "apply":
             return await plane.apply(msgspec.json.decode(arguments[0], type=DataplaneChanges))

@@ -20,12 +20,11 @@ from manager.allocator.claims import Allocations
 from manager.allocator.networks import allocated
 from netplane.kernel import routing
 from netplane.model import Attachment, SandboxSpec
-from netplane.networks.overlay import device_names
 from netplane.relays.http_launch import USER as PROXY_USER
-from tests.host.netplane.lab_cluster import APP, INGRESS, PORT, Cluster, six
+from tests.host.netplane.lab_cluster import PORT, Cluster, six
 from tests.support.cluster import eventually
 from tests.support.network_lab import REPOSITORY, Host, Lab, await_file
-from tests.support.releases import THIRD, code_of
+from tests.support.releases import SIXTH, code_of
 
 pytestmark = [pytest.mark.host, pytest.mark.long]
 
@@ -233,9 +232,7 @@ def test_a_name_server_in_a_container_of_the_host_stays_its_name_server(cloud: C
     assert [each for each in host.call("subnets") if each.get("use") == "name server"] == []
 
 
-def test_an_upgrade_frees_the_host_and_stops_no_traffic_and_going_back_works(
-    cloud: Cloud, tmp_path: Path
-) -> None:
+def test_an_upgrade_and_going_back_stop_no_traffic(cloud: Cloud, tmp_path: Path) -> None:
     cloud.place(DATABASE, "10.0.7.9")
     cluster = Cluster(cloud, 1)
     (host,) = cluster.hosts
@@ -250,9 +247,8 @@ def test_an_upgrade_frees_the_host_and_stops_no_traffic_and_going_back_works(
     host.call("leave")
     host.kill_plane()
     remove_routing(host)
-    restart(code_of(THIRD))
+    restart(code_of(SIXTH))
     netns = cluster.task("t1", 1, 10)
-    assert device_names(APP)[0] in host.run(f"ip route get {DATABASE}")
     ways = [
         (cluster.client, "192.0.2.1", PORT, ""),
         (host.pid, "10.0.1.10", 80, ""),
@@ -268,15 +264,12 @@ def test_an_upgrade_frees_the_host_and_stops_no_traffic_and_going_back_works(
     for stop in stops:
         await_file(Path(f"{stop}.started"), 60)
 
-    restart(REPOSITORY)
-    assert cloud.who(host.pid, DATABASE) == "outside"
-    assert cloud.visit(CLIENT) == "sshd"
-
-    restart(code_of(THIRD))
-    answers = [cloud.who(pid, address, port, place) for pid, address, port, place in ways]
-    assert answers == ["t1", "t1", "outside", "sshd", "sshd"]
-    assert cloud.who(host.pid, "127.0.0.1", PORT) == cloud.who(host.pid, "10.0.0.10") == "t1"
-    assert device_names(INGRESS)[0] in host.run("ip route")
+    for code in (REPOSITORY, code_of(SIXTH)):
+        restart(code)
+        assert cloud.who(host.pid, DATABASE) == "outside"
+        assert cloud.visit(CLIENT) == "sshd"
+        answers = [cloud.who(pid, address, port, place) for pid, address, port, place in ways]
+        assert answers == ["t1", "t1", "outside", "sshd", "sshd"]
     for stop, process in zip(stops, held, strict=True):
         stop.touch()
         assert json.loads(process.communicate()[0])["broken"] is False

@@ -1,6 +1,5 @@
 """The host's rules on a real kernel: the mesh by IPv6, walls, guards, and rules that others take away."""
 
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -12,11 +11,10 @@ from cluster.extensions.publish import Policy
 from cluster.objects import Subnet
 from cluster.protocol.dataplane import DataplaneChanges, NetworkRecord, PublishedPort
 from cluster.values.ports import Protocol
-from netplane.rules.host import LAYOUT
 from tests.host.netplane.lab_cluster import APP, INGRESS, OUTSIDE, PORT, VIP, Cluster, six_underlay
 from tests.support.cluster import eventually
 from tests.support.network_lab import REPOSITORY, Lab
-from tests.support.releases import FIRST, RELEASES, code_of
+from tests.support.releases import SIXTH, code_of
 
 pytestmark = pytest.mark.host
 
@@ -188,8 +186,8 @@ def _sorted(ruleset: str) -> list[str]:
     return sorted(ruleset.replace(",", " ").split())
 
 
-def test_an_older_layout_is_replaced_and_ports_stay_open(lab: Lab) -> None:
-    """A newer daemon starts while no manager tells it anything."""
+def test_a_missing_table_is_made_again_and_ports_stay_open(lab: Lab) -> None:
+    """The daemon starts while no manager tells it anything."""
     cluster = Cluster(lab, 2)
     cluster.task("t1", 1, 10)
     held = lab.directory / "held"
@@ -197,13 +195,9 @@ def test_an_older_layout_is_replaced_and_ports_stay_open(lab: Lab) -> None:
     eventually("held", (lab.directory / "held.started").exists)
     host = cluster.hosts[0]
     host.kill_plane()
-    host.run(
-        f"nft delete chain ip shoal {LAYOUT} && nft add chain ip shoal layout_0 && nft delete table ip6 shoal"
-    )
+    host.run("nft delete table ip6 shoal")
     host.start_plane()
-    table = host.run("nft list table ip shoal")
-    assert LAYOUT in table
-    assert "layout_0" not in table
+    assert "table ip6 shoal" in host.run("nft list tables")
     assert servers(cluster.through(1, 3)) == {"t1"}
     host.call("join", "node1", host.address, 4789)
     cluster.tell(cluster.base)
@@ -212,28 +206,25 @@ def test_an_older_layout_is_replaced_and_ports_stay_open(lab: Lab) -> None:
     assert '"broken": false' in hold.communicate()[0]
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_what_a_release_serves_goes_on_until_the_records_are_here(lab: Lab, release: str) -> None:
-    """The release's own frame is filled with every kind of thing that only the records tell of."""
+def test_what_the_previous_version_serves_goes_on_until_the_records_are_here(lab: Lab) -> None:
+    """Its own frame is filled with every kind of thing that only the records tell of."""
     host = lab.host("host1", "192.0.2.1")
     host.kill_plane()
-    module = "netplane.host_rules" if release == FIRST else "netplane.rules.host"
-    script = f"import {module} as rules; print(rules.frame())"
-    host.run(f"PYTHONPATH={code_of(release)} {sys.executable} -P -c '{script}' | nft -f -")
+    script = "import netplane.rules.host as rules; print(rules.frame())"
+    host.run(f"PYTHONPATH={code_of(SIXTH)} {sys.executable} -P -c '{script}' | nft -f -")
     served = {
         "set nodes": "192.0.2.2",
         "set tunnel_ports": "4789",
         "set bridges": "sho0123456789",
         "set masqueraded": "10.0.1.0/24",
         "map ports": "tcp . 8080 : goto port_tcp_8080",
+        "map http": "10.0.0.2 : goto http_10_0_0_2",
+        "set taken": "tcp . 22",
     }
-    if release != FIRST:
-        served |= {"map http": "10.0.0.2 : goto http_10_0_0_2", "set taken": "tcp . 22"}
     for chain in ("port_tcp_8080", "http_10_0_0_2"):
         host.run(f"nft add chain ip shoal {chain} && nft add rule ip shoal {chain} dnat to 10.0.0.9")
     for place, element in served.items():
         host.run(f"nft 'add element ip shoal {place.split()[1]} {{ {element} }}'")
-    theirs = set(re.findall(r"(?:set|map|chain) \w+ \{", host.run("nft list ruleset")))
 
     host.start_plane()
     host.call("create_network", '{"Name": "local"}')
@@ -247,11 +238,6 @@ def test_what_a_release_serves_goes_on_until_the_records_are_here(lab: Lab, rele
     ours = host.run("nft list ruleset")
     assert "10.0.0.9" not in ours
     assert "sho0123456789" not in ours
-    if release != FIRST:  # going back, it finds all that it needs, and so replaces nothing
-        assert {each for each in theirs if each not in ours} == {
-            "chain port_tcp_8080 {",
-            "chain http_10_0_0_2 {",
-        }
 
 
 def test_a_node_of_no_cluster_starts_with_nothing_stale(lab: Lab) -> None:
@@ -264,7 +250,7 @@ def test_a_node_of_no_cluster_starts_with_nothing_stale(lab: Lab) -> None:
 
 
 def test_the_managers_port_is_the_host_s_whatever_is_published_on_it(lab: Lab) -> None:
-    """Also where an older version published it, and no manager can be heard before it is given back."""
+    """Also where the kernel's rules publish it, and no manager can be heard before it is given back."""
     cluster = Cluster(lab, 2)
     cluster.task("t1", 1, 10)
     host = cluster.hosts[0]
@@ -280,9 +266,8 @@ def test_the_managers_port_is_the_host_s_whatever_is_published_on_it(lab: Lab) -
     assert answers() == ["manager", "t1"]
     host.kill_plane()
     host.run(
-        f"nft flush chain ip shoal published && nft 'add rule ip shoal published "
-        f"meta l4proto . th dport vmap @ports' && nft delete chain ip shoal {LAYOUT} && "
-        "nft add chain ip shoal layout_6"
+        "nft flush chain ip shoal published && "
+        "nft 'add rule ip shoal published meta l4proto . th dport vmap @ports'"
     )
     assert answers() == ["t1", "t1"]
     host.start_plane()

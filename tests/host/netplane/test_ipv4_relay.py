@@ -160,22 +160,6 @@ def test_a_way_to_one_that_is_gone_is_closed_at_the_start(lab: Lab) -> None:
     assert "redirect" not in host.run("nft list chain ip6 shoal relaying")
 
 
-def test_that_of_an_older_version_makes_room(lab: Lab) -> None:
-    """It takes no datagrams."""
-    host = lab.host("host1", "192.0.2.1")
-    box = published(host, "web")
-    lab.serve(host.pid, "web", str(box["netns"]))
-    (old,) = relays(host)
-    host.kill_plane()
-    state = host.directory / "run" / "ipv4-relay.json"
-    told = json.loads(state.read_text())
-    del told["ports"][DATAGRAMS]
-    state.write_text(json.dumps(told))
-    host.start_plane()
-    eventually("there is another", lambda: relays(host) and old not in relays(host))
-    eventually("it answers", lambda: said(lab, host.pid, "::1", 9000) == "web")
-
-
 def test_one_whose_daemon_ended_before_it_listened_ends(lab: Lab) -> None:
     host = lab.host("host1", "192.0.2.1")
     state = host.directory / "run" / "ipv4-relay.json"

@@ -241,12 +241,11 @@ def test_a_team_takes_no_neighbours_address(lab: Lab) -> None:
 def test_the_walls_on_the_default_bridge_last(lab: Lab) -> None:
     node = Neighbours(lab, a1="a", admin="")
     host = node.host
-    node.add("old", "", service_id="old")  # as a release before 0.2.0 made it
+    node.add("a2", "a", service_id="a2")
     host.call("tell_teams", ["a"])
-    host.call("tell_stack", "old", "a")
 
     def holds() -> bool:
-        return node.kept_from("old", "admin") and node.reaches("a1", "old")
+        return node.kept_from("a2", "admin") and node.reaches("a1", "a2")
 
     assert holds()
     host.run("nft flush ruleset")

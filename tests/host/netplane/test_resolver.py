@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,14 +12,14 @@ import msgspec
 import pytest
 
 from cluster.spec import NetworkSpec
-from netplane.kernel.privileges import LEASE, SYS_ADMIN
+from netplane.kernel.privileges import SYS_ADMIN
 from netplane.model import DNS, Attachment, SandboxSpec
 from netplane.names.resolver.handles import MODULE
 from netplane.relays.supervisor import end_all
 from tests.host.netplane.lab_cluster import VIP, Cluster
 from tests.support.cluster import eventually
 from tests.support.network_lab import Host, Lab, await_file
-from tests.support.releases import FIFTH, code_of
+from tests.support.releases import SIXTH, code_of
 
 pytestmark = pytest.mark.host
 
@@ -160,7 +161,7 @@ def test_it_runs_without_root_and_only_while_a_sandbox_needs_it(lab: Lab) -> Non
     (resolver,) = host.left(MODULE)
     status = dict(line.split(":", 1) for line in Path(f"/proc/{resolver}/status").read_text().splitlines())
     assert status["Uid"].split() == ["65534"] * 4
-    assert (int(status["CapPrm"], 16), int(status["CapBnd"], 16)) == (1 << SYS_ADMIN | 1 << LEASE, 0)
+    assert (int(status["CapPrm"], 16), int(status["CapBnd"], 16)) == (1 << SYS_ADMIN, 0)
     host.run(f"cat {host.directory}/run/sandboxes/.*.json")  # which ends it only while shoald is down
     host.call("count_queries")
     assert host.left(MODULE) == [resolver]
@@ -173,23 +174,22 @@ def test_it_runs_without_root_and_only_while_a_sandbox_needs_it(lab: Lab) -> Non
     eventually("uninstalling ends it", lambda: not host.left(MODULE))
 
 
-def test_a_release_without_a_resolver_gets_its_ports_back(lab: Lab) -> None:
-    """At another port it would write the sandbox's rules anew, before it knows any virtual IP."""
-    cluster = Cluster(lab, 1)
-    (host,), netns = cluster.hosts, cluster.task("t1", 1, 10)
+def test_the_previous_version_hands_the_sockets_over_and_takes_them_back(lab: Lab) -> None:
+    host = lab.host("host1", "192.0.2.1")
+    host.kill_plane()
+    host.start_plane(code_of(SIXTH))
     host.call("create_network", msgspec.json.encode(NetworkSpec(name="mine")).decode())
     first, _ = box(host, "first")
-    port = host.run("ss -Hlnu src 127.0.0.11", netns).split()[3]
-    host.kill_plane()
-    host.start_plane(code_of(FIFTH))
-    assert host.left(MODULE) == []
-    assert host.run("ss -Hlnu src 127.0.0.11", netns).split()[3::5] == [port]
-    assert cluster.ask("t1", VIP)[0].startswith("t1 ")
-    assert set(host.call("sandboxes")) == {"t1-box", "first"}
-    _, address = box(host, "second")
-    assert records(host, first, "second") == [address]
-    host.kill_plane()
-    host.start_plane()
-    host.call("count_queries")
-    host.kill_plane()
-    assert records(host, first, "second") == [address]
+
+    def sockets() -> list[str]:
+        return re.findall(r"ino:\d+", host.run("ss -Hlnue src 127.0.0.11", first))
+
+    (before,) = sockets()
+    for name, code in (("second", ()), ("third", (code_of(SIXTH),))):
+        (old,) = host.left(MODULE)
+        host.kill_plane()
+        host.start_plane(*code)
+        _, address = box(host, name)
+        eventually("it is replaced", lambda old=old: old not in host.left(MODULE))
+        assert records(host, first, name) == [address]
+        assert sockets() == [before]

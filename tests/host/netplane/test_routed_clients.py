@@ -13,7 +13,7 @@ from netplane.model import Attachment, HostPort, SandboxSpec
 from tests.host.netplane.lab_cluster import APP, INGRESS, PORT, Cluster
 from tests.support.cluster import eventually
 from tests.support.network_lab import Lab
-from tests.support.releases import FIFTH, code_of
+from tests.support.releases import SIXTH, code_of
 
 pytestmark = pytest.mark.host
 
@@ -172,19 +172,11 @@ def test_running_tasks_keep_their_routes(site: Site) -> None:
     def routes() -> str:
         return site.host.run("ip rule; ip -4 route show table all", site.netns)
 
-    restart(code_of(FIFTH))
-    site.start(OVERLAY, LAN, host_ports=HOST_PORTS)
+    restart(code_of(SIXTH))
+    site.start(OVERLAY, LAN, SECOND, host_ports=HOST_PORTS)
     before = routes()
-    restart()
-    assert routes() == before
-    site.connect(SECOND)  # which sets the default route anew
-    assert site.gateway() == OVERLAY_GATEWAY
-    site.answers(NODE, HOST_PORT)
-
-    site.host.call("remove", "box")
-    site.start(OVERLAY, LAN, SECOND)
-    before = routes()
-    for code in ((), (code_of(FIFTH),)):
+    for code in ((), (code_of(SIXTH),)):
         restart(*code)
         assert routes() == before
         site.answers(ON_SECOND)
+        site.answers(NODE, HOST_PORT)

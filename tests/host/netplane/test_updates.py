@@ -23,7 +23,7 @@ from tests.host.netplane.lab_cluster import PORT, Cluster
 from tests.support.cluster import eventually
 from tests.support.ingress import Node, Task, ask, run_alone, until
 from tests.support.network_lab import Lab, await_file
-from tests.support.releases import FIFTH, code_of
+from tests.support.releases import SIXTH, code_of
 
 pytestmark = pytest.mark.host
 
@@ -99,7 +99,7 @@ def test_the_proxy_is_replaced_and_serves_while_no_new_one_starts(tmp_path: Path
     assert "exited: restarting" not in run_alone(the_proxy_is_replaced, tmp_path)
 
 
-def test_the_relays_of_a_released_version_make_room_behind_a_firewall(lab: Lab) -> None:
+def test_the_relays_of_the_previous_version_make_room_behind_a_firewall(lab: Lab) -> None:
     cluster = Cluster(lab, 1)
     (host,) = cluster.hosts
     cluster.await_relay()
@@ -107,7 +107,7 @@ def test_the_relays_of_a_released_version_make_room_behind_a_firewall(lab: Lab) 
     end_all(host.directory / "run")
     eventually("no relay is left", lambda: not host.left("netplane.relays"))
     host.run(f"iptables-nft-restore < {UFW}")
-    host.start_plane(code_of(FIFTH))
+    host.start_plane(code_of(SIXTH))
     host.call("join", "node1", host.address, 4789)
     web, *others = cluster.base.services
     port = PublishedPort(protocol=Protocol.TCP, published=PORT, target=80, proxy="v1")

@@ -50,7 +50,6 @@ def test_both_families_have_the_same_frame() -> None:
     text = host_rules.frame()
     for family in ("ip", "ip6", "bridge"):
         assert text.index(f"delete table {family} shoal\n") < text.index(f"table {family} shoal {{")
-        assert f"chain {host_rules.LAYOUT} {{" in text
     assert "table bridge" not in host_rules.frame(guard=False)
 
 

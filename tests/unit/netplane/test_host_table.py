@@ -8,7 +8,6 @@ from cluster.values.ports import Protocol
 from netplane.errors import NetworkError
 from netplane.kernel.netlink.wire import NetlinkSocket
 from netplane.model import HostPort, Interface, Sandbox, SandboxRecord, SandboxSpec
-from netplane.rules.host import LAYOUT
 from netplane.rules.table import HostTable
 
 
@@ -35,7 +34,6 @@ def test_ports_that_can_not_be_carried_over_keep_no_daemon_from_starting(
 ) -> None:
     kernel = Kernel()
     HostTable(kernel, cast(NetlinkSocket, None), {}, {}).start([], [])
-    assert LAYOUT in kernel.taken[-1]
     assert "delete table ip shoal" in kernel.taken[-1]
     assert "published ports are closed until" in caplog.text
 

@@ -13,7 +13,7 @@ TOLD = (
 
 
 def test_requests_by_service_and_answer() -> None:
-    found = counts(TOLD)
+    found = counts(TOLD, {"s1": "s1", "s2": "s2"})
     assert {key: number for key, number in found.items() if number} == {
         ("s1", "begun"): 12,
         ("s1", "2xx"): 9,
@@ -21,7 +21,7 @@ def test_requests_by_service_and_answer() -> None:
         ("s1", "5xx"): 2,
     }
     assert ("s1", "1xx") in found
-    assert not counts("")
+    assert not counts("", {})
 
 
 COLUMNS = ("hrsp_2xx", "hrsp_5xx", "eresp", "srv_abrt", "econ", "wretr", "wredis")

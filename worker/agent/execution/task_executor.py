@@ -19,7 +19,6 @@ from cluster.extensions.task_ends import STAYS_UNREADY
 from cluster.networks.drivers import BRIDGE, HOST, IPVLAN, MACVLAN, NONE, OVERLAY
 from cluster.objects import Config, ContainerStatus, NodeDescription, Secret, Task
 from cluster.protocol.dataplane import NetworkRecord
-from cluster.rbac import STACK
 from cluster.seams import Clock
 from cluster.spec import ContainerSpec, PortConfig
 from cluster.states import TaskReason, TaskState
@@ -457,8 +456,6 @@ class TaskExecutor:
         if state.running:
             self._note_use(task)  # a release that keeps no such record may have started it
             await self._sidecars.adopt(task)
-            if stack := task.service_labels.get(STACK):
-                await self.network.tell_stack(container_id(task.id), stack)
             return ContainerPresence.RUNNING
         if state.status is not RuntimeStatus.CREATED:
             return ContainerPresence.ENDED
