@@ -30,7 +30,6 @@ from worker.images.store import ImageStore
 from worker.node import Machine, shoal_version
 from worker.publishing import publish_events
 from worker.runtime.oci import OCIRuntime
-from worker.runtime.resources.memory_reserve import adopt_default
 from worker.runtime.rootfs import remove_tree
 from worker.volumes.store import VolumeStore
 
@@ -53,8 +52,6 @@ async def open_engine(
     """Start the engine's parts. The stack stops them again, in reverse order."""
     data, run = Path(config.data_root).absolute(), Path(config.exec_root).absolute()
     make_folder(data, 0o711)
-    if not (data / _ENGINE_ID).exists():
-        adopt_default(data)
     run.mkdir(parents=True, exist_ok=True, mode=0o711)
     docker_root = _docker_root(data, config.docker_root)
     machine = Machine.read()

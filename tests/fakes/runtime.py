@@ -53,7 +53,7 @@ class FakeRuntime:
         self.exec_script = exec_script or (lambda id, argv: ExecResult(exit_code=0, output=b""))
         self.defaults = ContainerDefaults()
         self.controllers = Controllers(frozenset(LIMITS))
-        self.memory_reserve = MemoryReserve(Cgroups(True, ()), "/fake", dict, lambda _: None, Path("/fake"))
+        self.memory_reserve = MemoryReserve(Cgroups(True, ()), "/fake", dict, lambda _: None)
         self.fail_starts: dict[str, str] = {}  # container id → message: the next start fails
 
     async def user_namespace(self, ids: IdMap | None) -> UserNamespace | None:

@@ -46,7 +46,7 @@ from worker.runtime.process import open_process, send_signal
 from worker.runtime.recorder import Recorder
 from worker.runtime.resources.cgroups import Cgroups, detect, thaw
 from worker.runtime.resources.controllers import LIMITS, Controllers
-from worker.runtime.resources.memory_reserve import DEFAULT_APPLIES, MemoryReserve
+from worker.runtime.resources.memory_reserve import MemoryReserve
 from worker.runtime.resources.memory_rules import Consumer
 from worker.runtime.resources.own_cgroups import own_children
 from worker.runtime.security import apparmor
@@ -113,8 +113,7 @@ class OCIRuntime(Execs):
             self._clear,
             lambda config: self.before_exit(config) if self.before_exit else None,
         )
-        default = layout.root.with_name(DEFAULT_APPLIES)
-        self.memory_reserve = MemoryReserve(detected, parent, self._running, self._evicting, default)
+        self.memory_reserve = MemoryReserve(detected, parent, self._running, self._evicting)
         self._inotify: Inotify | None = None
         self._damaged: list[str] = []
         self._logs = RuntimeLogs(layout, self._table, clock, json_logs)

@@ -97,7 +97,6 @@ def _install(config: settings.DaemonConfig, *, yes: bool, keep_libraries: bool, 
     release.remove_old()
     _recommend_docker_command()
     prerelease.warn()
-    memory.warn_of_no_reserve(config)
     _print_next_steps(config)
 
 

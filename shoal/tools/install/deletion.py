@@ -13,7 +13,6 @@ from cluster.volumes.local_options import is_bind
 from shoal.tools.install.own_mounts import names_in, volume_folders
 from worker.replicated_volumes.storage import DATA
 from worker.runtime.mounts.mountinfo import parse
-from worker.runtime.resources.memory_reserve import DEFAULT_APPLIES
 from worker.volumes.places import LOST_AND_FOUND
 from worker.volumes.store import recorded_options
 
@@ -23,7 +22,7 @@ _OWN = (
     *_PARTS,
     *("csi", "docker", "docker-link", "run-output", ".ids", ".shoal-doctor-*", LOST_AND_FOUND),
     *("engine-id*", "database-runs.*", "replicated-volumes.*", "web-logins.*", "web-port.*"),
-    f"{DEFAULT_APPLIES}*",
+    "memory-reserve-default*",
 )
 """Shoal makes these names in the data root. Any other is the administrator's, as on a shared disk."""
 _LOCAL = {"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "tmpfs", "ramfs", "overlay"}

@@ -1,16 +1,12 @@
 """Keeps an installation from taking the memory that running containers need."""
 
-import os
 import re
 from pathlib import Path
 
 from cluster.errors import Conflict
 from cluster.values.quantities import amount
-from shoal.cli.output import eprint
 from shoal.daemon.settings.config import DaemonConfig
 from shoal.tools.install import remains
-from worker.runtime.resources.memory_reserve import DEFAULT_APPLIES, no_default
-from worker.runtime.resources.own_cgroups import is_private
 
 NEEDED = 128 * 2**20
 """Copying a release and starting its daemon take about half of this. The rest keeps programs' code cached."""
@@ -31,14 +27,3 @@ def check_room(config: DaemonConfig, *, ignore: bool) -> None:
             "kernel may kill a container. Add swap, drain the node or stop a large container "
             "(`docker stats --no-stream`), and try again"
         ).unless("--ignore-memory")
-
-
-def warn_of_no_reserve(config: DaemonConfig) -> None:
-    """Say if an upgraded node keeps no memory reserve, and how to get one."""
-    root = Path(config.data_root)
-    if (
-        config.memory_reserve is None
-        and is_private(config.container_cgroup)
-        and not (root / DEFAULT_APPLIES).exists()
-    ):
-        eprint(f"warning: {no_default(os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE'))}")

@@ -5,7 +5,6 @@ import pytest
 from cluster.errors import Conflict
 from shoal.daemon.settings.config import DaemonConfig
 from shoal.tools.install import commands, memory
-from worker.runtime.resources.memory_reserve import adopt_default
 
 
 class Begun(Exception):
@@ -39,13 +38,3 @@ def test_an_upgrade_needs_room_beside_containers(
     config = DaemonConfig(data_root=str(tmp_path))
     with pytest.raises(outcome):
         commands._install(config, yes=True, keep_libraries=False, ignore_memory=ignored)
-
-
-@pytest.mark.parametrize(
-    ("is_new", "reserve", "warns"), [(False, None, True), (False, 0, False), (True, None, False)]
-)
-def test_an_upgraded_node_is_told_that_it_keeps_no_reserve(tmp_path, capsys, is_new, reserve, warns) -> None:
-    if is_new:
-        adopt_default(tmp_path)
-    memory.warn_of_no_reserve(DaemonConfig(data_root=str(tmp_path), memory_reserve=reserve))
-    assert ("memory-reserve" in capsys.readouterr().err) is warns

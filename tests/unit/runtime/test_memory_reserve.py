@@ -11,7 +11,7 @@ from worker.model.container import ContainerConfig, ResourceLimits
 from worker.runtime.resources import memory_rules as rules
 from worker.runtime.resources.cgroups import Cgroups, OomCounts
 from worker.runtime.resources.controllers import Controllers
-from worker.runtime.resources.memory_reserve import DEFAULT_APPLIES, MemoryReserve, adopt_default
+from worker.runtime.resources.memory_reserve import MemoryReserve
 from worker.runtime.resources.memory_rules import MIB, Consumer
 from worker.runtime.resources.oom_kills import OomKills
 
@@ -36,8 +36,7 @@ class Host:
         self.told: list[Consumer] = []
         self.clock = Mock(monotonic=Mock(return_value=0))
         self.has()
-        self._parent, self.default = parent, folder / DEFAULT_APPLIES
-        adopt_default(folder)
+        self._parent = parent
         self.boots()
 
     def boots(self) -> None:
@@ -45,7 +44,7 @@ class Host:
         for name in list(self.used):
             self._uses(name, 0)
         self.reserve = MemoryReserve(
-            self.cgroups, self._parent, lambda: self.running, self.told.append, self.default, self.meminfo
+            self.cgroups, self._parent, lambda: self.running, self.told.append, self.meminfo
         )
 
     def has(self, swap: int = 0, huge: int = 0) -> None:
@@ -139,21 +138,16 @@ async def test_containers_that_do_not_fit_get_no_limit_and_stay(host: Host, used
     assert "memory-reserve" in host.reserve.warning
 
 
-async def test_an_upgraded_node_has_no_limit_until_its_owner_sets_one(host: Host) -> None:
-    """The node is empty at the upgrade, as after a drain, so its containers' needs are unknown."""
-    host.default.unlink()
+async def test_the_limit_follows_as_soon_as_the_containers_fit(host: Host) -> None:
+    for used in (900, 600, 800):
+        host.runs("db", used)
+        await host.looks(None)
+        assert host.limit() == 0
+    host.runs("db", 500)
     await host.looks(None)
-    host.runs("db", 800)
-    await host.looks(None)
+    assert host.limit() == 694
     assert host.killed == []
-    assert host.limit() == 0
-    assert '"306M"' in host.reserve.warning
-    host.runs("db", 300)
-    await host.looks(100 * MIB)
-    assert host.limit() == 900
     assert host.reserve.warning == ""
-    await host.looks(None)
-    assert host.limit() == 0
 
 
 @pytest.mark.parametrize("restarts", [False, True])

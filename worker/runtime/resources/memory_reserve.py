@@ -10,7 +10,6 @@ from pathlib import Path
 
 from cluster.seams import SECOND, Clock
 from cluster.system import oom_scores
-from cluster.system.state_files import write_durably
 from cluster.values.quantities import amount
 from worker.model.container import ContainerConfig
 from worker.runtime.resources import memory_rules as rules
@@ -20,9 +19,6 @@ from worker.runtime.resources.own_cgroups import is_build, is_private
 
 log = logging.getLogger("shoal.runtime")
 
-DEFAULT_APPLIES = "memory-reserve-default"
-"""A data root gets this file when it is made. One from before the reserve lacks it and has no default
-reserve, because nothing shows how much memory its containers need at their peak."""
 _PAGE = os.sysconf("SC_PAGE_SIZE")
 _RELEASE_LOOKS = 100
 """An evicted container has so many tenths of a second to give its memory back."""
@@ -30,26 +26,11 @@ _STATISTICS_LAG = 3 * SECOND
 """The kernel may add a container's figures to its parent's only at its periodic flush, every 2 s."""
 
 
-def adopt_default(data_root: Path) -> None:
-    """Record that a new node keeps the default reserve. Raises OSError."""
-    write_durably(data_root / DEFAULT_APPLIES, b"Without memory-reserve, this node keeps the default.\n")
-
-
-def no_default(total: int) -> str:
-    """Return the warning for an upgraded node with `total` bytes of memory and no `memory-reserve`."""
-    size = rules.default_reserve(total) // rules.MIB
-    return (
-        "this node was upgraded from a version without a memory reserve and keeps none, so a leak can stall "
-        f'it. If its containers can spare that much, add "memory-reserve": "{size}M" to daemon.json and run '
-        '`systemctl reload shoald`. "0" ends this warning'
-    )
-
-
 class MemoryReserve:
     """The reserve looks after the cgroup `parent`, unless that is the administrator's own.
 
     `running` returns the running containers by id. `evicting` is told of a victim before it is killed.
-    The default reserve applies only if the file `default_applies` exists.
+    A limit that running containers do not fit under waits until they do, so setting it evicts none.
 
     *Leftovers* are the files that ended containers wrote to a tmpfs of the host. The kernel still charges
     them to the common group, but no eviction can free them. They count as the host's: the limit grows.
@@ -63,15 +44,15 @@ class MemoryReserve:
         parent: str,
         running: Callable[[], Mapping[str, ContainerConfig]],
         evicting: Callable[[Consumer], None],
-        default_applies: Path,
         meminfo: Path = Path("/proc/meminfo"),
     ) -> None:
         self._cgroups, self._parent, self._meminfo = cgroups, parent, meminfo
-        self._running, self._evicting, self._default_applies = running, evicting, default_applies
+        self._running, self._evicting = running, evicting
         self._group = cgroups.memory(parent)
         self._applied = False
         self._reserve: int | None = None
         self._limit = 0  # without the leftovers
+        self._waiting = 0  # a lower limit, which the containers do not fit under yet
         self._leftovers = 0
         self._measured: int | None = None  # the group's shared MiB when the leftovers were measured
         self._just_left: list[tuple[int, int]] = []  # when a container ended, and the bytes of its files
@@ -114,7 +95,8 @@ class MemoryReserve:
         """Do what is due, and return the seconds until the next look."""
         # The group is made anew, without a limit, if it was removed while it was empty.
         lost = self._limit and not self._group.limit()
-        if not self._applied or reserve != self._reserve or lost:
+        due = self._waiting and rules.fits(self._group.held() - self._leftovers, self._waiting)
+        if not self._applied or reserve != self._reserve or lost or due:
             async with self._changing_limit:
                 await asyncio.to_thread(self.apply, reserve)
         self.protect()
@@ -143,13 +125,14 @@ class MemoryReserve:
         self._warning = warning
 
     def _apply(self, reserve: int | None) -> str:
+        self._waiting = 0
         if not is_private(self._parent):
             unused = f"memory-reserve has no effect with the cgroup-parent {self._parent}: limit that group"
             return unused if reserve else ""
-        if reserve == 0 or (reserve is None and not self._default_applies.exists()):
+        if reserve == 0:
             if self._group.limit():
                 self._group.set_limit(0)
-            return "" if reserve == 0 else no_default(self._total())
+            return ""
         if reason := self._cgroups.prepare(self._parent).refused.get("memory"):
             return f"no memory is kept for the system and Shoal: {reason}"
         self._group.directory.mkdir(parents=True, exist_ok=True)
@@ -159,10 +142,11 @@ class MemoryReserve:
         limit, held = (total - size) // _PAGE * _PAGE, self._group.held()
         fits = 0 < self._group.limit() - leftovers <= limit or rules.fits(held - leftovers, limit)
         if not fits:
+            self._waiting = limit
             return (
-                f"the memory reserve of {amount(size)} is not kept, because containers hold "
-                f"{amount(held)} of this node's {amount(total)}. It applies when shoald starts and they use "
-                "less, as after a reboot; if they need this much, set a smaller memory-reserve, or 0"
+                f"the memory reserve of {amount(size)} is not kept, because containers held "
+                f"{amount(held)} of this node's {amount(total)}. It applies as soon as they use less; if "
+                "they need this much, set a smaller memory-reserve, or 0"
             )
         self._group.set_limit(limit + leftovers)
         return ""
