@@ -22,8 +22,7 @@ class Transport(Protocol):
     async def ask(
         self, path: str, request: msgspec.Struct, kind: type[Reply], *, patient: bool = True
     ) -> Reply:
-        """Ask the managers. Raises ShoalError, OlderManagers among them; if `patient`, only after waiting for
-        a new leader."""
+        """Ask the managers. Raises ShoalError; if `patient`, only after waiting for a new leader."""
 
 
 @dataclass(frozen=True)

@@ -142,7 +142,7 @@ class Claimed(msgspec.Struct, frozen=True):
     given_up: tuple[str, ...] = ()
     """Services went on without what the node has under these names, so it exists nowhere else."""
     prunable: tuple[str, ...] | None = None
-    """Of the node's copies of guarded data, a prune may delete only these. Managers of 0.3.0 don't say."""
+    """Of the node's copies of guarded data, a prune may delete only these. None: outside of a cluster."""
     mounted: tuple[str, ...] | None = None
     """Guarded services mount these volumes. That decides for data without a claim, as a global service's."""
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from cluster import template
-from cluster.errors import InvalidArgument, NotFound
+from cluster.errors import InvalidArgument
 from cluster.objects import ReplicatedVolume, SetAside, Task
 from cluster.objects.data_claim import DatabaseRun
 from cluster.rbac import SHOAL, Caller, owner_label
@@ -33,10 +33,6 @@ MIB = 1 << 20
 MIN_SIZE, MAX_SIZE = 64 * MIB, 15 << 40
 """A file on ext4 has less than 16 TiB."""
 MIN_REBUILD_AFTER, DEFAULT_REBUILD_AFTER = 10 * SECOND, 300 * SECOND
-
-
-class OlderManagers(NotFound):
-    """The manager that was asked is of a release that does not know the request."""
 
 
 class Wanted(NamedTuple):
@@ -263,7 +259,7 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 class Storage(msgspec.Struct, frozen=True):
-    """The managers say whether volumes may move into disk images, which earlier releases can't open."""
+    """Nodes of 0.5.0 ask the managers whether volumes may move into disk images."""
 
     images: bool = True
 

@@ -20,7 +20,7 @@ from cluster.volumes.backup import (
     VolumeSource,
     VolumeTarget,
 )
-from cluster.volumes.replicated import DRIVER, Locate, Located, Named, OlderManagers
+from cluster.volumes.replicated import DRIVER, Locate, Located, Named
 from cluster.volumes.set_aside import copy_name
 from shoal.backup import own_node
 from shoal.backup.coverage import UNUSED, volumes_of
@@ -180,12 +180,9 @@ async def _for_local_copy(node: ThisNode, there: Located, target: VolumeTarget, 
     new name, the order gets those options too. Raises Conflict if the `device` path in those options overlaps
     the original volume's device on the same node.
     """
-    try:
-        known = await calls.COPY_MARKS(
-            node.volumes.managers, RestoredCopy(target.name, there.node_id, target.origin)
-        )
-    except OlderManagers:
-        return order
+    known = await calls.COPY_MARKS(
+        node.volumes.managers, RestoredCopy(target.name, there.node_id, target.origin)
+    )
     if target.original_device is not None and known.options:
         device, original = PurePosixPath(known.options["device"]), PurePosixPath(target.original_device)
         overlaps = bool(target.original_device) and (
@@ -266,7 +263,7 @@ async def ordered(node: ThisNode, there: Located, name: str, order: Order) -> As
 
     `name` is the volume's name. Raises ShoalError.
     """
-    connection = node.volumes.managers.copy(name, there.node_id, still=False, address=there.address)
+    connection = node.volumes.managers.copy(name, there.node_id, address=there.address)
     if order.action == "capture" and (own := node.membership()) and own.node_id == there.node_id:
         connection = own_node.stream_to(node.volumes, own.node_id, name)
     async with connection as stream:

@@ -334,7 +334,7 @@ class Agent:
             case VolumesChanged() if self.volumes is not None:
                 self.volumes.changed(message.sync)
             case VolumeWanted() if self.volumes is not None:
-                self.volumes.wanted(message.transfer, message.volume, still=message.still, peer=message.peer)
+                self.volumes.wanted(message.transfer, message.volume, message.peer)
             case TaskWanted() if self.moves is not None:
                 self.moves.wanted(message)
             case UsersChanged() if self.users is not None:

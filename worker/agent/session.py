@@ -52,7 +52,7 @@ LEAVE_SECONDS = 1.0
 LEAVE_TIMEOUT = 2 * SECOND
 """A leaving node waits this long for a session that is being opened, as after its demotion."""
 RESTART_ACK_TIMEOUT = 5 * SECOND
-"""A restarting daemon waits this long for the leader to store its announcement. Up to 0.4.0, none answers."""
+"""A restarting daemon waits this long for the leader to store its announcement."""
 POLL = 20 * MILLISECOND
 """The agent polls at this interval while it waits for a session."""
 FORMER_MANAGERS = 16

@@ -22,15 +22,13 @@ from cluster.volumes.set_aside import copy_name, stamp_at
 from worker.replicated_volumes import disk
 from worker.replicated_volumes.copying import stamps
 from worker.replicated_volumes.copying.pipes import CopyFailed
-from worker.replicated_volumes.copying.stamps import Stamps, touch_changed
+from worker.replicated_volumes.copying.stamps import Stamps
 from worker.replicated_volumes.replacements import Journal, inode_of
 from worker.replicated_volumes.state import State
 from worker.replicated_volumes.storage import ASIDE, DATA, EARLIER, INCOMING, Storage
 from worker.runtime.rootfs import remove_tree
 from worker.syscalls import sync_file_system
 from worker.volumes.store import check_unmounted, size_of
-
-__all__ = ["Contents", "new_set_aside", "touch_changed"]
 
 MAX_TIME = 2**63 - 1
 """Modification times are capped at this: a file's may be later than the cluster's state can hold."""
@@ -51,9 +49,9 @@ class Contents(Storage):
 
     # --- copies by rsync ----------------------------------------------------------------------------------
 
-    def begin(self, now: Stamps | None = None) -> tuple[Path, list[Path]]:
+    def begin(self, now: Stamps) -> tuple[Path, list[Path]]:
         """Return the folder for a copy, and others that have much of what will be in it. `now`: the stamps of
-        the source's files, if it sends any."""
+        the source's files."""
         incoming, earlier = self._root / INCOMING, self._root / EARLIER
         like: list[Path] = []
         if self.storage == FOLDER:
@@ -67,18 +65,14 @@ class Contents(Storage):
         decode = msgspec.msgpack.Decoder(Stamps).decode
         before: Stamps = read_or_report(self._stamps, decode, "all files are compared") or {}
         self._stamps.unlink(missing_ok=True)
-        for folder in (like or [incoming]) if now is not None else ():
-            stamps.outdate(folder, before, now or {})
+        for folder in like or [incoming]:
+            stamps.outdate(folder, before, now)
         return incoming, like
 
-    def passed(self, source: Stamps | int) -> None:
-        """Note that a copy by rsync has ended; `source`: the stamps, or else the time at which it began."""
-        incoming = self._root / INCOMING
-        if isinstance(source, int):
-            touch_changed(incoming, source)
-        else:
-            sync_file_system(str(incoming))
-            write_durably(self._stamps, msgspec.msgpack.encode(source))
+    def passed(self, source: Stamps) -> None:
+        """Note that a copy by rsync has ended, with the stamps of the source's files."""
+        sync_file_system(str(self._root / INCOMING))
+        write_durably(self._stamps, msgspec.msgpack.encode(source))
 
     def finish(self, state: State | None = None) -> None:
         """Put the whole copy by rsync in the content's place."""

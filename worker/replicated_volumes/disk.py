@@ -88,12 +88,6 @@ def mount(image: Path, target: Path) -> None:
             os.close(descriptor)
 
 
-def stop_discarding(target: Path) -> None:
-    """Give a mount that an earlier release has left today's options."""
-    with suppress(OSError):  # it has failed, and is mounted anew
-        syscalls.mount("", str(target), "", syscalls.MS_REMOUNT | _MS_NOATIME, _OPTIONS)
-
-
 def unmount(target: Path) -> None:
     """Unmount what is there; an image's loop device goes with its last mount."""
     while is_mount_point(target) and syscalls.unmount(str(target)):

@@ -95,15 +95,6 @@ class Freezer:
         self._watchdog.disarm("thaw", hold.name)
 
 
-def let_go(data: Path) -> None:
-    """Thaw the containers that a killed daemon of an earlier release has left frozen for this volume."""
-    mark = data.with_name("still")
-    with suppress(FileNotFoundError):
-        for line in mark.read_text().splitlines():
-            thaw(Path(line))
-        mark.unlink()
-
-
 def _now() -> float:
     return asyncio.get_running_loop().time()
 

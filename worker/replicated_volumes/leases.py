@@ -14,7 +14,7 @@ from cluster.protocol.codec import UNREADABLE
 from cluster.seams import SECOND, Clock
 from cluster.volumes import calls
 from cluster.volumes.leases import Grant, Held, Holder, LeaseRequest, Promise, fences, lease_time
-from cluster.volumes.replicated import DRIVER, OlderManagers
+from cluster.volumes.replicated import DRIVER
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.managers import Managers
 from worker.replicated_volumes.storage import READ_ONLY
@@ -116,11 +116,8 @@ class VolumeLeases:
 
     async def acquire(self, name: str) -> None:
         """Get the lease of a volume that the managers have just given this node. Raises ShoalError."""
-        try:
-            if name not in await self._renew(patient=True):
-                raise Unavailable(f"volume {name}: the managers don't count this node as up, or as its owner")
-        except OlderManagers:  # they fail over without asking, so nothing is gained by stopping
-            self._put(Lease(Grant(name, self._local.contents(name).state.generation, 0), 0))
+        if name not in await self._renew(patient=True):
+            raise Unavailable(f"volume {name}: the managers don't count this node as up, or as its owner")
 
     async def run(self) -> None:
         """Keep the leases until cancelled."""

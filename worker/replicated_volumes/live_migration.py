@@ -163,7 +163,7 @@ class LiveMigrations:
             try:
                 async with self._managers.give(wanted.transfer) as stream:
                     try:
-                        images = await self._written(id, pair, connections=wanted.connections)
+                        images = await self._written(id, pair)
                     except (ShoalError, OSError) as error:
                         log.warning("task %s can't move with its memory: %s", pair.old, error)
                         await stream.send(str(error).encode())
@@ -176,11 +176,8 @@ class LiveMigrations:
                 await asyncio.shield(asyncio.to_thread(self._discard, id))
         await self._settle(id, pair)
 
-    async def _written(self, id: str, pair: Pair, *, connections: bool) -> Path:
-        """Hold a container still and write it down. If that fails, it goes on. Raises ShoalError, OSError.
-
-        `connections`: the other node knows what to do with them.
-        """
+    async def _written(self, id: str, pair: Pair) -> Path:
+        """Hold a container still and write it down. If that fails, it goes on. Raises ShoalError, OSError."""
         config, state = self._runtime.get(id)
         mark = self._mark(id)
         if state.status is ContainerStatus.PAUSED and not mark.exists():
@@ -189,23 +186,23 @@ class LiveMigrations:
         _check_mounts(config)
         place = await asyncio.to_thread(self._emptied, id)
         mark.write_bytes(msgspec.json.encode(pair))
-        addresses = self._connections.addresses(id) if connections else {}
+        addresses = self._connections.addresses(id)
         try:
             # First the silence: then the program still takes the connections that are being made.
             if addresses:
                 await self._connections.hold(id)
             if state.status is not ContainerStatus.PAUSED:
                 await self._runtime.pause(id)
-            await self._write(id, place / _IMAGES, addresses, within=connections)
+            await self._write(id, place / _IMAGES, addresses)
         except BaseException:
             await asyncio.shield(self._resume(id))
             raise
         return place / _IMAGES
 
-    async def _write(self, id: str, images: Path, addresses: dict[str, str], *, within: bool) -> None:
+    async def _write(self, id: str, images: Path, addresses: dict[str, str]) -> None:
         """With its connections, if they can be written."""
         write = partial(
-            self._runtime.checkpoint, id, images, leave_running=True, with_files=True, within=within
+            self._runtime.checkpoint, id, images, leave_running=True, with_files=True, within=True
         )
         closed = ""
         if addresses:

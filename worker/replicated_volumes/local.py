@@ -9,13 +9,11 @@ from pathlib import Path
 from typing import ParamSpec, TypeVar
 
 from cluster.cancellation import whole
-from cluster.errors import Conflict, NotFound, ShoalError, Unavailable
+from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.objects.replicated_volume import ReplicatedData
-from cluster.volumes import calls
-from cluster.volumes.replicated import DRIVER, FOLDER, REPLICATION, SYNC, Named, OlderManagers
+from cluster.volumes.replicated import DRIVER, FOLDER, REPLICATION, SYNC
 from worker.replicated_volumes import disk
 from worker.replicated_volumes.contents import Contents
-from worker.replicated_volumes.managers import Managers
 from worker.replicated_volumes.mirrors import Mirrors
 from worker.replicated_volumes.writers import Writers
 from worker.runtime.oci import OCIRuntime
@@ -51,8 +49,8 @@ def minding_room(contents: Contents) -> Callable[[bytes], Awaitable[None]]:
 class LocalVolumes:
     """This registry holds the volumes. The holder of a volume's lock may change it and start containers."""
 
-    def __init__(self, store: VolumeStore, runtime: OCIRuntime, managers: Managers | None = None) -> None:
-        self.store, self.runtime, self._managers = store, runtime, managers
+    def __init__(self, store: VolumeStore, runtime: OCIRuntime) -> None:
+        self.store, self.runtime = store, runtime
         self._contents: dict[str, Contents] = {}
         self._locks: dict[str, asyncio.Lock] = {}
         self.starts: Counter[str] = Counter()
@@ -141,31 +139,15 @@ class LocalVolumes:
         self.store.create(name, driver=DRIVER, labels=labels, options=options)
         return await self.open(name)
 
-    async def images_allowed(self, name: str, *, patient: bool = False) -> bool:
-        """Tell whether the cluster is past going back to a release without disk images. Raises ShoalError."""
-        if self._managers is None or not self._managers.present:
-            return True
-        try:
-            return (await calls.STORAGE(self._managers, Named(name), patient=patient)).images
-        except OlderManagers:
-            return False
-
-    async def try_image(self, name: str, *, patient: bool = False) -> None:
-        """Move a volume that no container runs on into a disk image, if this node can have one.
-
-        `patient`: the volume is about to get its data, and would stay in a folder for good. So the managers'
-        answer is waited for, and Unavailable is raised without one.
-        """
+    async def try_image(self, name: str) -> None:
+        """Move a volume that no container runs on into a disk image, if this node can have one."""
         contents = self.contents(name)
         if self.is_sync(name):
             return
         if contents.storage == FOLDER and not disk.lacking() and not self.running(name):
             try:
-                if await self.images_allowed(name, patient=patient) and not self.running(name):
-                    await blocking(contents.pack)
+                await blocking(contents.pack)
             except (ShoalError, OSError) as error:
-                if patient and isinstance(error, Unavailable):
-                    raise
                 log.warning("volume %s stays in a plain folder: %s", name, error)
 
     async def remove(self, name: str) -> None:

@@ -15,9 +15,7 @@ class Managers(Transport, Protocol):
     def present(self) -> bool:
         """Tell whether this node is in a cluster."""
 
-    def copy(
-        self, volume: str, source: str, *, still: bool, address: str = ""
-    ) -> AbstractAsyncContextManager[Stream]:
+    def copy(self, volume: str, source: str, *, address: str = "") -> AbstractAsyncContextManager[Stream]:
         """Connect to a node about a volume: at its address, or else through the leader. Raises ShoalError."""
 
     def give(self, transfer: str) -> AbstractAsyncContextManager[Stream]:

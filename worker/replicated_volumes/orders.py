@@ -129,10 +129,6 @@ class Orders:
                 if volume.driver == DRIVER:
                     raise Conflict(f"volume {name} stays in a plain folder: on its node, {why}")
                 return Done()
-            if not await self._local.images_allowed(name):
-                if volume.driver == DRIVER:
-                    raise Conflict(f"volume {name} stays in a plain folder until `shoal cluster finalize`")
-                return Done()
             try:
                 await writers.check()
                 await blocking(contents.pack)

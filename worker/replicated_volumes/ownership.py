@@ -20,7 +20,6 @@ from cluster.volumes.replicated import (
     Disown,
     Mounted,
     Mounting,
-    OlderManagers,
     options,
 )
 from worker.replicated_volumes import disk
@@ -69,7 +68,7 @@ class Ownership:
         self._local.check_async(name)
         contents = await self._local.open(name)
         state = contents.state
-        owned = state.role == "present" or (not state.role and state.generation > 0)  # by an earlier release
+        owned = state.role == "present" or (not state.role and state.generation > 0)
         if empty and owned and state.generation >= generation - 1:
             log.warning(
                 "volume %s keeps its data, of which the managers did not know when it was removed", name
@@ -94,8 +93,7 @@ class Ownership:
 
     async def _disown(self, said: Disown) -> ShoalError:
         """Tell the managers that the present data is not here; return the error for whoever wanted it."""
-        with suppress(OlderManagers):
-            await calls.DISOWN(self._managers, said, patient=False)
+        await calls.DISOWN(self._managers, said, patient=False)
         self._leases.forget(said.volume)
         return _gone(said.volume)
 
@@ -112,8 +110,7 @@ class Ownership:
     async def confirm(self, name: str) -> None:
         """Ask the managers whether this node owns a volume, and own it. Raises ShoalError, OSError."""
         async with self._local.lock(name):
-            with suppress(OlderManagers):
-                await self._claim(Mounting(name))
+            await self._claim(Mounting(name))
 
     # --- worker.volumes.gate.VolumeGate -------------------------------------------------------------------
 
@@ -157,7 +154,7 @@ class Ownership:
                     said = await self._ask(asked, START_TIMEOUT_SECONDS)
                     if said.exists:
                         return await self._obey(asked, said)
-        except (Unavailable, TimeoutError, OlderManagers):
+        except (Unavailable, TimeoutError):
             if name in self.names and not here:
                 return f"volume {name} is replicated, and its data is on another node"
         if self._local.is_sync(name) and not self._local.mirrors.usable(name):
@@ -227,8 +224,6 @@ class Ownership:
                 volume = self._local.store.get(name)
                 async with asyncio.timeout(START_TIMEOUT_SECONDS):
                     await self._claim(Mounting(name, True, volume.options, volume.labels))
-        except OlderManagers:
-            return
         except (Unavailable, TimeoutError) as error:
             if not self._leases.valid(name):
                 raise Unavailable(
@@ -257,7 +252,7 @@ class Ownership:
             contents = await self._local.create(name, asked.labels, asked.options)
             await self.own(name, said.generation, empty=said.empty, has_copies=said.has_copies)
             if not said.plain and contents.is_empty():
-                await self._local.try_image(name, patient=True)
+                await self._local.try_image(name)
         return said.refusal
 
 

@@ -27,12 +27,10 @@ _BY_DUMP = "back it up by a dump, or while less is written"
 
 
 class PointInTime(NamedTuple):
-    """A point-in-time view is a folder with the data, and its files' `stamps` if requested. `writers` are the
-    containers that are frozen meanwhile, if it is the volume's own folder."""
+    """A point-in-time view is a folder with the data, and its files' `stamps`."""
 
     folder: Path
     stamps: Stamps
-    writers: Writers | None = None
 
 
 class PointInTimeViews:
@@ -57,23 +55,22 @@ class PointInTimeViews:
         return PointInTime(contents.data, await self._stamps(contents, contents.data, since))
 
     @asynccontextmanager
-    async def of(self, name: str, contents: Contents, *, stamped: bool) -> AsyncIterator[PointInTime]:
+    async def of(self, name: str, contents: Contents) -> AsyncIterator[PointInTime]:
         """Hold the data as it is now, for the block; in a plain folder its containers may be frozen
         meanwhile. Raises ShoalError, also at the end if the data has changed."""
         since = await self._synced(contents) if contents.storage != IMAGE else self._clock.now()
         if contents.storage == IMAGE:
             async with self.snapshot(name, contents, "once") as path:
-                yield PointInTime(path, await self._stamps(contents, path, since) if stamped else {})
+                yield PointInTime(path, await self._stamps(contents, path, since))
         elif self._local.running(name) and await self.cheap(name, contents):
             async with self._turn(name), snapshot.place_for(contents.data) as place:
                 async with self._frozen(name):
-                    stamps_now = await self._stamps(contents, contents.data, since) if stamped else {}
+                    stamps_now = await self._stamps(contents, contents.data, since)
                     await snapshot.make(contents.data, place)
                 yield PointInTime(place, stamps_now)
         else:
-            async with self._frozen(name) as writers:
-                stamps_now = await self._stamps(contents, contents.data, since) if stamped else {}
-                yield PointInTime(contents.data, stamps_now, writers)
+            async with self._frozen(name):
+                yield PointInTime(contents.data, await self._stamps(contents, contents.data, since))
 
     @asynccontextmanager
     async def copied(
@@ -191,14 +188,14 @@ class PointInTimeViews:
                     await blocking(contents.drop_snapshot, label)
 
     @asynccontextmanager
-    async def _frozen(self, name: str, seconds: float | None = None) -> AsyncIterator[Writers]:
+    async def _frozen(self, name: str, seconds: float | None = None) -> AsyncIterator[None]:
         starts = self._local.starts[name]
         try:
             async with (
                 self._quiet(name) as writers,
                 self._freezer.holding(self._local.groups(writers.running), seconds),
             ):
-                yield writers
+                yield
         except TimeoutError as error:
             volume, advice = self._local.store.get(name), _BY_DUMP
             if volume.driver == DRIVER and not volume.path.is_mount() and not disk.lacking():

@@ -12,11 +12,11 @@ from cluster.cancellation import whole
 from cluster.errors import ShoalError
 from cluster.seams import SECOND, Clock
 from cluster.volumes import calls
-from cluster.volumes.replicated import IMAGE, Named, OlderManagers, Wanted
+from cluster.volumes.replicated import IMAGE, Named, Wanted
 from worker.replicated_volumes.contents import Contents, new_set_aside
 from worker.replicated_volumes.copying import rsync
 from worker.replicated_volumes.copying.link import HELLO, Link, Offer, Order, Purpose, linked
-from worker.replicated_volumes.copying.pipes import CopyFailed, Stream, pipe
+from worker.replicated_volumes.copying.pipes import CopyFailed, pipe
 from worker.replicated_volumes.copying.stamps import Stamps
 from worker.replicated_volumes.grace import Grace
 from worker.replicated_volumes.local import LocalVolumes, blocking, minding_room
@@ -52,23 +52,19 @@ class CopyReceiver:
         """See to it that a volume's content may be replaced: set it aside, if it may hold writes that are
         nowhere else. Return the volume's lineage. Raises ShoalError, OSError."""
         contents = await self._local.open(name)
-        try:
-            verdict = await calls.VERDICT(self._managers, Named(name))
-        except OlderManagers:
-            verdict = None
-        stale = verdict.owner or not verdict.generation if verdict else generation < contents.state.generation
-        state = contents.state
-        newer = verdict is not None and state.role == "present" and state.generation > verdict.generation
+        verdict, state = await calls.VERDICT(self._managers, Named(name)), contents.state
+        stale = verdict.owner or not verdict.generation
+        newer = state.role == "present" and state.generation > verdict.generation
         if stale or (newer and self._grace.lasts(name, state.generation)):
             self._changed()
             raise CopyFailed(f"this node's data of volume {name} is newer than the managers' state")
-        if verdict is not None and state.role == "present" and 0 < verdict.handed_over == state.generation:
+        if state.role == "present" and 0 < verdict.handed_over == state.generation:
             await blocking(contents.note, msgspec.structs.replace(state, handed_over=True))
         if self._local.running(name):
             raise CopyFailed("a container of this node uses the copy")
         if not replaceable(contents.state, verdict) and not contents.is_empty():
             await whole(self._set_aside(name, contents))  # a new assignment cancels this one at any time
-        return verdict.lineage if verdict else 0
+        return verdict.lineage
 
     async def _set_aside(self, name: str, contents: Contents) -> None:
         old = new_set_aside("overtaken" if contents.state.generation else "found", self._clock.now())
@@ -89,7 +85,7 @@ class CopyReceiver:
         contents = await self._local.create(name, dict(wanted.labels))
         state = State("copy", source.generation, await self.make_way(name, source.generation))
         if not wanted.plain:
-            await self._local.try_image(name, patient=True)
+            await self._local.try_image(name)
         try:
             for still in (purpose == "last", True):
                 begun = self._clock.monotonic()
@@ -108,12 +104,10 @@ class CopyReceiver:
             bases = tuple(await blocking(contents.snapshots))
             await blocking(contents.keep_snapshots, bases)
             order = msgspec.structs.replace(order, bases=bases)
-        still = order.still and order.purpose != "last"
-        async with self._managers.copy(name, source.node_id, still=still, address=source.address) as stream:
+        async with self._managers.copy(name, source.node_id, address=source.address) as stream:
             frames = aiter(stream)
-            first = await anext(frames, b"")
-            if first != HELLO:
-                return await self._from_older(stream, first, contents, order, state)
+            if await anext(frames, b"") != HELLO:
+                raise CopyFailed("the node that has the content does not give it: its log says why")
             async with linked(stream, frames) as link:
                 await link.send_message(order)
                 offer = await link.hear(Offer)
@@ -130,20 +124,6 @@ class CopyReceiver:
             if finished:
                 await blocking(contents.finish, state)
         return offer.whole
-
-    async def _from_older(
-        self, stream: Stream, since: bytes, contents: Contents, order: Order, state: State
-    ) -> bool:
-        """Copy from a node of the first release with such volumes, or under a leader of it."""
-        if not since.isdigit():
-            raise CopyFailed("the node that has the content does not give it: its log says why")
-        target, like = await blocking(contents.begin)
-        await rsync.take(stream, target, like, changing=not order.still)
-        if order.purpose != "last":
-            await blocking(contents.passed, int(since))
-        if order.still:
-            await blocking(contents.finish, state)
-        return order.still
 
 
 async def _receive(link: Link, contents: Contents, offer: Offer) -> Stamps:

@@ -3,17 +3,15 @@
 import msgspec
 
 from cluster.errors import Conflict
-from cluster.seams import Clock
 from cluster.volumes.replicated import IMAGE
 from worker.replicated_volumes.contents import Contents
 from worker.replicated_volumes.copying import rsync
 from worker.replicated_volumes.copying.link import Link, Offer, Order
-from worker.replicated_volumes.copying.pipes import PIECE, Stream, pipe
+from worker.replicated_volumes.copying.pipes import PIECE, pipe
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.ownership import Ownership
 from worker.replicated_volumes.point_in_time import PointInTime, PointInTimeViews, reading_snapshots
-from worker.replicated_volumes.writers import CheckedStream
 from worker.runtime.spawn import find_program
 
 
@@ -26,10 +24,9 @@ class CopySender:
         ownership: Ownership,
         leases: VolumeLeases,
         moments: PointInTimeViews,
-        clock: Clock,
     ) -> None:
         self._local, self._ownership, self._leases = local, ownership, leases
-        self._moments, self._clock = moments, clock
+        self._moments = moments
 
     async def copy(self, link: Link, name: str, peer: str, order: Order) -> bool:
         """Give a copy, and tell whether it is of one moment; the caller ends the link's part. Raises
@@ -45,27 +42,12 @@ class CopySender:
             async with reading_snapshots(contents, order.bases):
                 await self._send_snapshot(link, name, contents, peer, order.bases)
         elif order.still or (order.purpose != "prepare" and await self._moments.cheap(name, contents)):
-            async with self._moments.of(name, contents, stamped=True) as moment:
+            async with self._moments.of(name, contents) as moment:
                 await _rsync(link, moment, whole=True)
         else:
             await _rsync(link, await self._moments.live(contents), whole=False)
             return False
         return True
-
-    async def copy_for_older(self, stream: Stream, name: str, *, still: bool) -> None:
-        """Give a copy to a node of the first release with such volumes, or under a leader of it."""
-        contents = await self._ownership.present(name)
-        await self._leases.acquire(name)
-        since = self._clock.now()
-        live = await self._moments.live(contents)
-        await stream.send(str(since).encode())
-        if not still:
-            await rsync.give(live.folder, stream)
-            return
-        async with self._moments.of(name, contents, stamped=False) as moment:
-            await rsync.give(
-                moment.folder, CheckedStream(stream, moment.writers) if moment.writers else stream
-            )
 
     async def _check_writers(self, name: str, *, last: bool) -> None:
         """Raise Conflict if a container would go on writing here after the data has moved."""

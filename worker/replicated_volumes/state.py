@@ -51,13 +51,10 @@ def believed(record: State | None, owned: int, *, owned_later: bool, empty: bool
     return replace(record, for_image=False)  # the files may be the image's, or anybody's
 
 
-def replaceable(state: State, verdict: Verdict | None) -> bool:
-    """Tell whether all of a folder's files live on elsewhere, so that they need not be set aside. `verdict`
-    is None where the managers are too old to give one."""
+def replaceable(state: State, verdict: Verdict) -> bool:
+    """Tell whether all of a folder's files live on elsewhere, so that they need not be set aside."""
     if state.role == "blank":
         return state.for_image
-    if verdict is None:
-        return state.role != "present"
     if state.generation > verdict.generation:  # the managers were restored from a backup
         return False
     if verdict.obsolete and 0 < state.generation < (verdict.removed_in or verdict.generation):

@@ -14,11 +14,11 @@ from cluster.seams import SECOND, Clock
 from cluster.volumes import calls
 from cluster.volumes.replicated import DRIVER, Answer, Named, Peer, Use, Wanted, volumes_of
 from worker.model.task_ids import container_id
-from worker.replicated_volumes.assignments import RETRY, AssignedCopies, next_copy
+from worker.replicated_volumes.assignments import RETRY, AssignedCopies
 from worker.replicated_volumes.copying.link import HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.copying.pipes import CopyFailed, Stream
 from worker.replicated_volumes.disk import spare
-from worker.replicated_volumes.freezer import Freezer, let_go
+from worker.replicated_volumes.freezer import Freezer
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.local_catalog import RemovedStacks
@@ -37,8 +37,6 @@ from worker.runtime.oci import OCIRuntime
 from worker.runtime.stopping import KILL
 from worker.volumes.claimed import outdated_volumes
 from worker.volumes.store import VolumeStore
-
-__all__ = ["Managers", "ReplicatedVolumes", "UserOrders", "next_copy"]
 
 log = logging.getLogger("shoal.volumes")
 
@@ -90,13 +88,13 @@ class ReplicatedVolumes:
         """`names` is the file that stores the names of the cluster's replicated volumes. `mirrors` loads
         the keeper of sync volumes."""
         self.managers, self._clock = managers, clock
-        local = self._local = LocalVolumes(store, runtime, managers)
+        local = self._local = LocalVolumes(store, runtime)
         local.load_mirrors = mirrors
         self._leases = VolumeLeases(local, managers, watchdog, clock)
         self._leases.on_read_only = self.changed
         self.gate = Ownership(local, managers, self._leases, names)
         self._moments = PointInTimeViews(local, Freezer(watchdog, clock), clock)
-        self._giving = CopySender(local, self.gate, self._leases, self._moments, clock)
+        self._giving = CopySender(local, self.gate, self._leases, self._moments)
         self._taking = CopyReceiver(local, managers, clock, self.changed)
         self._orders = Orders(local, managers, self.gate, self._moments, clock)
         self.sync_orders: Callable[..., UserOrders] | None = None
@@ -146,7 +144,7 @@ class ReplicatedVolumes:
                         await blocking(contents.note, State("blank", for_image=True))
                     contents.limit(max(contents.capacity, wanted.capacity))
                     if not wanted.plain:
-                        await self._local.try_image(name, patient=True)
+                        await self._local.try_image(name)
 
     async def take_over(self, task: Task) -> None:
         """Get the present data, once nobody else uses it. Raises ShoalError when it can't be had."""
@@ -218,7 +216,6 @@ class ReplicatedVolumes:
                     if self._local.is_sync(volume.name):
                         await self._tried(volume.name, self._moments.clear(volume.name))
                         continue
-                    let_go(volume.path)
                     await self._tried(volume.name, self._local.recover(volume.name))
                 group.create_task(self._mind_owned(), name="owned volumes")
                 await self._follow_assignments()
@@ -330,19 +327,16 @@ class ReplicatedVolumes:
 
     # --- for other nodes ----------------------------------------------------------------------------------
 
-    def wanted(self, transfer: str, name: str, *, still: bool, peer: str = "") -> None:
+    def wanted(self, transfer: str, name: str, peer: str) -> None:
         """Serve a node that waits at the leader."""
-        task = asyncio.create_task(self._give(transfer, name, still, peer), name=f"give volume {name}")
+        task = asyncio.create_task(self._give(transfer, name, peer), name=f"give volume {name}")
         self._serving.add(task)
         task.add_done_callback(self._serving.discard)
 
-    async def _give(self, transfer: str, name: str, still: bool, peer: str) -> None:
+    async def _give(self, transfer: str, name: str, peer: str) -> None:
         try:
             async with self.managers.give(transfer) as stream:
-                if peer:
-                    await self.serve(stream, name, peer)
-                else:
-                    await self._giving.copy_for_older(stream, name, still=still)
+                await self.serve(stream, name, peer)
         except ConnectionError as error:  # the other node says why
             log.info("can't send a volume to another node", extra={"volume": name, "reason": str(error)})
         except (ShoalError, OSError) as error:

@@ -36,10 +36,8 @@ class Watchdog(Protocol):
 class ProcessWatchdog:
     """This watchdog is a separate process. `folder` holds its orders, on a tmpfs."""
 
-    def __init__(self, folder: Path, signs_of_life: tuple[Path, Path] | None = None) -> None:
-        """`signs_of_life` are shoald's PID file and the agent's journal. By them the watchdog sees that a
-        release which does not know it has got the node, and withdraws its orders."""
-        self._folder, self._signs_of_life = folder, signs_of_life or ()
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
 
     def arm(self, action: Action, name: str, until: int, groups: Iterable[Path], note: bytes = b"") -> None:
         """Give an order, and see that a watchdog runs. Raises Unavailable, OSError."""
@@ -59,8 +57,7 @@ class ProcessWatchdog:
         order.with_suffix(".note").unlink(missing_ok=True)
 
     def resume(self) -> list[bytes]:
-        """End the freezes of an earlier shoald, which answers the roll call, and return the notes of its
-        other orders. Call it before the agent starts."""
+        """End the freezes of an earlier shoald, and return the notes of its other orders."""
         for order in self._folder.glob("thaw-*.order"):
             for group in order.read_text().splitlines()[1:]:
                 thaw(Path(group))
@@ -74,7 +71,7 @@ class ProcessWatchdog:
         return self._folder / f"{action}-{hashlib.sha256(name.encode()).hexdigest()[:32]}.order"
 
     def _replace(self) -> None:
-        """Start this release's watchdog; only then end the one that runs, which goes with its lock."""
+        """Start this version's watchdog; only then end the one that runs, which goes with its lock."""
         lock, former = self._folder / "lock", self._folder / "lock.former"
         try:
             lock.touch()
@@ -93,8 +90,7 @@ class ProcessWatchdog:
             except BlockingIOError:
                 return
             fcntl.flock(lock, fcntl.LOCK_UN)  # a child that is being started may have the descriptor, too
-        paths = map(str, (self._folder, *self._signs_of_life))
-        command = (sys.executable, "-I", "-S", watchdog_process.__file__, *paths)
+        command = (sys.executable, "-I", "-S", watchdog_process.__file__, str(self._folder))
         null = subprocess.DEVNULL
         if subprocess.run(
             command, stdin=null, stdout=null, stderr=null, cwd="/", env={}, check=False

@@ -1,13 +1,11 @@
 """Tracks who may write to a volume during a copy. Running containers are frozen; one that starts
 meanwhile would make the copy inconsistent, so the copy is aborted."""
 
-from collections.abc import AsyncIterator
 from contextlib import suppress
 
 from cluster.errors import NotFound
 from worker.model.container import ContainerStatus
 from worker.replicated_volumes.copying.pipes import WriterStarted
-from worker.replicated_volumes.copying.rsync import Stream
 from worker.runtime.oci import OCIRuntime
 from worker.volumes.store import VolumeStore
 
@@ -44,19 +42,3 @@ class Writers:
             before, ran = self._starts.get(id, (0, False))
             if started_at != before or (runs and not ran):
                 raise WriterStarted
-
-
-class CheckedStream:
-    """This stream passes on only data that was read while no other container ran."""
-
-    def __init__(self, stream: Stream, writers: Writers) -> None:
-        self._stream = stream
-        self._writers = writers
-
-    def __aiter__(self) -> AsyncIterator[bytes]:
-        return aiter(self._stream)
-
-    async def send(self, data: bytes) -> None:
-        """Check the writers, then send data. Raises CopyFailed, OSError."""
-        await self._writers.check()
-        await self._stream.send(data)

@@ -277,8 +277,6 @@ async def _ask(store: MembershipStore, node: Membership, *, brief: bool = False)
                 continue
             if said.status < 400:
                 return msgspec.json.decode(said.text, type=ClusterDiagnosis)
-            if said.status == 404:
-                raise Unavailable("the managers are of an older version, which can't ask the nodes")
             tried.append(f"{manager.address}: {said.text}")
     raise Unavailable(
         f"no manager answers this node ({'; '.join(tried) or 'it knows none'}): see that they run, and that "

@@ -12,12 +12,12 @@ from aiohttp import web
 from yarl import URL
 
 from cluster import earlier_messages
-from cluster.errors import Conflict, ErrorCode, Unavailable
+from cluster.errors import Conflict, Unavailable
 from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.seams import SECOND, Clock
 from cluster.volumes import calls
 from cluster.volumes.leases import Holder, Promise
-from cluster.volumes.replicated import Named, OlderManagers
+from cluster.volumes.replicated import Named
 from manager.api.routes import NOT_DONE
 from manager.replicated_volumes.transfers import notice_loss
 from shoal.daemon.manager.client import Managers
@@ -74,8 +74,6 @@ class VolumeManagers:
             try:
                 return await self._managers.ask("following", path, request, kind)
             except RemoteError as error:
-                if error.error_code == ErrorCode.NO_ROUTE:
-                    raise OlderManagers("the managers are too old for this: upgrade them first") from error
                 refusal = Conflict(earlier_messages.without_rpc_prefix(str(error)))
                 refusal.status = error.status if path in _FOR_USERS else refusal.status
                 raise refusal from error
@@ -85,9 +83,7 @@ class VolumeManagers:
             await self._clock.sleep(_PAUSE)
 
     @asynccontextmanager
-    async def copy(
-        self, volume: str, source: str, *, still: bool, address: str = ""
-    ) -> AsyncGenerator["Frames"]:
+    async def copy(self, volume: str, source: str, *, address: str = "") -> AsyncGenerator["Frames"]:
         """Connect to a node about a volume: at its address, or else through the leader."""
         async with AsyncExitStack() as stack:
             frames = None
@@ -98,7 +94,7 @@ class VolumeManagers:
                     self._unreached[address] = self._clock.monotonic() + _DIRECT_RETRY
                     log.info("a volume goes through the leader", extra={"node": source, "reason": str(error)})
             if frames is None:
-                query = {"volume": volume, "from": source, "still": str(int(still)), "orders": "1"}
+                query = {"volume": volume, "from": source, "orders": "1"}  # a leader of 0.5.0 needs `orders`
                 frames = await stack.enter_async_context(self._connected("copy", query))
             yield frames
 
@@ -146,7 +142,8 @@ class VolumeManagers:
     @asynccontextmanager
     async def memory(self, task: str) -> AsyncGenerator["Frames"]:
         """Open a stream from the node that has a migrating task's memory."""
-        async with self._connected("memory", {"task": task, "connections": "1"}) as frames:
+        query = {"task": task, "connections": "1"}  # without it, a node of 0.5.0 leaves them out
+        async with self._connected("memory", query) as frames:
             yield frames
 
     @asynccontextmanager

@@ -17,7 +17,7 @@ from cluster.seams import SECOND
 from cluster.volumes import calls
 from cluster.volumes.backup import Host
 from cluster.volumes.catalog import Catalog, Listing, Listings, LocalChange, Permit, Standing
-from cluster.volumes.replicated import Located, Named, OlderManagers
+from cluster.volumes.replicated import Located, Named
 from shoal.daemon.manager.proxy import ManagerProxy, NoManagerHere
 from worker.api.caller import ASKS
 from worker.api.http import add_route, answer
@@ -34,7 +34,7 @@ _MEASURE_ALL, _MEASURE_ONE = 3 * SECOND, 20 * SECOND
 @asynccontextmanager
 async def ordered(managers: Managers, there: Located, name: str, order: Order) -> AsyncIterator[Link]:
     """Give a node an order about a volume. Raises ShoalError."""
-    async with managers.copy(name, there.node_id, still=False, address=there.address) as stream:
+    async with managers.copy(name, there.node_id, address=there.address) as stream:
         frames = aiter(stream)
         if await anext(frames, b"") != HELLO:
             raise Unavailable(f"{there.hostname}, which has volume {name}, does not answer")
@@ -83,11 +83,6 @@ class LocalVolumesAPI:
             raise InvalidArgument(f"say from which node volume {name} is to be removed")
         there = await self._named(name, request.query["node"])
         listing = await self._listing(there, name, 0)
-        if not listing.detailed:
-            raise Conflict(
-                f"{there.hostname} has an older version of Shoal: upgrade it there, or run "
-                f"`docker volume rm {name}` on that node"
-            )
         known = await self._joined(Listings({there.node_id: listing}, {}, name))
         if all(each.node_id != there.node_id for each in known.volumes):
             raise NotFound(f"{there.hostname} has no local volume {name}")
@@ -109,10 +104,7 @@ class LocalVolumesAPI:
             return await self._named(name, node)
         if not self._proxy.attached or await self._is_replicated(name):
             return None
-        try:
-            volumes = (await self._catalog(name, 0)).volumes
-        except OlderManagers:  # their leader imports and exports replicated volumes all the same
-            return None
+        volumes = (await self._catalog(name, 0)).volumes
         # A volume on a blank disk exists, though its data is missing.
         existing = (each for each in volumes if each.status is not Standing.MISSING or each.created_at)
         volumes = tuple(existing) or volumes
@@ -136,11 +128,10 @@ class LocalVolumesAPI:
         try:
             await self._post("follow", change)
         except ShoalError as error:
-            if error.status != 404:  # a leader of an older release has no claims
-                done = "removed" if change.remove else "imported"
-                raise Conflict(
-                    f"volume {change.name} was {done}, but its services may not follow: {error}"
-                ) from error
+            done = "removed" if change.remove else "imported"
+            raise Conflict(
+                f"volume {change.name} was {done}, but its services may not follow: {error}"
+            ) from error
 
     async def _is_replicated(self, name: str) -> bool:
         try:

@@ -5,13 +5,12 @@ from typing import TypeVar
 
 import msgspec
 
-from cluster.errors import ErrorCode, Unavailable
+from cluster.errors import Unavailable
 from manager.rpc.join import posting
-from shoal.daemon.manager.proxy import RemoteError, remote_error
+from shoal.daemon.manager.proxy import remote_error
 from shoal.daemon.membership import Membership, MembershipStore
 
 T = TypeVar("T")
-UNKNOWN_ROUTE = "page not found"
 
 
 class Managers:
@@ -28,7 +27,7 @@ class Managers:
         membership = self._membership()
         if membership is None:
             raise Unavailable("this node is in no cluster")
-        reason, answered, older = "no manager is known", "", False
+        reason, answered = "no manager is known", ""
         content = msgspec.json.encode(request)
         try:
             identity = self._store.identity()
@@ -45,13 +44,8 @@ class Managers:
                     self._answers = manager.address
                     return msgspec.json.decode(answer.text, type=kind)
                 refusal = remote_error(answer.status, answer.text, answer.error_code)
-                if refusal.error_code == ErrorCode.NO_ROUTE:
-                    older = True  # another one may be upgraded already
-                    continue
                 self._answers = manager.address
                 if answer.status < 500 and not answer.not_done:
                     raise refusal
                 answered = str(refusal)
-        if older and not answered:
-            raise RemoteError(404, UNKNOWN_ROUTE).coded(ErrorCode.NO_ROUTE)
         raise Unavailable(answered or f"no manager could be asked: {reason}")

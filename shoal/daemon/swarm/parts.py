@@ -30,7 +30,6 @@ from shoal.daemon.settings.config import DaemonConfig
 from shoal.daemon.settings.manager_account import manager_account
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.node import SwarmNode
-from worker.agent.state import JOURNAL
 from worker.api.caller import ASKS
 from worker.api.image.images import image_users
 from worker.crashes import MANAGER
@@ -53,8 +52,7 @@ class SwarmParts:
         run = Path(config.exec_root).absolute()
         self.store = store = MembershipStore(engine.data_root / "swarm")
         managers = VolumeManagers(store, self.membership, clock)
-        signs_of_life = Path(config.pidfile).absolute(), store.worker.absolute() / JOURNAL
-        watchdog = ProcessWatchdog(run / "watchdog", signs_of_life)
+        watchdog = ProcessWatchdog(run / "watchdog")
         names = engine.data_root / "replicated-volumes.json"
 
         def mirrors(local: LocalVolumes) -> Mirrors:

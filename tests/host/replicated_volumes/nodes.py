@@ -89,7 +89,7 @@ class Node:
         }.get(path) or kind()
 
     @asynccontextmanager
-    async def copy(self, volume, source, *, still, address=""):
+    async def copy(self, volume, source, *, address=""):
         there, back = asyncio.Queue(), asyncio.Queue()
         near, far = End(back, there), End(there, back)
         far.limit = self.limit
@@ -121,7 +121,7 @@ class Node:
 
     @asynccontextmanager
     async def _ordered(self, order: Order) -> AsyncIterator:
-        async with self.copy(NAME, self.name, still=False) as stream:
+        async with self.copy(NAME, self.name) as stream:
             assert await anext(stream) == HELLO
             async with linked(stream, stream) as link:
                 await link.send_message(order)

@@ -5,7 +5,6 @@ import ctypes
 import errno
 import mmap
 import os
-import runpy
 import struct
 import threading
 import time
@@ -23,7 +22,6 @@ from cluster.seams import SystemClock
 from tests.host.replicated_volumes.file_operations import Operations, described
 from tests.host.replicated_volumes.movers import Mover, moving
 from tests.host.replicated_volumes.nodes import NAME, fill
-from tests.support.releases import FIFTH, code_of
 from worker.replicated_volumes.capture import watch
 from worker.replicated_volumes.copying import rsync
 from worker.replicated_volumes.copying.pipes import CopyFailed
@@ -341,33 +339,6 @@ async def test_without_the_watch_a_full_pass_finds_the_changes(pair, passes, mon
     assert described(b.arriving) == described(data)
     if cause != "target restarts":
         assert b"unchanged" not in {name.rstrip(b"\0") for _, name in read}
-
-
-@pytest.mark.parametrize("older", ["source", "target"])
-async def test_a_volume_moves_between_this_version_and_the_one_before(pair, monkeypatch, older):
-    a, b, data = pair
-    code = code_of(FIFTH) / "worker" / "replicated_volumes" / "moving"
-    released = runpy.run_path(str(code / "sender.py"))
-    if older == "source":
-
-        async def send(link, name, order):
-            await released["send"](a.local, link, name, time.time_ns(), last=order.purpose == "last")
-
-        monkeypatch.setattr(a.volumes.moves.sender, "send", send)
-    else:
-        with monkeypatch.context() as importing:
-            importing.setattr("worker.replicated_volumes.moving.sender.VolumeOffer", released["VolumeOffer"])
-            moves = runpy.run_path(str(code / "local_moves.py"))["LocalMoves"]
-        b.volumes.moves = moves(b.local, b, SystemClock())
-    fill(data)
-    for number in range(1200):  # their stamps take several frames
-        (data / f"{number:0250}").touch()
-    await age()
-    await b.one_pass()
-    assert watches() == 0
-    rewrite(data / "pages", b"other")
-    await b.one_pass(last=True)
-    assert described(b.arriving) == described(data)
 
 
 async def test_a_mapped_write_through_a_hard_link_in_a_deleted_directory_arrives(pair):

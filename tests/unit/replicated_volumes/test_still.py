@@ -9,7 +9,7 @@ import pytest
 from cluster.errors import Unavailable
 from cluster.seams import SystemClock
 from worker.replicated_volumes import freezer, watchdog_process
-from worker.replicated_volumes.freezer import Freezer, let_go
+from worker.replicated_volumes.freezer import Freezer
 from worker.replicated_volumes.watchdog import ProcessWatchdog
 
 
@@ -49,14 +49,6 @@ async def test_the_next_daemon_lets_them_go_on_after_one_that_was_killed(group: 
     await killed.__aenter__()
     ProcessWatchdog(data.parent).resume()
     assert (group / "cgroup.freeze").read_text() == "0"
-
-
-def test_so_it_does_after_one_of_an_earlier_release(group: Path, data: Path) -> None:
-    (group / "cgroup.freeze").write_text("1")
-    data.with_name("still").write_text(f"{group}\n")
-    let_go(data)
-    assert (group / "cgroup.freeze").read_text() == "0"
-    let_go(data)
 
 
 async def test_without_a_daemon_the_watchdog_lets_them_go_on_at_the_deadline(

@@ -14,13 +14,13 @@ from cluster.seams import SECOND
 from tests.fakes.clock import ManualClock
 from worker.model.container import ContainerState, ContainerStatus
 from worker.replicated_volumes import point_in_time
+from worker.replicated_volumes.assignments import next_copy
 from worker.replicated_volumes.copying.rsync import CopyFailed
 from worker.replicated_volumes.freezer import Freezer
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes
 from worker.replicated_volumes.ownership import Ownership
-from worker.replicated_volumes.volumes import next_copy
-from worker.replicated_volumes.writers import CheckedStream, Writers
+from worker.replicated_volumes.writers import Writers
 from worker.volumes.store import VolumeStore
 
 CREATED = ContainerState()
@@ -36,9 +36,8 @@ class Node:
     def __init__(self, state: ContainerState | None) -> None:
         self.state = state
         self.starting = asyncio.Lock()
-        self.sent: list[bytes] = []
         me: Any = self
-        self.stream = CheckedStream(me, Writers(me, me, "data"))
+        self.writers = Writers(me, me, "data")
 
     def users(self, name: str) -> frozenset[str]:
         return frozenset(["db"])
@@ -52,23 +51,19 @@ class Node:
         async with self.starting:
             self.get(id)
 
-    async def send(self, data: bytes) -> None:
-        self.sent.append(data)
-
 
 @pytest.mark.parametrize(
     ("before", "after"),
     [(None, RUNNING), (CREATED, RUNNING), (CREATED, EXITED), (PAUSED, RUNNING), (RUNNING, AGAIN)],
 )
-async def test_nothing_more_is_sent_once_another_container_has_run(
+async def test_a_copy_fails_once_another_container_has_run(
     before: ContainerState | None, after: ContainerState
 ) -> None:
     node = Node(before)
-    await node.stream.send(b"first")
+    await node.writers.check()
     node.state = after
     with pytest.raises(CopyFailed, match="began to use it"):
-        await node.stream.send(b"second")
-    assert node.sent == [b"first"]
+        await node.writers.check()
 
 
 @pytest.mark.parametrize(
@@ -79,14 +74,13 @@ async def test_containers_that_write_nothing_do_not_matter(
 ) -> None:
     node = Node(before)
     node.state = after
-    await node.stream.send(b"all")
-    assert node.sent == [b"all"]
+    assert await node.writers.check() is None
 
 
 async def test_a_container_counts_whose_start_is_under_way() -> None:
     node = Node(CREATED)
     async with node.starting:
-        sending = asyncio.create_task(node.stream.send(b"last"))
+        sending = asyncio.create_task(node.writers.check())
         await asyncio.sleep(0)
         node.state = RUNNING
     with pytest.raises(CopyFailed):
@@ -103,9 +97,7 @@ async def test_a_container_counts_that_has_run_and_is_removed_by_the_end(
     local = LocalVolumes(VolumeStore(tmp_path, clock, Random(1)), idle)
     gate = Ownership(local, idle, VolumeLeases(local, idle, idle, clock), None)
     contents = await local.create("data", {})
-    moment = point_in_time.PointInTimeViews(local, Freezer(idle, clock), clock).of(
-        "data", contents, stamped=False
-    )
+    moment = point_in_time.PointInTimeViews(local, Freezer(idle, clock), clock).of("data", contents)
     with pytest.raises(CopyFailed, match="began to use it"):
         async with moment, gate.starting(["data"]):
             (contents.data / "row").touch()

@@ -104,7 +104,7 @@ class Host:
         for id in self.containers:
             store.acquire(NAME, id)
         tunnels = Tunnels(lambda: (self.name, 4789), carry)
-        self.local, self.wake = LocalVolumes(store, self, self), asyncio.Event()
+        self.local, self.wake = LocalVolumes(store, self), asyncio.Event()
         self.local.load_mirrors = lambda local: SyncVolumes(local, self, tunnels, lambda: None, clock)
         self.shoald.start(self.local.mirrors.run())
         self.shoald.start(self._follow_duties())

@@ -20,7 +20,6 @@ from worker.replicated_volumes.copying.pipes import CopyFailed, Stream
 
 T = TypeVar("T")
 HELLO = b"shoal-volume/2"
-"""Nodes of the first release with such volumes begin with a time instead, and then speak rsync."""
 KEEPALIVE_SECONDS, IDLE_TIMEOUT_SECONDS = 10.0, 60.0
 _MESSAGE, _DATA, _END, _ALIVE = b"m", b"d", b"e", b"k"
 BROKEN = "the connection to the other node broke off"
@@ -72,8 +71,8 @@ class Order(msgspec.Struct, frozen=True):
     """`write-local` gives the data this mark."""
     seeded: str | None = None
     """`write-local` gives the data this record (`worker.volumes.seed_records`)."""
-    after: str | None = None
-    """A move's copy is as this pass has left it; "" if unknown. Targets up to 0.4.0 leave it out."""
+    after: str = ""
+    """A move's copy is as this pass has left it; "" if unknown."""
     stamp: str = ""
     """The data that a write or `put-back` displaces gets this stamp, and the order is safe to repeat."""
     earlier: Earlier = Earlier.UNKNOWN
@@ -98,7 +97,7 @@ class Done(msgspec.Struct, frozen=True):
     set_aside: str = ""
     warnings: tuple[str, ...] = ()
     seeded: bool = False
-    """The data has the order's record. Nodes up to 0.4.0 ignore that."""
+    """The data has the order's record."""
     unchanged: bool = False
     """`put-back` has found that the write did not happen."""
     removed: bool = False

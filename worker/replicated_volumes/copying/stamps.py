@@ -32,13 +32,6 @@ def outdate(folder: Path, before: Mapping[bytes, int], now: Mapping[bytes, int])
             _back(whole, status)
 
 
-def touch_changed(folder: Path, since: int) -> None:
-    """Outdate the files changed at `since` (ns) or later, for a copy from a node that sends no stamps."""
-    for _, whole, status in files(folder):
-        if status.st_mtime_ns >= since - CTIME_LAG:
-            _back(whole, status)
-
-
 def _back(path: bytes, status: os.stat_result) -> None:
     with suppress(FileNotFoundError):
         os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns - 1), follow_symlinks=False)

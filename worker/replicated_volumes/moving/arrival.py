@@ -42,7 +42,7 @@ class Arrival:
         after, self._pass_id = self._pass_id, ""
         await link.send_message(Order("move", "last" if last else "prepare", after=after))
         offer = await link.hear(VolumeOffer)
-        await self._hear_listing(link, offer)
+        await self._hear_listing(link)
         if offer.partial:
             await blocking(self._prepare_partial)
         else:
@@ -52,18 +52,11 @@ class Arrival:
         await blocking(self._note, offer, last=last)
         self._pass_id, self.received = offer.pass_id, self.size
 
-    async def _hear_listing(self, link: Link, offer: VolumeOffer) -> None:
+    async def _hear_listing(self, link: Link) -> None:
         self._offered.parent.mkdir(parents=True, exist_ok=True)
         with self._offered.open("wb") as file:
-
-            def keep(*pieces: bytes) -> None:
-                file.writelines((sum(map(len, pieces)).to_bytes(_LENGTH_BYTES), *pieces))
-
-            if offer.pass_id:
-                async for batch in link:
-                    await blocking(keep, batch)
-            else:
-                await blocking(keep, *[piece async for piece in link])
+            async for batch in link:
+                await blocking(file.writelines, (len(batch).to_bytes(_LENGTH_BYTES), batch))
         await link.ended()
 
     def _prepare_full(self, room: int) -> None:

@@ -24,8 +24,7 @@ class VolumeOffer(msgspec.Struct, frozen=True):
     seeded: bytes
     size: int
     room: int
-    pass_id: str = ""
-    """With an ID, each frame of the listing is a batch. Up to 0.4.0, all frames together are one batch."""
+    pass_id: str
     partial: bool = False
 
 

@@ -12,8 +12,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-import msgspec
-
 from cluster.cancellation import cancel_and_wait, race
 from cluster.errors import ShoalError, Unavailable
 from cluster.objects.data_move import MovePhase
@@ -121,7 +119,6 @@ class LocalMoves:
         copies = [each for home, each in self._copies.items() if home.parent == self._folder(order)]
         size = sum(each.size for each in copies)
         copied = size if done else sum(min(each.received, each.size) for each in copies)
-        order = msgspec.structs.replace(order, marks={})  # managers of 0.3.0 refuse the field
         with suppress(ShoalError):  # the next report says it again
             await calls.MOVED(self._managers, MoveReport(order, done, error, blocks, copied, size))
 
@@ -162,7 +159,7 @@ class LocalMoves:
         for name in order.volumes:
             check_name(name)
             self._check_vacant(name)
-            connection = self._managers.copy(name, order.source_id, still=False, address=self._address(order))
+            connection = self._managers.copy(name, order.source_id, address=self._address(order))
             async with connection as stream:
                 if await anext(frames := aiter(stream), b"") != HELLO:
                     raise CopyFailed("the node that has the volume does not answer")

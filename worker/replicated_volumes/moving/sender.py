@@ -8,18 +8,16 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-import msgspec
-
 from cluster.cancellation import race
 from cluster.seams import SECOND, Clock
 from cluster.volumes.marks import Verdict
 from worker.replicated_volumes.copying import rsync
 from worker.replicated_volumes.copying.link import Link, Order
-from worker.replicated_volumes.copying.pipes import PIECE, CopyFailed
+from worker.replicated_volumes.copying.pipes import CopyFailed
 from worker.replicated_volumes.copying.stamps import stamp
 from worker.replicated_volumes.local import LocalVolumes, blocking
 from worker.replicated_volumes.moving import tree
-from worker.replicated_volumes.moving.listing import Entry, VolumeOffer, batches
+from worker.replicated_volumes.moving.listing import VolumeOffer, batches
 from worker.replicated_volumes.moving.tracker import Changed, Tracker, Untracked
 from worker.runtime.mounts import seeding
 from worker.runtime.mounts.mountinfo import mounted_within
@@ -91,12 +89,12 @@ class MoveSender:
             raise Unmovable(f"volume {name} {verdict}")
         since = await self._settled(volume, last=last) if order.after == tracker.pass_id != "" else None
         changed = await blocking(_changes, tracker, name, since) if since is not None else None
-        tracker.pass_id = "" if order.after is None else os.urandom(8).hex()
+        tracker.pass_id = os.urandom(8).hex()
         if since is not None and changed is not None:
             await _partial_pass(link, volume, tracker.pass_id, changed)
             is_written = last and await blocking(_changes, tracker, name, since) != Changed()
         else:
-            await blocking(tracker.begin if tracker.pass_id and not last else tracker.end)
+            await blocking(tracker.end if last else tracker.begin)
             before = await _full_pass(link, volume, tracker.pass_id, await self._settled(volume, last=last))
             is_written = last and await blocking(_survey, volume.path) != before
         if last and (is_written or _movable(self._local, name, last=True) != volume):
@@ -163,7 +161,7 @@ async def _partial_pass(link: Link, volume: Volume, pass_id: str, changed: Chang
 
 
 async def _full_pass(link: Link, volume: Volume, pass_id: str, since: int) -> _Survey:
-    """Return how the volume was before the pass. Without an ID, the target is of 0.4.0 or earlier."""
+    """Return how the volume was before the pass."""
     survey = await blocking(_survey, volume.path)
     offer = await blocking(_offer, volume, survey.size, survey.room, pass_id, partial=False)
     entries = (
@@ -171,14 +169,8 @@ async def _full_pass(link: Link, volume: Volume, pass_id: str, since: int) -> _S
         for path, status in tree.below(volume.path)
         if stat.S_ISREG(status.st_mode)
     )
-    await _give(link, volume, offer, batches(entries) if pass_id else _one_batch(entries))
+    await _give(link, volume, offer, batches(entries))
     return survey
-
-
-def _one_batch(entries: Iterable[tuple[bytes, int | Entry]]) -> Iterator[bytes]:
-    encoded = msgspec.msgpack.encode(dict(entries))
-    for at in range(0, len(encoded), PIECE):
-        yield encoded[at : at + PIECE]
 
 
 def _offer(volume: Volume, size: int, room: int, pass_id: str, *, partial: bool) -> VolumeOffer:

@@ -64,7 +64,6 @@ class RoomController:
         if earlier := _controllers.get(image):
             earlier.stop()
         _controllers[image] = self
-        disk.stop_discarding(root)
         threading.Thread(target=self._run, name=f"room of {image.parent.name}", daemon=True).start()
 
     @property

@@ -44,7 +44,7 @@ class Usage(NamedTuple):
 
     @property
     def holes(self) -> int:
-        """Return what the node has not allocated, as in the images of earlier releases."""
+        """Return what the node has not allocated, as in a sparse image."""
         return max(0, self.size - self.allocated)
 
     @property
