@@ -67,7 +67,7 @@ def judge(copy: Copy | None, wanted: DataMark | None) -> Verdict:
             recency(carried) < recency(recorded) or (is_same_state(carried, recorded) and copy.missed_renewal)
         )
         return Verdict.OLDER if is_behind_record or carried.generation < wanted.generation else Verdict.USABLE
-    if recorded is None:  # as with the data of 0.3.0 and earlier
+    if recorded is None:  # the node has never marked this data
         if copy.recorded and not copy.of_host:
             return Verdict.OTHER
         return Verdict.MADE_ANEW if copy.made_anew else Verdict.USABLE

@@ -12,13 +12,15 @@ from pathlib import Path
 from cluster.errors import Conflict
 from worker.migrations import last_version
 from worker.migrations.changes import Change
+from worker.migrations.mount_points import record_mount_points
+from worker.migrations.replicated_folders import record_replicated_folders
 
 log = logging.getLogger("shoal.migrations")
 
 Step = Callable[[Path], Sequence[Change]]
 """A step reads the data root, and returns what is to change there."""
 
-STEPS: tuple[Step, ...] = ()
+STEPS: tuple[Step, ...] = (record_replicated_folders, record_mount_points)
 
 
 def migrate(data_root: Path, exec_root: Path) -> None:

@@ -12,7 +12,7 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     """The state says what a volume's folder holds.
 
     `present`: it is or was the present data, of `generation`. `copy`: another node's, of `generation` and the
-    volume `lineage`. `blank`: it was empty. "": an earlier release made it, or a user outside of any cluster.
+    volume `lineage`. `blank`: it was empty. "": it is not known where its files came from.
     `released`: the node makes its owner no promises. `handed_over`: the present data has moved on from here.
     `for_image`: a task's container is made with the blank folder, so its image may fill it.
     """
@@ -31,21 +31,9 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.handed_over and self.generation >= generation
 
 
-def believed(record: State | None, owned: int, *, owned_later: bool, empty: bool) -> State:
+def believed(record: State, *, empty: bool) -> State:
     """Return the state of a folder that shoald finds at its start. Its record counts only as far as the
-    folder bears it out: an earlier release, which keeps no record, may have run since.
-
-    `owned` is the generation that any release has last owned here, or 0. With `owned_later`, it did so after
-    the record was written.
-    """
-    if record is None:
-        return State(generation=owned)
-    if record.role == "present" and not record.handed_over:
-        overruled = owned > record.generation or (owned_later and owned != record.generation)
-    else:
-        overruled = owned_later
-    if overruled:
-        return State(generation=owned)
+    folder bears it out."""
     if record.role == "blank" and not empty and not record.for_image:
         return State(released=record.released)
     return replace(record, for_image=False)  # the files may be the image's, or anybody's

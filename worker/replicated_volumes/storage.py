@@ -26,6 +26,8 @@ from worker.syscalls import exchange, sync_file_system
 from worker.volumes.store import DISK_IMAGE, size_of
 
 DATA, INCOMING, EARLIER, ASIDE = "_data", "incoming", "earlier", "aside"
+STATE, GENERATION = "state.json", "generation"
+"""The second file has the generation that was last owned here, in case the first is damaged."""
 _DEFAULT_ACL = "system.posix_acl_default"
 READ_ONLY = (
     "its file system is read-only after a write error, as on a full disk: its containers are restarted"
@@ -67,24 +69,22 @@ class Storage:
             if self.state != State("present", generation):
                 self._stamps.unlink(missing_ok=True)
                 self._store(State("present", generation))
-                write_durably(self._home / "generation", str(generation).encode())  # for earlier releases
+                write_durably(self._home / GENERATION, str(generation).encode())
 
     def _store(self, state: State) -> None:
         if state != self.state or self._misrecorded:
-            write_durably(self._home / "state.json", msgspec.json.encode(state))
+            write_durably(self._home / STATE, msgspec.json.encode(state))
             self.state, self._misrecorded = state, False
 
     def _load(self) -> tuple[State | None, State]:
         """Return what the record says, and what is believed."""
-        state, generation, empty = self._home / "state.json", self._home / "generation", True
         consequence = "the volume's data is kept, and the managers decide whether it is current"
-        record = read_or_report(state, json_of(State), consequence)
-        owned = read_or_report(generation, int, consequence)
-        recorded_at = 0 if record is None else state.stat().st_mtime_ns
-        owned_at = 0 if owned is None else generation.stat().st_mtime_ns
+        if (record := read_or_report(self._home / STATE, json_of(State), consequence)) is None:
+            return None, State(generation=read_or_report(self._home / GENERATION, int, consequence) or 0)
+        empty = True
         with suppress(OSError):  # a folder that can't be read is looked at again before it is emptied
             empty = self.is_empty()
-        return record, believed(record, owned or 0, owned_later=owned_at > recorded_at, empty=empty)
+        return record, believed(record, empty=empty)
 
     # --- the disk -----------------------------------------------------------------------------------------
 

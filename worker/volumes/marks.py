@@ -29,8 +29,6 @@ log = logging.getLogger("shoal.volumes")
 
 _HOST_RECORDS = ".marks"
 """This folder, among the volumes, has the records of bound paths and devices."""
-_MOUNT_POINTS = ".mount-points"
-"""0.3.0 left a file in this folder for each source that was a mount point."""
 _EMPTIED_AT_BOOT = ("/run/", "/dev/")
 
 
@@ -58,17 +56,17 @@ class MarkRecord(msgspec.Struct, frozen=True, kw_only=True):
     expects_files: bool = False
     """Data that could not take its marks was a database, or a whole disk with files."""
     folder: FolderIdentity | None = None
-    """This folder took the marks. 0.4.0 and earlier recorded none."""
+    """This folder took the marks."""
 
 
 def record_of(store: VolumeStore, place: Place) -> MarkRecord | None:
     """Return the record of a place, if a guarded task has started there or data was installed."""
-    return _read(_record_path(store, place))
+    return _read(record_path(store.root, place))
 
 
 def has_record(store: VolumeStore, volume: Volume) -> bool:
     """Return whether a volume has a record, even a damaged one. Its device is not touched."""
-    return _record_path(store, _place_of(volume)).exists()
+    return record_path(store.root, _place_of(volume)).exists()
 
 
 def is_unclaimed(store: VolumeStore, volume: Volume) -> bool:
@@ -99,13 +97,11 @@ def _examine(store: VolumeStore, place: Place, folder: Path) -> Copy:
     record = record_of(store, place)
     changed_at, carried, empty = folder.stat().st_ctime_ns, mark_attributes.read(folder), is_blank(folder)
     if record is None:
-        was_mount_point = not place.device and (store.root / _MOUNT_POINTS / _digest(place.source)).exists()
         return Copy(
             carried=carried,
             empty=empty,
             of_host=place.of_host,
             made_anew=not place.of_host and not store.was_used(place.source),
-            unmounted=was_mount_point and not os.path.ismount(folder.resolve()),
         )
     # As when a person has moved the whole data root, by a program that drops attributes.
     copied_together = not (place.of_host or record.mount_point or carried) and (
@@ -248,7 +244,7 @@ def renew(store: VolumeStore, place: Place, folder: Path) -> None:
     elif not record.attached and _is_lasting_folder(folder):
         updated = _described(record, place, folder)  # the task may have filled or emptied the folder
     if updated != record:
-        write_durably(_record_path(store, place), msgspec.json.encode(updated))
+        write_durably(record_path(store.root, place), msgspec.json.encode(updated))
 
 
 def put_back(store: VolumeStore, place: Place, folder: Path, *, in_use: bool) -> None:
@@ -267,7 +263,7 @@ def put_back(store: VolumeStore, place: Place, folder: Path, *, in_use: bool) ->
         if carried.get(mark.identity, (-1, -1)) < recency(mark):
             mark_attributes.attach(folder, mark)
     updated = replace(record, changed_at=folder.stat().st_ctime_ns)
-    write_durably(_record_path(store, place), msgspec.json.encode(updated))
+    write_durably(record_path(store.root, place), msgspec.json.encode(updated))
     log.info("put back the mark of data", extra={"source": place.source})
     store.marks_changed.add(place.source)
 
@@ -287,7 +283,7 @@ def install(store: VolumeStore, place: Place, folder: Path, mark: DataMark | Non
 def unmark(store: VolumeStore, place: Place, folder: Path) -> None:
     """Make a folder's files count as of unknown age, so that no mark is put back. Raises OSError."""
     if (record := record_of(store, place)) is not None:
-        write_durably(_record_path(store, place), msgspec.json.encode(replace(record, folder=None)))
+        write_durably(record_path(store.root, place), msgspec.json.encode(replace(record, folder=None)))
     mark_attributes.clear(folder)
 
 
@@ -326,7 +322,7 @@ def _write(store: VolumeStore, place: Place, folder: Path, marks: tuple[DataMark
         record = _described(record, place, folder)
     if not place.of_host:
         record = replace(record, home_inode=place.path.parent.stat().st_ino)
-    path = _record_path(store, place)
+    path = record_path(store.root, place)
     if place.of_host:
         make_folder(path.parent)
     write_durably(path, msgspec.json.encode(record))
@@ -340,16 +336,13 @@ def _own_mount_point(store: VolumeStore, folder: Path) -> str:
     return "" if store.root.resolve().is_relative_to(point) else str(point)
 
 
-def _record_path(store: VolumeStore, place: Place) -> Path:
-    """A plain volume's record is renamed and removed with the volume."""
+def record_path(volumes: Path, place: Place) -> Path:
+    """Return where a place's record is. A plain volume's record is renamed and removed with the volume."""
     if not place.of_host:
         return place.path.with_name(MARK_RECORD)
-    return store.root / _HOST_RECORDS / f"{_digest(place.source + place.device)}.json"
+    digest = hashlib.sha256((place.source + place.device).encode()).hexdigest()
+    return volumes / _HOST_RECORDS / f"{digest}.json"
 
 
 def _read(path: Path) -> MarkRecord | None:
     return read_or_report(path, json_of(MarkRecord), "the data's next task writes it again")
-
-
-def _digest(text: str) -> str:
-    return hashlib.sha256(text.encode()).hexdigest()

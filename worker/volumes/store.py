@@ -576,7 +576,7 @@ def _used_at(home: Path) -> int:
 def _damaged(home: Path, damage: str) -> Volume:
     """Return what a volume's folder proves without its record."""
     data, mirrored = home / "_data", (home / MIRROR).exists()
-    copied = mirrored or any((home / name).exists() for name in (DISK_IMAGE, "state.json", "generation"))
+    copied = mirrored or any((home / name).exists() for name in (DISK_IMAGE, "state.json"))
     return Volume(
         name=home.name,
         created_at=home.stat().st_mtime_ns,

@@ -1,6 +1,5 @@
 """A node tells the data that a task has run with from a volume or folder that only has its name."""
 
-import hashlib
 import os
 import random
 import shutil
@@ -237,15 +236,6 @@ def test_a_volume_that_is_put_back_is_here(store: VolumeStore, tmp_path: Path) -
     assert verdict(store, "data") is Verdict.MISSING
     (tmp_path / "away").rename(store.root / "data")
     assert verdict(store, "data") is Verdict.USABLE
-
-
-def test_an_empty_mount_point_that_an_earlier_release_noted_is_not_the_folder(store, tmp_path) -> None:
-    (folder := tmp_path / "disk").mkdir()
-    (notes := store.root / ".mount-points").mkdir()
-    (notes / hashlib.sha256(bytes(folder)).hexdigest()).touch()
-    assert verdict(store, str(folder)) is Verdict.UNMOUNTED
-    (folder / "copied").touch()
-    assert verdict(store, str(folder)) is Verdict.USABLE
 
 
 def test_thousands_of_guarded_volumes_are_reported() -> None:

@@ -1,8 +1,12 @@
 """Finds a path's mount and its propagation in /proc/thread-self/mountinfo (proc(5))."""
 
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster.files import text_or_empty
+
+FSTAB = Path("/etc/fstab")
 _ESCAPES = {"\\040": " ", "\\011": "\t", "\\012": "\n", "\\134": "\\"}
 
 
@@ -65,3 +69,10 @@ def mounted_within(folder: Path) -> list[Path]:
     prefix = f"{folder.resolve()}/"
     entries = parse(Path("/proc/thread-self/mountinfo").read_text(errors="surrogateescape"))
     return [Path(each.point) for each in entries if f"{each.point}/".startswith(prefix)]
+
+
+def in_fstab() -> Iterator[Path]:
+    """Yield the mount points of fstab(5)."""
+    for fields in map(str.split, text_or_empty(FSTAB).splitlines()):
+        if len(fields) > 1 and not fields[0].startswith("#") and fields[1].startswith("/"):
+            yield Path(fields[1].replace("\\040", " "))
