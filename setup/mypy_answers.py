@@ -25,10 +25,8 @@ Hook = Callable[[MethodContext], Type]
 TYPED = (
     *("shoal.compose.", "shoal.deploy.", "shoal.stack.", "shoal.commands.stacks.", "shoal.client.stacks."),
     *(
-        "shoal.client_side.",
         "shoal.client.convergence",
         "shoal.client.observing",
-        "shoal.client.probation",
         "shoal.client.task_ends",
     ),
 )

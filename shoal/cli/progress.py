@@ -10,7 +10,7 @@ from shoal.cli.text import plain
 from shoal.cli.ways import WayLists
 from shoal.client.convergence import STEPS, Convergence
 from shoal.client.engine.requests import Engine
-from shoal.client.observing import Unproven, observe, observe_all
+from shoal.client.observing import observe, observe_all
 from shoal.client.waiting import converge
 
 if TYPE_CHECKING:  # rich takes its time: only who shows something waits for it
@@ -117,15 +117,10 @@ def wait_for_service(engine: Engine, service_id: str, *, quiet: bool, rollback: 
 
 
 def wait_for_services(
-    engine: Engine,
-    services: Mapping[str, str],
-    *,
-    quiet: bool,
-    timeout: float = math.inf,
-    unproven: Unproven | None = None,
+    engine: Engine, services: Mapping[str, str], *, quiet: bool, timeout: float = math.inf
 ) -> None:
     """Wait for several services together; `services` maps names to ids."""
-    _wait_for(lambda: observe_all(engine, services, unproven), quiet=quiet, timeout=timeout)
+    _wait_for(lambda: observe_all(engine, services), quiet=quiet, timeout=timeout)
 
 
 def display(*, quiet: bool = False) -> "Console":

@@ -151,7 +151,7 @@ ProblemJson = TypedDict(
         "Text": str,
         "Advice": str,
         "PartOf": str,
-        "Affects": NotRequired[list[str]],
+        "Affects": list[str],
     },
 )
 OverviewJson = TypedDict("OverviewJson", {"ProblemDetails": list[ProblemJson]}, total=False)
@@ -170,16 +170,6 @@ AddressesJson = TypedDict(
         "Maintenance": NotRequired[MaintenanceJson],
     },
 )
-_Why = TypedDict("_Why", {"Why": list[str]})
-
-
-class ExplanationJson(_Why, total=False):
-    """The answer of GET /shoal/services/{id}/explain."""
-
-    Summary: str
-    Advice: list[str]
-    Tasks: list[_Why]
-    NoNode: bool
 
 
 class ProposalJson(TypedDict, total=False):
@@ -226,7 +216,6 @@ class PlanJson(TypedDict, total=False):
     StackWarnings: list[str]
     Sentences: list[str]
     Lines: list[LineJson]
-    NewReading: list[str]
 
 
 class ExpiryJson(TypedDict):

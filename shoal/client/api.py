@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 from weakref import WeakSet
 
-from cluster.errors import Conflict, ErrorCode, InvalidArgument, NotFound, ShoalError
+from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.volumes import empty_volumes
 from shoal.client.arguments import checked
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.endpoint import choose, connect, on_a_node, tls_is_asked_for
-from shoal.client.engine.errors import StaleVersion, log_warning
+from shoal.client.engine.errors import NotAManager, StaleVersion, log_warning
 from shoal.client.engine.requests import Engine, Json, json_lines, segment
 from shoal.client.objects import (
     Event,
@@ -199,11 +199,10 @@ class Client:
 
     def _wait(self, services: Sequence[Service], timeout: float) -> None:
         from shoal.client.observing import observe_all
-        from shoal.client.probation import Probation
         from shoal.client.waiting import converge
 
-        ids, probation = {service.name: service.id for service in services}, Probation(self.engine)
-        converge(lambda: observe_all(self.engine, ids, probation.lasts), timeout)
+        ids = {service.name: service.id for service in services}
+        converge(lambda: observe_all(self.engine, ids, proven=True), timeout)
 
     def stacks(self) -> list[Stack]:
         """Return the stacks, by name."""
@@ -340,18 +339,11 @@ class Client:
         self.engine.delete(f"/volumes/{segment(name, 'volume')}", force=1 if force else None)
 
     def problems(self) -> list[Problem]:
-        """Return what is wrong in the cluster, the most urgent first; on a worker, what is wrong there.
-
-        Earlier releases give only texts.
-        """
+        """Return what is wrong in the cluster, the most urgent first; on a worker, what is wrong there."""
         try:
             rows = self.engine.get("/shoal/problems")
-        except ShoalError as error:
-            if error.status != NotFound.status and error.error_code != ErrorCode.NO_MANAGER_HERE:
-                raise
-            overview = self.engine.get("/shoal/overview")
-            texts = _listed(isinstance(overview, dict) and overview.get("Problems"))
-            rows = overview.get("ProblemDetails") or [{"Text": text} for text in texts]
+        except NotAManager:
+            rows = self.engine.get("/shoal/overview")["ProblemDetails"]
         return list(map(problem_of, _listed(rows)))
 
 

@@ -1,6 +1,6 @@
 """These pure functions measure a service's convergence to its spec, from the Engine API's answers.
 
-The managers decide whether a service is ready. The rules here decide only for dockerd and earlier managers.
+The managers decide whether a service is ready. The rules here decide only for dockerd.
 """
 
 from collections.abc import Collection, Mapping, Sequence

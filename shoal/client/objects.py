@@ -174,7 +174,7 @@ class DeploymentFailed(RolloutFailed):
 
 class Problem(NamedTuple):
     """`key` stays the same while the fault lasts. `text` and `advice` are for people. `severity` is critical,
-    warning or info. `part_of` is the key of its cause. Earlier releases give only `text`."""
+    warning or info. `part_of` is the key of its cause."""
 
     key: str
     text: str

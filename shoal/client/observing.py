@@ -1,6 +1,6 @@
 """Asks the engine how far services are on the way to their specs."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 
@@ -12,11 +12,6 @@ from shoal.client.task_ends import is_job, is_retired, newest_tasks, slot_key
 
 LAST_LINES = 20
 _NO_ROUTE = (403, 404, 405, 501)
-Unproven = Callable[[ServiceJson, list[TaskJson]], bool]
-"""This tells whether a service with these tasks has yet to show that it keeps running.
-
-Where the managers give a verdict, that is taken instead.
-"""
 
 
 def get_service(engine: Engine, service_id: str) -> ServiceJson:
@@ -76,10 +71,12 @@ def observe(
     service_id: str,
     *,
     rollback: bool = False,
-    unproven: Unproven | None = None,
+    proven: bool = False,
     past: Collection[str] = (),
 ) -> Convergence:
     """Return the service's current convergence, or that of its rollback if one was asked for.
+
+    With `proven`, it also says whether the service has yet to show that it keeps running.
 
     Raises:
         EngineError: the service is gone, or the cluster can't answer.
@@ -88,7 +85,7 @@ def observe(
     service, tasks = service_and_tasks(engine, service_id)
     state = measure(service, tasks, nodes_by_id(engine), rollback=rollback, past=past)
     if verdict is None:
-        return replace(state, unproven=unproven(service, tasks)) if unproven else state
+        return state
     return replace(
         state,
         ready=verdict["Ready"],
@@ -96,12 +93,12 @@ def observe(
         running=verdict["Reached"],
         stuck=verdict["Stuck"],
         holds=(hold,) if (hold := verdict.get("Hold")) else (),
-        unproven=unproven is not None and verdict["Ready"] and not verdict["Proven"],
+        unproven=proven and verdict["Ready"] and not verdict["Proven"],
     )
 
 
 def _verdict(engine: Engine, service_id: str) -> ReadinessJson | None:
-    """Return the managers' verdict; None if the engine lacks the route, or a proxy before it bars that."""
+    """Return the managers' verdict; None from dockerd, or if a proxy bars the route."""
     try:
         verdict: ReadinessJson = engine.get(f"/shoal/services/{service_id}/readiness")
     except ShoalError as error:
@@ -111,12 +108,12 @@ def _verdict(engine: Engine, service_id: str) -> ReadinessJson | None:
     return verdict
 
 
-def observe_all(engine: Engine, services: Mapping[str, str], unproven: Unproven | None = None) -> Convergence:
+def observe_all(engine: Engine, services: Mapping[str, str], *, proven: bool = False) -> Convergence:
     """Return the convergence of several services together; `services` maps names to ids."""
     states = {}
     for name, service_id in services.items():
         with naming_removal(name):
-            states[name] = observe(engine, service_id, unproven=unproven)
+            states[name] = observe(engine, service_id, proven=proven)
     return combined(states)
 
 

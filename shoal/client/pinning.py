@@ -24,7 +24,6 @@ def pinned(
     engine: Engine,
     task: TaskSpec,
     auth: str = "",
-    kept: str = "",
     advice: str = SEND_LOGIN,
     *,
     managers_pin: bool = False,
@@ -32,13 +31,12 @@ def pinned(
     """Return the task spec with its image pinned to the current digest, and with the image's platforms.
 
     `auth` is an X-Registry-Auth header. Where the registry can't tell, the image stays as it is, with a
-    remark. `kept` is the image that the service then goes on with, if it has one.
-    `advice` says how to send a login.
+    remark. `advice` says how to send a login.
     """
     try:
         return with_manifest(task, manifest_of(engine, task.image, auth))
     except EngineError as error:
-        warn_unpinned(engine, task.image, error, kept, "" if auth else advice, managers_pin=managers_pin)
+        warn_unpinned(engine, task.image, error, "" if auth else advice, managers_pin=managers_pin)
         return task
 
 
@@ -55,18 +53,12 @@ def is_denied(error: EngineError) -> bool:
 
 
 def warn_unpinned(
-    engine: Engine, image: str, error: EngineError, kept: str, advice: str, *, managers_pin: bool = False
+    engine: Engine, image: str, error: EngineError, advice: str, *, managers_pin: bool = False
 ) -> None:
     """Warn that an image's registry can't tell its digest; `advice` follows if a login may help."""
-    _, _, digest = kept.partition("@")
-    outcome = (
-        (f"so the service keeps its previous digest ({digest})")
-        if digest
-        else ("so nodes may run different versions of it")
-    )
-    if managers_pin:  # they know the stack's digest and its logins, and report the outcome
-        outcome = "so the managers will try to pin it"
-    engine.on_warning(f"warning: image {image} could not be pinned to a digest, {outcome}: {error}")
+    # For a stack, the managers know its digest and its logins, and report the outcome.
+    outcome = "the managers will try to pin it" if managers_pin else "nodes may run different versions of it"
+    engine.on_warning(f"warning: image {image} could not be pinned to a digest, so {outcome}: {error}")
     if advice and is_denied(error):
         engine.on_warning(advice)
 
@@ -93,20 +85,12 @@ def _platform(platform: Json) -> Platform:
     )
 
 
-def pin(
-    engine: Engine,
-    spec: SpecJson,
-    auth: str = "",
-    kept: str = "",
-    advice: str = SEND_LOGIN,
-    *,
-    managers_pin: bool = False,
-) -> bool:
-    """Pin the image of a service's spec in the API's JSON. Return whether it is now pinned."""
+def pin(engine: Engine, spec: SpecJson, auth: str = "", advice: str = SEND_LOGIN) -> bool:
+    """Pin the image of a stack's service in the API's JSON. Return whether it is now pinned."""
     if "@" in spec["TaskTemplate"]["ContainerSpec"]["Image"]:
         return True
     before = typed(spec["TaskTemplate"], TaskSpec)
-    after = pinned(engine, before, auth, kept, advice, managers_pin=managers_pin)
+    after = pinned(engine, before, auth, advice, managers_pin=True)
     if after == before:
         return False
     spec["TaskTemplate"] = spec_json(after)

@@ -154,7 +154,7 @@ def promotion_text(service: ServiceJson, newest: Sequence[TaskJson]) -> str:
         return ""  # it returns to the last good version
     wanted = int((service.get("ServiceStatus") or {}).get("DesiredTasks") or 0)
     running = sum(task["Status"]["State"] == "running" and not is_retired(task) for task in newest)
-    share = (service.get("Rollout") or {}).get("Share") or settings.canary  # older managers have no record
+    share = (service.get("Rollout") or {}).get("Share") or settings.canary
     if not running == settings._replace(canary=share).canaries(wanted) < wanted:
         return ""
     name = service["Spec"]["Name"]

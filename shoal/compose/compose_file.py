@@ -11,7 +11,7 @@ from pathlib import Path
 from cluster.errors import InvalidArgument
 from cluster.values import text_file
 from shoal.compose.sections import extensions, mounts, networks, payloads
-from shoal.compose.sections.service_section import Fallback, ServiceReader
+from shoal.compose.sections.service_section import ServiceReader
 from shoal.compose.syntax import environment, reading
 from shoal.compose.syntax.document import parse
 from shoal.compose.syntax.interpolation import Variables
@@ -95,7 +95,7 @@ def without_collector() -> Iterator[None]:
             gc.enable()
 
 
-def trees(source: Source, remarks: Remarks, *, interpolated: bool = True) -> list[Node]:
+def _trees(source: Source, remarks: Remarks, *, interpolated: bool) -> list[Node]:
     """Parse the files. Mistakes become remarks; a file that is no YAML is left out."""
     fill = Variables(source.variables, remarks).fill if interpolated else None
     roots = []
@@ -107,16 +107,19 @@ def trees(source: Source, remarks: Remarks, *, interpolated: bool = True) -> lis
     return roots
 
 
+def read(source: Source, remarks: Remarks, *, interpolated: bool = True) -> ComposeFiles:
+    """Read and merge the files. Mistakes become remarks; what has one is left out."""
+    return read_trees(_trees(source, remarks, interpolated=interpolated), source, remarks)
+
+
 def read_trees(
     roots: Sequence[Node],
     source: Source,
     remarks: Remarks,
     own: Mapping[str, PartReader] | None = None,
-    *,
-    fallback: Fallback | None,
 ) -> ComposeFiles:
     """Read and merge the trees of the files. `own` has other readers for services, networks and so on."""
-    service = ServiceReader(source.folder, source.variables, remarks, fallback=fallback)
+    service = ServiceReader(source.folder, source.variables, remarks)
     payload = partial(payloads.read, folder=source.folder)
     parts: dict[str, PartReader] = {
         "services": lambda key, node: service(node),

@@ -1,9 +1,9 @@
 """Makes a whole stack of its Compose files, and checks it as the managers would."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -14,11 +14,10 @@ from cluster.validation.base_domain import as_if_named
 from cluster.validation.specs import check_config, check_network, check_secret, check_service_content
 from cluster.values.addresses import is_ip
 from cluster.values.stack_label import COMPOSE_NAME
-from shoal.client.engine.requests import Json
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.order import Circle, start_order
 from shoal.compose.affinity import with_group_needs
-from shoal.compose.compose_file import ComposeFiles
+from shoal.compose.compose_file import ComposeFiles, Source, read, without_collector
 from shoal.compose.sections import cluster_volumes, container_options, networks, payloads, services
 from shoal.compose.sections.payloads import Payload
 from shoal.compose.sections.service_section import IGNORED
@@ -44,13 +43,6 @@ Make = Callable[[Any], object]  # type: ignore[explicit-any]
 """Makes something of a value, or refuses it with a ShoalError."""
 
 
-class Readings(Protocol):
-    """Compares a stack's files with another reading of them; `shoal.earlier` has the first release's."""
-
-    def risks(self, services: Sequence[Json], all_networks: Sequence[Json]) -> list[str]:
-        """Return what the difference would do to these running services."""
-
-
 @dataclass(frozen=True)
 class Stack:
     """A stack has the desired state of its objects, in the form that the Engine API takes."""
@@ -67,8 +59,6 @@ class Stack:
     volumes: tuple[VolumeSpec, ...] = ()
     """Those of the cluster; nodes make their own."""
     warnings: tuple[str, ...] = ()
-    readings: Readings | None = None
-    """None where the first release refused the files."""
 
 
 @dataclass(frozen=True)
@@ -80,6 +70,22 @@ class Examined:
     remarks: Remarks
     readable: bool
     """Any mistakes are only ones that the managers would find."""
+
+
+def load(source: Source, name: str) -> Stack:
+    """Load the stack of that name. Raises ComposeError for all mistakes in the files, and InvalidArgument."""
+    loaded = examine(source, Namespace(name))
+    loaded.remarks.check()
+    return loaded.stack
+
+
+def examine(source: Source, namespace: Namespace) -> Examined:
+    """Read and check the files."""
+    with without_collector():
+        remarks = Remarks()
+        files = read(source, remarks)
+        readable = not remarks.mistakes
+        return Examined(files, check(files, namespace, source.variables, remarks), remarks, readable)
 
 
 def check(files: ComposeFiles, namespace: Namespace, variables: Mapping[str, str], remarks: Remarks) -> Stack:

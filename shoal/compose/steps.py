@@ -3,12 +3,12 @@
 It is deployed as a job, so that the managers run it once for each change, and before the application. Pure.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import msgspec
 
-from cluster import earlier_messages
+from cluster.api.deployments import Refusal
 from cluster.errors import ErrorCode
 from cluster.extensions.cron import LABEL as SCHEDULE
 from cluster.extensions.depends_on import COMPLETED, depends_on
@@ -75,47 +75,14 @@ def _as_job(spec: ServiceSpec) -> ServiceSpec:
     return msgspec.structs.replace(job, labels=labels)
 
 
-def explained(
-    services: Sequence[Service], name: str, refusal: str, code: str | None = None, cause: str | None = None
-) -> str:
-    """Return the refusal of the service with this full name; for a step's mode, with why it is a job.
+def explained(services: Sequence[Service], refusal: Refusal) -> str:
+    """Return the message of a service's refusal; for a step's mode, with why it is a job.
 
-    Advice names the file's key in place of a command's flag. Older managers send no `code` and `cause`.
+    Advice names the file's key in place of a command's flag.
     """
-    code = earlier_messages.error_code(code, refusal)
+    name, code = refusal.name, refusal.code
     if code == ErrorCode.NO_ROOM_TO_START_FIRST:
-        cause = earlier_messages.cause(cause, refusal)
-        return f"{cause}. Update with stop-first (deploy.update_config.order: stop-first)"
+        return f"{refusal.cause}. Update with stop-first (deploy.update_config.order: stop-first)"
     if code == ErrorCode.WRONG_MODE and any(each.is_step and each.spec.name == name for each in services):
-        return f"{refusal}, and this one is a job because another waits for it with {COMPLETED}"
-    return refusal
-
-
-def needed(services: Sequence[Service], names: Iterable[str]) -> set[str]:
-    """Return these names and those of all that they require. `services` are in start order."""
-    required = set(names)
-    for service in reversed(services):
-        if service.name in required:
-            required.update(service.depends_on)
-    return required
-
-
-def first_services(services: Sequence[Service], new: Collection[str]) -> list[Service]:
-    """Return the services that are deployed before the steps have completed, in their order.
-
-    These are the steps with their dependencies, and those `new` services that wait for no step: a step may
-    need one without saying so. `services` are in start order.
-    """
-    steps = [service.name for service in services if service.is_step]
-    if not steps:
-        return []
-    prerequisites = needed(services, steps)
-    stage: dict[str, int] = {}  # how many steps in a row precede a service
-    for service in services:
-        if any(name not in stage for name in service.depends_on):
-            continue
-        before = max((stage[name] + (name in steps) for name in service.depends_on), default=0)
-        if service.name in prerequisites or (service.name in new and not before):
-            stage[service.name] = before
-    chosen = (service for service in services if service.name in stage)
-    return sorted(chosen, key=lambda service: stage[service.name])
+        return f"{refusal.message}, and this one is a job because another waits for it with {COMPLETED}"
+    return refusal.message

@@ -2,12 +2,11 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import partial
 from typing import cast
 
 from msgspec.structs import replace
 
-from cluster.api.deployments import PLAIN, Preview, Progress, Release, Releases, StepReport, WantedStack
+from cluster.api.deployments import PLAIN, Preview, Progress, Release, StepReport, WantedStack
 from cluster.errors import ErrorCode, ShoalError
 from shoal.cli.obstacles import Obstacles
 from shoal.cli.output import eprint, print_warnings
@@ -15,7 +14,7 @@ from shoal.client.answers import PlanJson, ServiceJson
 from shoal.client.engine.credentials import Credentials
 from shoal.client.engine.requests import Engine
 from shoal.client.observing import list_services
-from shoal.client.pinning import SEND_LOGIN, pin
+from shoal.client.pinning import LOG_IN, SEND_LOGIN, pin
 from shoal.client.stacks import deployments
 from shoal.client.stacks.state import name_of
 from shoal.compose.stack import Stack
@@ -24,7 +23,7 @@ from shoal.deploy.image_volumes import ImageVolumes
 from shoal.deploy.refusals import note_preview
 from shoal.deploy.registries import Registries
 from shoal.deploy.result import Result, Status
-from shoal.deploy.wanted import check_preview, wanted_stack
+from shoal.deploy.wanted import check_preview, check_size, wanted_stack
 from shoal.stack.images import NEVER
 from shoal.stack.planning import with_reruns
 
@@ -57,35 +56,36 @@ class _StartOrder(News):
 
 
 class StackDeployment:
-    """This is the deployment of a stack that has these releases. Raises TooLarge."""
+    """This deploys a stack. `with_login` gives the nodes the user's logins. Raises ShoalError."""
 
     def __init__(
         self,
         engine: Engine,
         stack: Stack,
-        releases: Releases,
         *,
         prune: bool,
         resolve: str,
         allow_empty_volumes: bool,
-        login: Callable[[str], str] = lambda image: "",
-        login_advice: str = SEND_LOGIN,
+        with_login: bool = False,
         timeout: float = 0,
         no_backup: bool = False,
         upgrade_database: bool = False,
     ) -> None:
+        check_size(stack)
         self._engine, self._stack, self._name = engine, stack, stack.namespace.name
         self._resolve = resolve
+        releases = deployments.releases(engine, self._name)
         self._newest = max((each.number for each in releases.releases), default=0)
         deployed = list_services(engine, stack.namespace.filter) if releases.exists else []
         own = {each.spec.name for each in stack.services}
         self._left_out: list[ServiceJson] = [
             each for each in deployed if not prune and name_of(each) not in own
         ]
-        pin_image = partial(pin, advice=login_advice, managers_pin=releases.knows_stacks)
+        login = Credentials.usual().header if with_login else lambda image: ""
+        advice = LOG_IN if with_login else SEND_LOGIN
         self._wanted: WantedStack = replace(
             wanted_stack(
-                engine, stack, deployed, resolve, pin_image, login, knows_stacks=releases.knows_stacks
+                stack, deployed, resolve, lambda spec, auth, _: pin(engine, spec, auth, advice), login
             ),
             prune=prune,
             defaults="" if releases.exists else PLAIN,

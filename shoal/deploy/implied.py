@@ -26,9 +26,7 @@ def implied_file(engine: Engine, dockerfile: Path, stack: str, port: int = 0) ->
 def base_domain(engine: Engine, stack: str) -> str:
     """Return the domain below which the stack's routes get their names, or "". Raises ShoalError."""
     addresses: AddressesJson = engine.get(f"/shoal/stacks/{stack}/addresses")
-    return addresses.get("BaseDomain") or addresses.get(
-        "Domain", ""
-    )  # managers of 0.4.0 give only the latter
+    return addresses.get("BaseDomain", "")
 
 
 def _is_published(engine: Engine, stack: str, port: int) -> bool:

@@ -1,16 +1,14 @@
-"""Report a project's inputs, with what Git knows of their files. Judge them here for managers that can't."""
+"""Report a project's inputs, with what Git knows of their files."""
 
 import os
 import socket
 import subprocess
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from cluster.api.stacks.inputs import InputReport
-from cluster.inputs.history import History, text_hash
-from cluster.inputs.rule import Judgement
+from cluster.inputs.history import text_hash
 from cluster.inputs.specs import bound_files
 from cluster.objects.stacks.inputs import GIT, SHELL, Input, InputKind
 from cluster.spec import ServiceSpec
@@ -24,7 +22,6 @@ from shoal.client.typed import changed, spec_of
 from shoal.compose.project.discovery import absolute
 from shoal.compose.project.inputs.noted import FILE
 from shoal.compose.project.loading import Project
-from shoal.compose.stack import Stack
 from shoal.deploy.context import Listing
 
 _GIT_SECONDS = 30
@@ -137,8 +134,7 @@ def build_input(listing: Listing, context: str) -> Input:
 def last_specs(engine: Engine, stack: str) -> dict[str, ServiceSpec]:
     """Return the specs of a stack's services by their full names, with the outlines of removed ones."""
     running = {name_of(each): spec_of(each) for each in list_services(engine, Namespace(stack).filter)}
-    record = stored.inspect(engine, stack)
-    return (record.removed if record else {}) | running
+    return stored.inspect(engine, stack).removed | running
 
 
 def input_report(
@@ -164,15 +160,3 @@ def input_report(
         secret_variables=sorted(inputs.secret_variables),
         inherits_from=project.environment.shared if project.environment else "",
     )
-
-
-def judged_here(
-    stack: Stack, report: InputReport, running: Mapping[str, ServiceSpec], objects: Collection[str]
-) -> tuple[Stack, Judgement]:
-    """Return the stack with what is kept, judged by the running specs alone."""
-    judgement = Judgement(report, History({}, running), objects.__contains__)
-    services = tuple(
-        replace(each, written=each.written and judgement.keep(each.written), spec=judgement.keep(each.spec))
-        for each in stack.services
-    )
-    return replace(stack, services=services), judgement

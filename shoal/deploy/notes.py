@@ -5,9 +5,6 @@ from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 
 from cluster.api.deployments import ProfileReport
-from cluster.extensions.keep_files import KEEP_FILES, keeps_files
-from cluster.spec import ServiceSpec
-from shoal.client.answers import ServiceJson
 from shoal.compose.syntax.notes import ForSeveralNodes, Note, Reminder
 
 ALL_NOTES = "--all-notes"
@@ -40,17 +37,6 @@ def profile_note(report: ProfileReport) -> Note:
     note = Note(f"{report.service} is {report.text}")
     note.identity = f"profile {report.service} {report.role} {report.data} {report.engine}"
     return note
-
-
-def kept_files_notes(deployed: Sequence[ServiceJson], wanted: Sequence[ServiceSpec]) -> list[str]:
-    """Say how to keep the files of a deployed stack's containers, until one of its services has chosen."""
-    has_chosen = any(KEEP_FILES.get(spec.labels) is not None for spec in wanted)
-    if not deployed or has_chosen or any(keeps_files(each["Spec"].get("Labels")) for each in deployed):
-        return []
-    return [
-        "in this stack, a container loses the files outside its volumes when it crashes or is restarted. To "
-        "keep them, as Docker Compose does, write `x-shoal: {keep-files: true}` in the service."
-    ]
 
 
 def _digest(note: str) -> str:

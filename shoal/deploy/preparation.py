@@ -9,11 +9,9 @@ from typing import TypeVar
 import click
 import msgspec
 
-from cluster.api.deployments import StepReport
 from cluster.api.stacks.checkout import NameSource, Purpose, Verdict
 from cluster.api.stacks.inputs import InputReport, InputVerdict
 from cluster.errors import Conflict
-from cluster.inputs.rule import Judgement
 from cluster.values.cluster_images import reference_of
 from shoal.cli.obstacles import Obstacles, no_terminal
 from shoal.cli.output import eprint
@@ -47,7 +45,7 @@ from shoal.deploy.building import (
 from shoal.deploy.checkout import ownership
 from shoal.deploy.context import Listing
 from shoal.deploy.image_volumes import ImageVolumes
-from shoal.deploy.inputs import build_input, input_report, judged_here
+from shoal.deploy.inputs import build_input, input_report
 from shoal.deploy.kept_secrets import exposed_secrets, left_configs, with_kept_secrets
 from shoal.deploy.kept_volumes import with_image_volumes
 from shoal.deploy.lease import Lease
@@ -58,10 +56,8 @@ from shoal.deploy.registries import Registries
 from shoal.deploy.restarts import restart_notes
 from shoal.deploy.result import Result, Status
 from shoal.deploy.selection import builds_for, part_of, with_counts
-from shoal.earlier import project_config
 from shoal.stack.failovers import failover_warnings
 from shoal.stack.images import ALWAYS, NEVER
-from shoal.stack.secret_commands import with_values
 
 T = TypeVar("T")
 NOTHING = "Nothing would change."
@@ -117,7 +113,7 @@ class Preparation:
         choices: Choices,
         result: Result,
         show: Callable[[str], None],
-        warn: Callable[[str], None] = eprint,
+        warn: Callable[[str], None],
     ) -> None:
         self._engine, self._project, self._choices = engine, project, choices
         self._result, self._show, self._warn = result, show, warn
@@ -139,18 +135,7 @@ class Preparation:
         self._obstacles = Obstacles()
         self._part: set[str] | None = None
         self.stage = "building"
-        """An interruption is explained by this: building, asking, writing, posting or following."""
-
-    def _outline(self) -> Stack:
-        """Return the stack before its images exist: mistakes in the files show before a build takes time."""
-        stack = self._stack({})
-        self._part = self._chosen(stack)
-        stack = stack if self._part is None else self._stack({})
-        return with_values(stack, self._project.folder, allowed=self._choices.allow_commands)
-
-    def _chosen(self, stack: Stack) -> set[str] | None:
-        """Return the services that are deployed; None for all."""
-        return None
+        """An interruption is explained by this: building, asking, posting or following."""
 
     def _stack(self, images: dict[str, str]) -> Stack:
         project = self._project
@@ -226,17 +211,6 @@ class Preparation:
         return input_report(
             self._project, running, choices.dropped_inputs, allow_unset=choices.allow_unset_variables
         )
-
-    def _keep_inputs(self, stack: Stack, deployed: list[ServiceJson]) -> tuple[Stack, Judgement]:
-        """Apply the rule for missing inputs here, for managers that don't."""
-        kinds = ("secret", "config") if self._project.inputs.absent_files() else ()
-        objects = {f"{kind}:{name}" for kind in kinds for name in self._names(f"/{kind}s")}
-        running = {name_of(each): spec_of(each) for each in deployed}
-        return judged_here(stack, self._input_report(deployed), running, objects)
-
-    def _conclude_inputs(self, judgement: Judgement, steps: Sequence[StepReport] = ()) -> None:
-        self._inputs, refusals = judgement.conclude(steps)
-        self._obstacles.add_reported(refusals)
 
     def _names(self, path: str) -> list[str]:
         """Return the names of the stack's secrets or configs."""
@@ -315,19 +289,14 @@ class Preparation:
         if not click.confirm(question, err=True):
             raise Conflict("nothing was changed")
 
-    def _write_record(self) -> None:
-        """Record the project where no deployment's request can carry the checkout to the managers."""
-        self._lease.check()
-        project_config.claim(self._engine, self._project.name, self._checkout)
-
     def _present(
         self,
         stack: Stack,
         deployed: list[ServiceJson],
         specs: list[SpecJson],
         plan: PlanJson,
-        hints: Sequence[str] = (),
-        restarted: Collection[str] = (),
+        hints: Sequence[str],
+        restarted: Collection[str],
     ) -> None:
         """Show the result's plan of these specs, between the notes and the warnings about data.
 
@@ -350,7 +319,6 @@ class Preparation:
             *project.warnings,
             *self._exposed(stack),
             *self._unkept(),
-            *self._data_warnings(stack, deployed),
         ]
         warnings = [f"Warning: {warning}." for warning in self._warned]
         lines = [*self._note_lines([*own, *hints]), *result.plan, *warnings]
@@ -371,12 +339,10 @@ class Preparation:
         self._told_notes = sorted({*digests, *self._told_notes}) if self._choices.services else digests
         return lines
 
-    def _data_warnings(self, stack: Stack, deployed: list[ServiceJson]) -> list[str]:
-        """Return the warnings about data that the managers' plan lacks."""
-        return []
-
     def _spared(self, stack: Stack, deployed: list[ServiceJson]) -> set[str]:
         """Return the full names of the services that are left out on purpose."""
+        if self._choices.services:
+            return set(map(name_of, deployed)) - {each.spec.name for each in stack.services}
         return set(map(self._namespace.scope, self._project.inactive))
 
     def _check_data(self, stack: Stack, deployed: list[ServiceJson], plan: PlanJson) -> None:

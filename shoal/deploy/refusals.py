@@ -61,7 +61,7 @@ def unplaced_warnings(plan: PlanJson) -> list[str]:
 def note_preview(obstacles: Obstacles, preview: Preview, *, allow_empty: bool) -> None:
     """Note what the managers have against the stack as a whole, and the data that it would lose."""
     obstacles.add_reported(preview.obstacles)
-    if not allow_empty:  # managers of 0.3.0 name no flag
+    if not allow_empty:
         obstacles.add(*(Conflict(each.message).unless(FLAG) for each in preview.empty_volumes))
 
 

@@ -30,13 +30,6 @@ class Registries:
             self._logins[name] = "" if is_cluster_image(image) else self._credentials.header(image)
         return self._logins[name]
 
-    def needs_login(self, image: str) -> bool:
-        """Return whether there is a login that the nodes may not do without. Only such a one is a reason to
-        write a service that has not changed."""
-        return bool(self.login(image)) and (
-            not self._ask or isinstance(self._manifest(image, ""), EngineError)
-        )
-
     def _manifest(self, image: str, auth: str) -> Json | EngineError:
         if (image, auth) not in self._manifests:
             try:
@@ -72,9 +65,7 @@ class Registries:
                     break
         return None
 
-    def pin(
-        self, engine: Engine, spec: SpecJson, auth: str = "", kept: str = "", *, managers_pin: bool = False
-    ) -> bool:
+    def pin(self, spec: SpecJson, auth: str = "", kept: str = "") -> bool:
         """Do what `shoal.client.pinning.pin` does, with the image's login and its first answer.
 
         Raises NotFound for a new image that its registry does not have, nor a node as far as is known.
@@ -96,7 +87,7 @@ class Registries:
         if isinstance(answer, EngineError):
             if image not in self._warned:
                 self._warned.add(image)
-                warn_unpinned(engine, image, answer, kept, "" if auth else LOG_IN, managers_pin=managers_pin)
+                warn_unpinned(self._engine, image, answer, "" if auth else LOG_IN, managers_pin=True)
             return False
         bare = TaskSpec(container_spec=ContainerSpec(image=image))
         pinned: TemplateJson = spec_json(with_manifest(bare, answer))

@@ -3,8 +3,7 @@
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, suppress
-from functools import partial
-from typing import Literal, cast
+from typing import cast
 
 from msgspec.structs import replace
 
@@ -32,29 +31,35 @@ from shoal.compose.project.loading import Project
 from shoal.compose.stack import Stack
 from shoal.deploy.checkout.commits import commit_of, compare
 from shoal.deploy.following import BriefNews, News, follow, no_line, stack_lines
-from shoal.deploy.notes import kept_files_notes, profile_note
+from shoal.deploy.notes import profile_note
 from shoal.deploy.preparation import DEPLOY, NOTHING, Choices, Preparation, again
 from shoal.deploy.refusals import note_preview, unplaced_warnings
 from shoal.deploy.restarts import kept_restarts
 from shoal.deploy.result import Planned, Result, Status
 from shoal.deploy.selection import selected
-from shoal.deploy.wanted import check_preview, timeout_of, wanted_stack
+from shoal.deploy.wanted import check_preview, check_size, timeout_of, wanted_stack
 from shoal.stack.images import has_named_image, moving_along
 from shoal.stack.live_runs import is_in_progress, live_tasks
 from shoal.stack.local_tags import moved_tag_warnings
+from shoal.stack.secret_commands import with_values
 
 STALL_TIMEOUT_SECONDS = 30.0
 """A release without progress for so long may be cancelled for files that correct it."""
-_OPT_IN = (
-    "this stack does not use the safe defaults, which protect volume data, update without an outage and "
-    "roll back the whole stack after a failure. To enable them, write `x-shoal: {defaults: safe}` at the "
-    "top of the file"
+_BECOMES_SAFE = (
+    "this stack gets the safe defaults, which protect volume data, update without an outage and roll back "
+    "the whole stack after a failure. To keep Docker's defaults, write `x-shoal: {defaults: plain}` at the "
+    "top of the file."
 )
 
 
-def is_safe(project: Project, releases: Releases) -> bool:
-    """Return whether the project's stack gets the safe defaults."""
-    return project.defaults == SAFE or (project.defaults != PLAIN and (releases.safe or not releases.exists))
+def is_safe(project: Project, releases: Releases, *, whole: bool) -> bool:
+    """Return whether the project's stack gets the safe defaults.
+
+    A deployment that is not `whole` leaves a plain stack plain: its other services would stay unprotected.
+    """
+    return project.defaults == SAFE or (
+        project.defaults != PLAIN and (whole or releases.safe or not releases.exists)
+    )
 
 
 class Releasing(Preparation):
@@ -75,13 +80,12 @@ class Releasing(Preparation):
         check_files: Callable[[Project, Stack, Preview], Iterable[str | Conflict]] = lambda *_: (),
     ) -> None:
         super().__init__(engine, project, choices, result, show, warn)
-        self._safe = is_safe(project, releases)
+        self._safe = is_safe(project, releases, whole=not choices.services)
         self._check_files = check_files
         self._held = ExitStack()
         self._pulled = releases.pulled_images
         self._present_expiry = releases.expiry
-        self._knows_stacks = releases.knows_stacks
-        self._knows_host_paths = releases.knows_host_paths
+        self._becomes_safe = self._safe and releases.exists and not releases.safe
         self._commit = commit_of(project.folder)
         self._prunes &= not choices.services
         self._in_files = list(project.inactive)
@@ -117,8 +121,7 @@ class Releasing(Preparation):
                 return
             if changes:
                 self._ask(DEPLOY)
-            if self._knows_stacks:
-                wanted = replace(wanted, told_notes=tuple(self._told_notes[:MAX_NOTES]))
+            wanted = replace(wanted, told_notes=tuple(self._told_notes[:MAX_NOTES]))
             self._follow(stack, self._post(replace(wanted, revision=preview.revision)), changes=changes)
 
     def preview(self) -> Preview:
@@ -128,7 +131,16 @@ class Releasing(Preparation):
             self._obstacles.check()
         return preview
 
+    def _outline(self) -> Stack:
+        """Return the stack before its images exist: mistakes in the files show before a build takes time."""
+        stack = self._stack({})
+        self._part = self._chosen(stack)
+        stack = stack if self._part is None else self._stack({})
+        check_size(stack)
+        return with_values(stack, self._project.folder, allowed=self._choices.allow_commands)
+
     def _chosen(self, stack: Stack) -> set[str] | None:
+        """Return the services that are deployed; None for all."""
         if not self._choices.services:
             return None
         self._in_files += [each.name for each in stack.services]
@@ -147,11 +159,6 @@ class Releasing(Preparation):
                 names.append(each.name)
         return selected(stack, names, present, inactive, no_deps=choices.no_deps, no_start=choices.no_start)
 
-    def _spared(self, stack: Stack, deployed: list[ServiceJson]) -> set[str]:
-        if self._choices.services:
-            return set(map(name_of, deployed)) - {each.spec.name for each in stack.services}
-        return super()._spared(stack, deployed)
-
     def _ask(self, question: str) -> None:
         if not self._choices.yes:
             self._held.close()  # a question that nobody answers holds up nobody
@@ -164,22 +171,16 @@ class Releasing(Preparation):
         """Return the stack with its images' volumes, its request and its plan. Notes what is refused."""
         choices, project, registries = self._choices, self._project, self._registries
         stack, deployed = self._keep_volumes(built), self._services()
-        judgement = None
-        if not self._knows_stacks:
-            stack, judgement = self._keep_inputs(stack, deployed)
         named = choices.services or [each.name for each in stack.services if not each.is_step]
         recreated = named if choices.force_recreate else ()
         wanted = again(
             lambda: wanted_stack(
-                self._engine,
                 stack,
                 list(filter(has_named_image, deployed)),
                 choices.resolve,
-                partial(registries.pin, managers_pin=self._knows_stacks),
+                registries.pin,
                 registries.login,
                 recreated,
-                knows_stacks=self._knows_stacks,
-                knows_host_paths=self._knows_host_paths,
             )
         )
         unstarted = set(map(self._namespace.scope, choices.no_start))
@@ -189,15 +190,15 @@ class Releasing(Preparation):
             prune=self._prunes,
             spare=list(map(self._namespace.scope, self._in_files)),
             partial=bool(choices.services),
-            defaults=cast("Literal['', 'safe', 'plain']", project.defaults),
+            defaults=SAFE if self._safe else PLAIN if project.defaults else "",
             commit=self._commit.name,
             subject=self._commit.subject,
-            commit_time=self._commit.time if self._knows_stacks else 0,
-            checkout=self._checkout if self._knows_stacks else None,
+            commit_time=self._commit.time,
+            checkout=self._checkout,
             timeout=timeout_of(choices.timeout if choices.has_timeout else None),
             allow_empty_volumes=choices.allow_empty_volumes,
             supersede=True,
-            inputs=self._input_report(deployed) if self._knows_stacks else None,
+            inputs=self._input_report(deployed),
             expires=self._expiry(),
             no_backup=choices.no_backup,
             upgrade_database=choices.upgrade_database,
@@ -209,9 +210,7 @@ class Releasing(Preparation):
         kept = {*self._spared(stack, deployed), *(each.spec.name for each in stack.services)}
         left_out = [each for each in deployed if name_of(each) not in kept and not self._prunes]
         self._obstacles.add_reported(preview.obstacles)
-        if judgement is not None:
-            self._conclude_inputs(judgement, preview.steps)
-        elif preview.inputs is not None:
+        if preview.inputs is not None:
             self._inputs = preview.inputs
         with self._obstacles.gathering():
             check_preview(self._engine, stack, preview, left_out)
@@ -260,9 +259,7 @@ class Releasing(Preparation):
         result.warnings += again(lambda: moved_tag_warnings(self._engine, stack.services, deployed))
         result.plan += again(lambda: list(self._stopped_runs(outcome, deployed)))
         result.plan += [preview.expiry] if preview.expiry else []
-        hints = [] if self._safe or self._project.defaults else [f"{_OPT_IN}."]
-        if self._project.defaults != PLAIN:
-            hints += kept_files_notes(deployed, [each.spec for each in wanted.services])
+        hints = [_BECOMES_SAFE] if self._becomes_safe and not self._project.defaults else []
         self._told_notes = preview.told_notes
         self._profile_notes = list(map(profile_note, preview.profiles))
         specs = [spec_json(each.spec) for each in wanted.services]
@@ -296,7 +293,7 @@ class Releasing(Preparation):
 
     def _running(self) -> Release | None:
         listed = again(lambda: deployments.releases(self._engine, self._project.name))
-        newest = listed.releases[0] if listed and listed.releases else None
+        newest = listed.releases[0] if listed.releases else None
         return self._inspect(newest.number) if newest and newest.active else None
 
     def _make_way(self, preview: Preview) -> bool:
@@ -346,8 +343,6 @@ class Releasing(Preparation):
     def _post(self, wanted: WantedStack) -> Release:
         again(self._lease.check)
         with self._lease.fencing(), activity("the managers are storing the deployment"):
-            if not self._knows_stacks:
-                again(self._write_record)
             self.stage = "posting"
             return deployments.post(self._engine, self._project.name, wanted, eprint)
 

@@ -1,46 +1,25 @@
 """A service whose file names no restart policy keeps the one that it runs with. Pure.
 
-The managers decide that for a release (`manager.deployments.restart_policies`). This module decides it where
-the client deploys by itself, and tells of the services that end up without restarts.
+The managers decide that (`manager.deployments.restart_policies`). This module tells of the services that end
+up without restarts.
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
-
-import msgspec
 
 from cluster.api.deployments import StepReport
-from cluster.spec import RestartPolicy
 from cluster.states import RestartCondition
 from cluster.validation.specs import mode_word
 from shoal.client.answers import ServiceJson
 from shoal.client.stacks.state import name_of
 from shoal.client.typed import spec_of
 from shoal.compose.project.translation import shared_note
-from shoal.compose.sections.services import Service
 from shoal.compose.stack import Stack
 from shoal.compose.steps import awaited_names
 
 
-def with_kept_restarts(stack: Stack, deployed: Sequence[ServiceJson]) -> Stack:
-    """Return the stack with the running policies where its files name none.
-
-    Without releases, nothing says whether a policy came from a line that has been removed since.
-    """
-    running = _restarting(stack, deployed)
-
-    def kept(service: Service) -> Service:
-        task = msgspec.structs.replace(service.spec.task_template, restart_policy=running[service.spec.name])
-        spec = msgspec.structs.replace(service.spec, task_template=task)
-        return replace(service, spec=spec, starts_again=False, restart_unset=False)
-
-    services = (kept(each) if each.spec.name in running else each for each in stack.services)
-    return replace(stack, services=tuple(services))
-
-
 def kept_restarts(stack: Stack, deployed: Sequence[ServiceJson], steps: Sequence[StepReport]) -> set[str]:
     """Return the full names of the services that keep their restarts in the managers' plan."""
-    return _restarting(stack, deployed).keys() & {
+    return _restarting(stack, deployed) & {
         step.name
         for step in steps
         if step.kind == "service" and step.action in ("keep", "update")
@@ -65,8 +44,8 @@ def restart_notes(stack: Stack, kept: Collection[str], *, safe: bool) -> Iterato
         )
 
 
-def _restarting(stack: Stack, deployed: Sequence[ServiceJson]) -> dict[str, RestartPolicy | None]:
-    """Return the policies of the deployed services that have restarts although their files name none."""
+def _restarting(stack: Stack, deployed: Sequence[ServiceJson]) -> set[str]:
+    """Return the names of the deployed services that have restarts although their files name none."""
     unset = {each.spec.name for each in stack.services if each.restart_unset and not each.is_step}
     policies = {
         name_of(each): spec_of(each).task_template.restart_policy
@@ -74,7 +53,7 @@ def _restarting(stack: Stack, deployed: Sequence[ServiceJson]) -> dict[str, Rest
         if name_of(each) in unset
     }
     return {
-        name: policy
+        name
         for name, policy in policies.items()
         if policy is None or policy.condition != RestartCondition.NONE
     }

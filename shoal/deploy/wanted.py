@@ -9,18 +9,16 @@ from cluster.api.deployments import (
     MAX_BYTES,
     MAX_OBJECTS,
     MAX_TIMEOUT_SECONDS,
-    Pinning,
     Preview,
     Refusal,
     WantedService,
     WantedStack,
 )
 from cluster.api.spec_json import spec_json
-from cluster.errors import Conflict, InvalidArgument, ShoalError
+from cluster.errors import InvalidArgument
 from cluster.spec import ConfigSpec, SecretSpec, TaskSpec
 from cluster.validation.handover import claims
 from shoal.cli.obstacles import Obstacles
-from shoal.cli.output import print_warnings
 from shoal.cli.typed_command import shoal_line
 from shoal.client.answers import ServiceJson, SpecJson
 from shoal.client.engine.requests import Engine, json_body
@@ -36,30 +34,25 @@ _SPARE_BYTES = 64 << 10
 """The request's other fields fit in here."""
 
 
-class TooLarge(ShoalError):
-    """A stack does not fit into one request, so only the client can deploy it."""
-
-
 def wanted_stack(
-    engine: Engine,
     stack: Stack,
     deployed: Sequence[ServiceJson],
     resolve: str,
     pin: Pin,
     login: Callable[[str], str],
     recreated: Collection[str] = (),
-    *,
-    knows_stacks: bool = False,
-    knows_host_paths: bool = False,
 ) -> WantedStack:
-    """Return the stack with its images pinned. `login` gives an image's X-Registry-Auth. Raises TooLarge."""
+    """Return the stack with its images pinned. `login` gives an image's X-Registry-Auth.
+
+    Raises InvalidArgument if it is too large.
+    """
     present = {name_of(each): each for each in deployed}
     holders = digest_holders(deployed)
 
     def wanted(service: Service) -> WantedService:
         given: SpecJson = spec_json(service.spec)
         source = digest_source(service, present.get(service.spec.name), holders)
-        pinning = set_image(engine, service, given, source, login(service.image), resolve, pin)
+        pinning = set_image(service, given, source, login(service.image), resolve, pin)
         spec = replace(service.spec, task_template=typed(given["TaskTemplate"], TaskSpec))
         written = service.written
         if written is not None:
@@ -75,36 +68,33 @@ def wanted_stack(
             starts_again=service.starts_again,
             registry_auth=login(service.image),
             recreate=service.name in recreated,
-            pinning=pinning if knows_stacks else Pinning.AS_GIVEN,
-            host_paths=list(service.host_paths) if knows_host_paths and service.host_paths else UNSET,
+            pinning=pinning,
+            host_paths=list(service.host_paths) or UNSET,
         )
 
+    return _request(stack, list(map(wanted, stack.services)))
+
+
+def check_size(stack: Stack) -> None:
+    """Raise InvalidArgument if a stack is too large even before its images are built and pinned."""
+    _request(stack, [WantedService(spec=each.spec) for each in stack.services])
+
+
+def _request(stack: Stack, services: list[WantedService]) -> WantedStack:
     request = WantedStack(
-        services=list(map(wanted, stack.services)),
+        services=services,
         networks=[spec for _, spec in sorted(stack.networks.items())],
         volumes=list(stack.volumes),
         secrets=[each.spec for each in stack.secrets if isinstance(each.spec, SecretSpec)],
         configs=[each.spec for each in stack.configs if isinstance(each.spec, ConfigSpec)],
     )
     if request.objects > MAX_OBJECTS or len(json_body(spec_json(request))) > MAX_BYTES - _SPARE_BYTES:
-        raise TooLarge(
+        raise InvalidArgument(
             f"stack {stack.namespace.name} has more than {MAX_OBJECTS} objects or {MAX_BYTES >> 20} MiB, "
-            "which is too large for a release"
+            "which is too large for one deployment. Nothing was changed: make its largest secrets and "
+            "configs external, or split it into several stacks"
         )
     return request
-
-
-def check_plain(error: TooLarge, *, safe: bool) -> None:
-    """Warn that the client deploys a large stack. Raises Conflict if that would end its safe defaults."""
-    if safe:
-        raise Conflict(
-            f"{error}. Nothing was changed: make its largest secrets and configs external, or deploy it "
-            "without releases by `shoal deploy` with `x-shoal: {defaults: plain}` at the top of the file"
-        )
-    print_warnings(
-        f"{error}. This client deploys it directly, without a release and without the safe defaults "
-        "(protection of volume data, updates without an outage, and automatic rollback)"
-    )
 
 
 def timeout_of(seconds: float | None) -> float:

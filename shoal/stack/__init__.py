@@ -1,1 +1,1 @@
-"""Read Compose files, turn them into specs of the Engine API, and deploy and remove stacks in order."""
+"""What `shoal deploy` and `shoal stack deploy` share: images' digests, secrets' commands and plans."""

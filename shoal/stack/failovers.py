@@ -2,7 +2,7 @@
 
 from typing import TypedDict
 
-from cluster.errors import NotFound, ShoalError
+from cluster.errors import ShoalError
 from cluster.volumes.replicated import follows
 from shoal.client.engine.requests import Engine
 from shoal.compose.stack import Stack
@@ -25,8 +25,7 @@ def failover_warnings(engine: Engine, stack: Stack) -> list[str]:
     try:
         volumes: list[_Volume] = engine.get("/shoal/volumes") if names else []
     except ShoalError as error:
-        older = error.status == NotFound.status  # an older manager keeps no failovers
-        return [] if older else [f"could not check whether the stack's volumes have failed over: {error}"]
+        return [f"could not check whether the stack's volumes have failed over: {error}"]
     ours = (volume for volume in volumes if names.intersection(volume["Services"]))
     failovers = (each for volume in ours for each in volume["Problems"] if each["Kind"] == "failover")
     warnings = [". ".join(filter(None, (each["Message"], each["Advice"]))) for each in failovers]

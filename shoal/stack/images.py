@@ -5,17 +5,15 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from cluster.api.deployments import Pinning
 from cluster.spec.image_names import digest_in, tag_name
 from shoal.client.answers import ServiceJson, SpecJson
-from shoal.client.engine.requests import Engine
 from shoal.client.stacks.namespace import IMAGE
 from shoal.compose.sections.services import Service
 
 ALWAYS, CHANGED, NEVER = RESOLVE = ("always", "changed", "never")
-Pin = Callable[[Engine, SpecJson, str, str], bool]
-"""This works as `shoal.client.pinning.pin`."""
+Pin = Callable[[SpecJson, str, str], bool]
+"""This pins a spec's image with a login, and says whether it could. It also gets the deployed image."""
 
 
 def set_image(
-    engine: Engine,
     service: Service,
     spec: SpecJson,
     existing: ServiceJson | None,
@@ -31,7 +29,7 @@ def set_image(
     old = existing["Spec"]["TaskTemplate"] if existing and image_name(existing) == service.image else None
     kept = old["ContainerSpec"]["Image"] if old else ""
     asks_registry = resolve == ALWAYS or (resolve == CHANGED and not old)
-    is_resolved = asks_registry and pin(engine, spec, auth, kept)
+    is_resolved = asks_registry and pin(spec, auth, kept)
     if old and not is_resolved:
         template["ContainerSpec"]["Image"] = kept
         if platforms := (old.get("Placement") or {}).get("Platforms"):

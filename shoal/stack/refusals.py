@@ -21,9 +21,7 @@ def check_refusals(stack: Stack, refusals: Sequence[Refusal]) -> None:
         **{("service", service.spec.name): service.node for service in stack.services},
     }
     wrong = [
-        ComposeError(
-            place, explained(stack.services, each.name, each.message, each.code or None, each.cause or None)
-        )
+        ComposeError(place, explained(stack.services, each))
         for each in refusals
         if (place := places.get((each.kind, each.name)))
     ]

@@ -30,6 +30,8 @@ class FakeEngine:
 
     answers: dict[tuple[str, str], Any] = field(default_factory=dict)
     calls: list[Call] = field(default_factory=list)
+    missing: tuple[int, str] | None = None
+    """This is the answer for all other paths."""
     version: str = "1.50"
     versions: list[str] = field(default_factory=list)
     headers: dict[str, str] = field(default_factory=dict)
@@ -59,7 +61,7 @@ def _handler(engine: FakeEngine) -> type[http.server.BaseHTTPRequestHandler]:
             call = Call(self.command, f"/{rest}", dict(parse_qsl(url.query)), body, dict(self.headers))
             engine.calls.append(call)
             answer = engine.answers.get(
-                (call.method, call.path), (404, f"no answer for {call.method} {call.path}")
+                (call.method, call.path), engine.missing or (404, f"no answer for {call.method} {call.path}")
             )
             if isinstance(answer, Callable):  # type: ignore[arg-type]
                 answer = answer(call)

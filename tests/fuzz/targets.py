@@ -54,8 +54,9 @@ from netplane.names.dns.zone import Zone
 from shoal.backup.psql_scripts import HEADER, StagedDump
 from shoal.client.engine import plain_http
 from shoal.client.engine.ssh import Destination
+from shoal.compose.compose_file import Source
 from shoal.compose.project.loading import load_project
-from shoal.stack.stack import Source, load
+from shoal.compose.stack import load
 from shoal.tools.migrate.manager_folder.journal import entries
 from shoal.tools.migrate.manager_folder.reading import answers as answers_of
 from shoal.tools.migrate.manager_folder.reading import replayed

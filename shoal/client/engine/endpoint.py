@@ -52,7 +52,7 @@ def docker_folder(environ: Mapping[str, str] = os.environ) -> Path:
 
 
 def certificates_folder(environ: Mapping[str, str] = os.environ) -> Path:
-    """Return the usual folder of TLS files: `~/.docker` if it has any, as in every release; else docker's."""
+    """Return the usual folder of TLS files: `~/.docker` if it has any; else docker's."""
     home = Path.home() / ".docker"
     return home if any(home.glob("*.pem")) else docker_folder(environ)
 
@@ -60,8 +60,8 @@ def certificates_folder(environ: Mapping[str, str] = os.environ) -> Path:
 def choose(host: str | None, context: str | None, environ: Mapping[str, str], *, node: bool) -> Endpoint:
     """Return the endpoint for the flags `--host` and `--context`, in docker's order of precedence.
 
-    One thing differs: a `node` does not follow Docker's current context. Earlier releases did not, so its
-    operator's commands and scripts would go to another cluster after an upgrade.
+    One thing differs: a `node` does not follow Docker's current context, so that its operator's commands
+    and scripts can't go to another cluster unnoticed.
 
     Raises:
         InvalidArgument: the flags conflict, or a context is unknown or can't be read.
@@ -171,7 +171,7 @@ def _on_a_client(environ: Mapping[str, str]) -> Endpoint:
 
 
 def _has_socket() -> bool:
-    """Return whether there is a local engine, to which earlier releases went whatever the context."""
+    """Return whether there is a local engine, which the user may have meant in place of the context."""
     return os.path.exists(DEFAULT_HOST.removeprefix("unix://"))
 
 

@@ -36,7 +36,7 @@ class EngineUnavailable(EngineError, Unavailable):
 
 
 class OlderEngine(EngineError):
-    """The engine, or the manager that answers for it, is too old to have one of Shoal's own routes."""
+    """The engine lacks Shoal's own routes: it is dockerd, or a Shoal that is too old for this client."""
 
     error_code = ErrorCode.NO_ROUTE
 
@@ -77,7 +77,7 @@ _BY_CODE: dict[str, type[EngineError]] = {
 
 
 def engine_error(status: int, message: str, error_code: str | None = None) -> EngineError:
-    """Return the typed error for a refusal. Earlier releases and dockerd send no `error_code`."""
+    """Return the typed error for a refusal. dockerd sends no `error_code`."""
     from cluster import earlier_messages  # most commands end without an error
 
     message = earlier_messages.without_rpc_prefix(message)

@@ -254,18 +254,12 @@ class Engine:
         return Unanswered(f"{self.host} broke off its answer ({error!r}): {_AGAIN}")
 
     def _without_route(self, path: str) -> EngineError:
-        """Return the error for a path that has no route: the engine is older, or a name in it is odd."""
-        older = []
+        """Return the error for a path that has no route: the engine is not Shoal, or a name in it is odd."""
         if path != _FORMAT:
             with suppress(ShoalError):
-                if not (older := self.get(_FORMAT)["OlderManagers"]):
-                    return EngineError(404, f"nothing can have such a name: {path} is no path of the API")
-        who = f"manager {', '.join(older)}" if older else "this engine, or the manager that leads,"
-        return OlderEngine(
-            404,
-            f"{who} is an older Shoal{'' if older else ' (or Docker)'} and does not have {path}: upgrade "
-            "the managers with `shoal upgrade FILE`; its --dry-run shows what that changes",
-        )
+                self.get(_FORMAT)
+                return EngineError(404, f"nothing can have such a name: {path} is no path of the API")
+        return OlderEngine(404, f"this engine is Docker's, or too old a Shoal: it does not have {path}")
 
     def _prefixed(self, path: str, query: Mapping[str, object] | None) -> str:
         if self._version is None:

@@ -16,8 +16,7 @@ from cluster.errors import Unavailable
 from shoal.client.engine.ssh import FAILED, Login
 
 CHUNK = 256 * 1024
-_NO_SUCH_COMMAND = (2, 127)
-"""An older `shoal` ends with the first status, and a shell that finds no such program with the second."""
+_NO_SUCH_COMMAND = 127
 _END_SECONDS = 2.0
 
 
@@ -111,7 +110,7 @@ class Tunnel:
             except (OSError, http.client.HTTPException) as error:
                 dial.socket.close()
                 stderr = dial.end(_END_SECONDS)
-                if dial.process.returncode in _NO_SUCH_COMMAND:
+                if dial.process.returncode == _NO_SUCH_COMMAND:
                     continue
                 if dial.process.returncode == FAILED:
                     raise self._login.failure(stderr) from error
@@ -122,7 +121,7 @@ class Tunnel:
             return dial.socket
         raise Unavailable(
             f"{there} has neither `shoal system dial-stdio` nor the docker command: install Shoal there with "
-            "`shoal node add`, or upgrade it"
+            "`shoal node add`"
         )
 
 

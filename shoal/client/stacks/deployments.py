@@ -3,13 +3,15 @@
 import secrets
 import time
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TypeVar
 
 import msgspec
 
 from cluster.api.deployments import Preview, Release, Releases, WantedRelease, WantedStack
 from cluster.api.spec_json import spec_json
-from cluster.errors import ErrorCode, NotFound, ShoalError, Unavailable
+from cluster.errors import ShoalError, Unavailable
+from shoal.client.engine.errors import OlderEngine
 from shoal.client.engine.requests import Engine, Json
 from shoal.client.typed import changed, typed
 
@@ -27,14 +29,22 @@ _PLAN_SECONDS = 300.0
 """The leader may take so long to plan and store a large stack."""
 
 
-def releases(engine: Engine, stack: str) -> Releases | None:
-    """Return a stack's releases; None from dockerd, and from a cluster whose upgrade is not finalized."""
-    try:
+def releases(engine: Engine, stack: str) -> Releases:
+    """Return a stack's releases. Raises OlderEngine for dockerd."""
+    with needing_shoal("docker stack deploy"):
         return typed(engine.get(_path(stack)), Releases)
-    except ShoalError as error:
-        if error.status == NotFound.status or error.error_code == ErrorCode.NOT_FINALIZED:
-            return None
-        raise
+
+
+@contextmanager
+def needing_shoal(command: str) -> Iterator[None]:
+    """Have the refusal of an engine without Shoal's routes name Docker's `command`, which works there."""
+    try:
+        yield
+    except OlderEngine as error:
+        raise OlderEngine(
+            error.status,
+            f"this engine does not manage stacks as Shoal does. If it is Docker's, use `{command}`",
+        ) from error
 
 
 def preview(

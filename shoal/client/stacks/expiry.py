@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from cluster.errors import NotFound, ShoalError
+from shoal.client.engine.errors import OlderEngine
 from shoal.client.engine.requests import Engine
 
 if TYPE_CHECKING:
@@ -11,12 +11,10 @@ if TYPE_CHECKING:
 
 
 def expiries(engine: Engine) -> dict[str, "ExpiryJson"]:
-    """Return the expiries by their stacks; none from dockerd or an older manager."""
+    """Return the expiries by their stacks; none from dockerd."""
     try:
         listed: list[ExpiryJson] = engine.get("/shoal/expiries")
-    except ShoalError as error:
-        if error.status != NotFound.status:
-            raise
+    except OlderEngine:
         return {}
     return {each["Stack"]: each for each in listed}
 

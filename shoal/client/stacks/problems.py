@@ -12,15 +12,7 @@ _TOLD_OTHERWISE = ("no-ingress", "node-ingress-fails")
 
 def of_stack(problems: list[ProblemJson], stack: str) -> list[ProblemJson]:
     """Return the stack's problems and those that affect it, in their order."""
-    # Managers of 0.4.0 give no `Affects`: the causes count, and a failing controller that names no subject.
-    causes = {each["PartOf"] for each in problems if each["Stack"] == stack}
-    causes |= {e["Key"] for e in problems if e["Kind"] == CONTROLLER_FAILS and e["Key"].endswith("/")}
-    return [
-        each
-        for each in problems
-        if each["Stack"] == stack
-        or (stack in each["Affects"] if "Affects" in each else each["Key"] in causes)
-    ]
+    return [each for each in problems if each["Stack"] == stack or stack in each["Affects"]]
 
 
 def node_warnings(engine: Engine, stack: str) -> dict[str, str]:

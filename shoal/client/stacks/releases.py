@@ -57,9 +57,8 @@ class StackReleases:
         return self._post(_earlier(number, allow_empty_volumes))
 
     def listed(self) -> list[Release]:
-        """List the releases. A cluster that keeps none says why."""
-        answer = self._engine.get(f"/shoal/stacks/{self._stack}/deployments")
-        return list(map(_release, typed(answer, wire.Releases).releases))
+        """List the releases."""
+        return list(map(_release, deployments.releases(self._engine, self._stack).releases))
 
     def inspect(self, number: int) -> Release:
         """Return one release."""
@@ -111,7 +110,6 @@ class StackReleases:
             raise InvalidArgument(
                 'each of "Services" must be {"Spec": a ServiceSpec with an image}'
             ) from None
-        listed = deployments.releases(self._engine, self._stack) if resolve else None
         for service, image in services:
             if login and not service.get("RegistryAuth"):
                 service["RegistryAuth"] = Credentials.usual().header(image)
@@ -119,11 +117,8 @@ class StackReleases:
                 pin_in_place(
                     self._engine, cast(Json, service["Spec"]["TaskTemplate"]), service.get("RegistryAuth", "")
                 )
-                if listed is not None and listed.knows_stacks:
-                    is_resolved = "@" in service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
-                    service.setdefault(
-                        "Pinning", wire.Pinning.RESOLVED if is_resolved else wire.Pinning.NEWEST
-                    )
+                is_resolved = "@" in service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
+                service.setdefault("Pinning", wire.Pinning.RESOLVED if is_resolved else wire.Pinning.NEWEST)
         return wanted
 
 

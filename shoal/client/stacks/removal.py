@@ -5,12 +5,11 @@ from collections.abc import Callable
 
 from cluster.api.deployments import Removal, WantedRemoval
 from cluster.api.spec_json import spec_json
-from cluster.errors import ErrorCode, FailedPrecondition, InvalidArgument, NotFound, ShoalError
+from cluster.errors import FailedPrecondition, NotFound
 from shoal.client.engine.errors import TimedOut
 from shoal.client.engine.requests import Engine, segment
-from shoal.client.stacks.deployments import patiently
+from shoal.client.stacks.deployments import needing_shoal, patiently
 from shoal.client.stacks.namespace import Namespace
-from shoal.client.stacks.remove import remove
 from shoal.client.typed import typed
 
 _OBJECTS = ("service", "secret", "config", "network")
@@ -27,17 +26,8 @@ def remove_stack(
     keep_inputs: bool = False,
 ) -> None:
     """Remove a stack, but not its volumes. With `wait`, see its last task stop. Raises NotFound."""
-    wanted = WantedRemoval(keep_inputs=True) if keep_inputs else WantedRemoval()  # 0.3.0 refuses the field
-    try:
-        plan = preview(engine, namespace.name, wanted)
-    except ShoalError as error:
-        unserved = error.status in (NotFound.status, InvalidArgument.status)
-        if not unserved and error.error_code != ErrorCode.NOT_FINALIZED:
-            raise
-        remove(
-            engine, namespace, tell, wait=wait
-        )  # dockerd, older managers, or a name that only a label takes
-        return
+    wanted = WantedRemoval(keep_inputs=keep_inputs)
+    plan = preview(engine, namespace.name, wanted)
     if not plan.objects:
         raise NotFound(f"nothing found in stack: {namespace.name}")
     ended = follow(engine, begin(engine, namespace.name, wanted), wait=wait)
@@ -46,10 +36,10 @@ def remove_stack(
 
 
 def preview(engine: Engine, stack: str, wanted: WantedRemoval) -> Removal:
-    """Return the cluster's objects that would go. Raises ShoalError, also where managers can't do it."""
-    return typed(
-        engine.request("POST", _path(stack), query={"dry-run": True}, body=spec_json(wanted)), Removal
-    )
+    """Return the cluster's objects that would go. Raises OlderEngine for dockerd."""
+    with needing_shoal("docker stack rm"):
+        answer = engine.request("POST", _path(stack), query={"dry-run": True}, body=spec_json(wanted))
+    return typed(answer, Removal)
 
 
 def begin(engine: Engine, stack: str, wanted: WantedRemoval) -> Removal:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import TypedDict
 
-from cluster.errors import ErrorCode, NotFound, ShoalError
+from shoal.client.engine.errors import OlderEngine
 from shoal.client.engine.requests import Engine
 
 
@@ -19,14 +19,11 @@ class _Kept(TypedDict):
 
 
 def read(engine: Engine, stack: str) -> tuple[dict[str, str], list[str]]:
-    """Return a stack's values, and the marks of the project that has set them; none from dockerd, and from a
-    cluster whose upgrade is not finalized."""
+    """Return a stack's values, and the marks of the project that has set them; none from dockerd."""
     try:
         answer: _Kept = engine.get(f"{_path(stack)}/values")
-    except ShoalError as error:
-        if error.status == NotFound.status or error.error_code == ErrorCode.NOT_FINALIZED:
-            return {}, []
-        raise
+    except OlderEngine:
+        return {}, []
     return answer["Values"], answer["Marks"]
 
 

@@ -1,9 +1,8 @@
 """Before a deployment, find what tasks have changed in the bound files that it would replace.
 
-A conflict in a bound folder (see `written_files`) stops the deployment if the user has ever fetched the file.
-Any other conflict gets a warning, because scripts rely on earlier versions' deploying over it. So does a
-change to a single bound file, which was never meant to last. Whenever the deployment goes on, the node sets
-aside what it replaces in a folder.
+A conflict in a bound folder (see `written_files`) stops the deployment. A change to a single bound file,
+which was never meant to last, gets a warning. Whenever the deployment goes on, the node sets aside what it
+replaces in a folder.
 """
 
 import os
@@ -61,7 +60,7 @@ def changed_files(
         yield from _single_files(session, key, service)
         try:
             binds = binds_of(project, key, dict(service))
-            conflicts = dict(_conflicts(session, service, binds, _new_files(each.spec, changed)))
+            conflicts = dict.fromkeys(_conflicts(session, service, binds, _new_files(each.spec, changed)))
         except (ShoalError, OSError) as error:
             yield (
                 f"the changed files of {key} could not be compared with its volumes ({error}). If {key} has "
@@ -75,8 +74,6 @@ def changed_files(
         line = compose_line(session, "fetch", "--merge", key, *paths)
         if replace_files:
             yield f"{both}: the service's version is renamed to NAME{ASIDE}"
-        elif not any(conflicts[path] for path in paths):
-            yield f"{both}: the service's version is renamed to NAME{ASIDE}. To keep both, first run `{line}`"
         else:
             yield Conflict(
                 f"{both}, and deploying would undo the service's changes. To keep both, run `{line}`"
@@ -112,11 +109,8 @@ def _new_files(spec: ServiceSpec, changed: Collection[str]) -> list[PurePosixPat
 
 def _conflicts(
     session: Session, service: ServiceJson, binds: list[Bind], targets: Collection[PurePosixPath]
-) -> Iterator[tuple[str, bool]]:
-    """Yield the project's paths of those targets that are in conflict, each with whether it was ever fetched.
-
-    Raises ShoalError, OSError.
-    """
+) -> Iterator[str]:
+    """Yield the project's paths of those targets that are in conflict. Raises ShoalError, OSError."""
     binds = [bind for bind in binds if any(each.is_relative_to(bind.target) for each in targets)]
     if not binds:
         return
@@ -128,7 +122,7 @@ def _conflicts(
                 path = PurePosixPath(unquote(entry.path, errors="surrogateescape"))
                 local = local_digest(bind.folder, path) if bind.target / path in targets else None
                 if local and would_revert(entry, local):
-                    yield os.path.relpath(bind.folder / path), bool(entry.fetched)
+                    yield os.path.relpath(bind.folder / path)
 
 
 def _single_files(session: Session, key: str, service: ServiceJson) -> Iterator[str]:

@@ -14,7 +14,6 @@ from shoal.client.engine.errors import Denied, NotAManager, OlderEngine
 from shoal.client.engine.requests import Engine, Json
 from shoal.client.stacks.stored import environments
 from shoal.compose.project.environments import PRODUCTION, Environment, Environments
-from shoal.earlier import project_config
 
 
 class Owned(NamedTuple):
@@ -44,8 +43,7 @@ class Owners:
     @cached_property
     def _recorded(self) -> dict[str, str]:
         with suppress(NotFound, Denied, NotAManager, OlderEngine):
-            recorded = environments(self.engine)
-            return project_config.environments(self.engine) if recorded is None else recorded
+            return environments(self.engine)
         return {}
 
     @cached_property

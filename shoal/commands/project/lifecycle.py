@@ -15,7 +15,6 @@ from cluster.extensions.autoscaling import scaling
 from cluster.inputs.findings import listed
 from cluster.inputs.specs import files_of
 from cluster.objects.stacks.inputs import InputKind
-from cluster.objects.stacks.project_config import config_name
 from cluster.volumes.bound_folder import is_bound_folder
 from shoal.cli.forms import Command, flag, options
 from shoal.cli.output import eprint, print_warnings
@@ -25,8 +24,8 @@ from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.client.api import scaled
 from shoal.client.convergence import Convergence, combined
 from shoal.client.observing import get_service, list_tasks, log_tail, nodes_by_id, observe
-from shoal.client.stacks import stored, variables
-from shoal.client.stacks.state import Present, name_of
+from shoal.client.stacks import stored
+from shoal.client.stacks.state import name_of
 from shoal.client.task_ends import ENDED, SlotKey, hostname, is_job, is_scheduled, replicas, slot_key
 from shoal.client.typed import spec_of
 from shoal.commands import here
@@ -38,7 +37,6 @@ from shoal.commands.services.one_node import one_node_notes
 from shoal.commands.stacks.volumes import remove_stacks, unused_volumes
 from shoal.deploy.reconnecting import reconnecting
 from shoal.deploy.selection import check_one_writer, replica_counts
-from shoal.earlier import project_config
 
 _POLL_SECONDS = 0.2
 _MAX_CRASHES = 5
@@ -200,28 +198,24 @@ def down(session: Session, names: tuple[str, ...], volumes: bool, yes: bool) -> 
         here.check_owner(
             session, stack, Purpose.DELETE_DATA, partial(_with_undeclared_volumes, session, stack)
         )
-    services = list(deployed.services.values())
     record = stored.inspect(session.engine, stack)
-    untracked = listed(record.untracked_inputs) if record else ""
+    untracked = listed(record.untracked_inputs)
     # Closed previews would pile up their secrets, as no two have the same name.
     keep_inputs = bool(untracked) and not (volumes or is_preview)
     if untracked and not keep_inputs:
         print_warnings(f"the cluster will not keep {untracked} (not in Git) for a later deployment")
-    unrecorded = [] if record and record.inputs else _secrets_and_configs(session, deployed)
+    unrecorded = [] if record.inputs else _secrets_and_configs(session, deployed)
     try:
-        with project_config.kept(
-            session.engine, stack, services, lambda: not is_preview and _has_data(session, stack)
-        ):
-            remove_stacks(
-                session,
-                [stack],
-                volumes=volumes,
-                yes=yes,
-                wait=True,
-                variables=volumes and is_preview,
-                keep_inputs=keep_inputs,
-                keep_folders=not is_preview,
-            )
+        remove_stacks(
+            session,
+            [stack],
+            volumes=volumes,
+            yes=yes,
+            wait=True,
+            variables=volumes and is_preview,
+            keep_inputs=keep_inputs,
+            keep_folders=not is_preview,
+        )
     except NotFound:
         if deployed.services:
             raise
@@ -254,16 +248,11 @@ def _with_files(deployed: Deployed, names: Sequence[str]) -> list[str]:
 
 
 def _secrets_and_configs(session: Session, deployed: Deployed) -> list[str]:
-    present, own_record = Present.of(session.engine, deployed.namespace), config_name(deployed.namespace.name)
-    secrets = [f"secret {name}" for name in map(name_of, present.secrets)]
-    return secrets + [f"config {name}" for name in map(name_of, present.configs) if name != own_record]
-
-
-def _has_data(session: Session, stack: str) -> bool:
-    try:
-        return bool(variables.names(session.engine, stack) or unused_volumes(session, stack))
-    except ShoalError as error:
-        return error.status != NotFound.status  # an older manager, or dockerd
+    return [
+        f"{kind} {name}"
+        for kind in ("secret", "config")
+        for name in sorted(map(name_of, session.engine.get(f"/{kind}s", filters=deployed.namespace.filter)))
+    ]
 
 
 def _with_undeclared_volumes(session: Session, stack: str, checkout: Checkout) -> Checkout:

@@ -2,12 +2,10 @@
 
 import click
 
-from cluster.errors import FailedPrecondition
 from shoal.cli.forms import Group, one
 from shoal.cli.output import print_advice, print_line, print_warnings
 from shoal.cli.session import Session, pass_session
 from shoal.client.answers import MaintenanceJson
-from shoal.client.stacks import stored
 from shoal.commands import here
 from shoal.deploy.addresses import maintenance_text
 
@@ -45,8 +43,6 @@ def off(session: Session) -> None:
 
 
 def _switch(session: Session, stack: str, message: str, *, enabled: bool) -> MaintenanceJson:
-    if stored.inspect(session.engine, stack) is None:
-        raise FailedPrecondition("maintenance needs Shoal 0.4.0 or later: upgrade the cluster first")
     wanted = {"Enabled": enabled, "Message": message}
     state: MaintenanceJson = session.engine.post(f"/shoal/stacks/{stack}/maintenance", wanted)
     return state

@@ -44,7 +44,6 @@ pull_option = one(
 )
 _NOT_FOR_CREATE = ("detach", "timeout", "resolve", "as_json", "force_recreate", "prune", "upgrade_database")
 _NOT_FOR_ONE_OFFS = ("restarts", "deploy.replicas", "deploy.update_config", "healthcheck", "ports")
-_UPGRADE = "upgrade all managers, and run `shoal cluster finalize`"
 _ONLY_CHANGES = "a service is written only if it is new, or is stopped and has changed"
 
 
@@ -72,9 +71,6 @@ def create_services(session: Session, /, services: Sequence[str], **chosen: Any)
         raise InvalidArgument("--no-start cannot be used with --remove-orphans or --force-recreate")
     session.project.services, session.project.deploying = tuple(services), True
     project, no_deps = here.load(session), chosen.pop("no_deps", False)
-    releases = deployments.releases(session.engine, project.name)
-    if not (releases and releases.takes_no_start):
-        raise Conflict(f"this cluster cannot create services without starting them: {_UPGRADE}")
     deployed = Deployed.named(session, project.name)
     names = list(services) if no_deps and services else _with_dependencies(project, services)
     if running := [name for name in names if not _is_at_rest(deployed, name)]:
@@ -115,17 +111,15 @@ def prepare_run(deployed: Deployed, key: str, asked: Asked) -> Prepared:
     command of a running service either, unless the user has asked for the files' image.
     """
     session, image = deployed.session, ""
-    releases = deployments.releases(session.engine, deployed.namespace.name)
-    if asked.new_image and not (releases and releases.takes_no_start):
-        raise Conflict(f"--build and `--pull always` need a newer cluster: {_UPGRADE}")
-    if releases is None or (key in deployed.services and not (asked.new_image or _has_files(session))):
+    if key in deployed.services and not (asked.new_image or _has_files(session)):
         return Prepared()
+    releases = deployments.releases(session.engine, deployed.namespace.name)
     session.project.services = (key,)
-    is_written = _is_at_rest(deployed, key) and releases.takes_no_start
+    is_written = _is_at_rest(deployed, key)
     may_do_without = key in deployed.services and not asked.new_image
     try:
         project = here.load(session)
-        project = here.load(session, safe=True) if is_safe(project, releases) else project
+        project = here.load(session, safe=True) if is_safe(project, releases, whole=False) else project
         if key not in project.service_keys or not (is_written or key in deployed.services):
             return Prepared()  # the service is an orphan, or the caller says that it is missing
         if not is_written:
@@ -259,12 +253,12 @@ def _compare(deployed: Deployed, project: Project, releases: Releases, key: str,
     steps = [step for step in preview.steps if (step.kind, step.name) == ("service", name)]
     changed = dict.fromkeys(change.field for step in steps for change in step.changes)
     fields = [field for field in changed if not field.startswith(_NOT_FOR_ONE_OFFS)]
-    follows_files = asked.new_image or (key not in project.builds and releases.takes_no_start)
+    follows_files = asked.new_image or key not in project.builds
     image = steps[-1].image if follows_files and "image" in fields else ""
     if stale := [field for field in fields if not (image and field == "image")]:
         way = (
             "add --build"
-            if stale == ["image"] and releases.takes_no_start
+            if stale == ["image"]
             else f"deploy them with `{compose_line(session, 'up', '-d', key)}`, or stop the service first "
             f"with `{compose_line(session, 'stop', key)}`"
         )

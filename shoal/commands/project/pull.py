@@ -3,7 +3,6 @@
 import click
 
 from cluster.api.stacks.pulls import Pulled
-from cluster.errors import ErrorCode, FailedPrecondition, NotFound, ShoalError
 from cluster.spec.image_names import tag_name
 from shoal.cli.forms import Command, flag
 from shoal.cli.output import eprint
@@ -52,15 +51,7 @@ def pull(
 def _pull(session: Session, stack: str, tags: set[str]) -> dict[str, Pulled]:
     credentials = Credentials.usual()
     wanted = {"Images": {tag: credentials.header(tag) for tag in sorted(tags)}}
-    try:
-        answers = session.engine.post(f"/shoal/stacks/{stack}/pulls", wanted)
-    except ShoalError as error:
-        if error.status != NotFound.status and error.error_code != ErrorCode.NOT_FINALIZED:
-            raise
-        raise FailedPrecondition(
-            "this cluster can't store the pulled image digests for the next `up` until its upgrade is "
-            "finalized. To deploy the newest images now, run `shoal compose up -d --pull always`"
-        ) from error
+    answers = session.engine.post(f"/shoal/stacks/{stack}/pulls", wanted)
     return {result.image: result for result in (typed(each, Pulled) for each in answers)}
 
 

@@ -32,7 +32,7 @@ def status(session: Session, as_json: bool) -> None:
     overview: Json = engine.get("/shoal/overview")
     services = sorted((e for e in overview["Services"] if e["Stack"] == stack), key=lambda e: str(e["Name"]))
     listed = deployments.releases(engine, stack)
-    releases = listed.releases if listed else []
+    releases = listed.releases
     problems = of_stack(overview.get("ProblemDetails", []), stack)
     has_fault = any(each["Kind"] == CONTROLLER_FAILS and each["Stack"] for each in problems)
     if not services and not has_fault and not (releases and releases[0].active):
@@ -40,15 +40,15 @@ def status(session: Session, as_json: bool) -> None:
         raise NotFound(f"stack {stack} is not deployed: `shoal deploy{flag}` deploys it")
     addresses: AddressesJson = engine.get(f"/shoal/stacks/{stack}/addresses")
     waits = _waits(engine.get("/tasks", filters=Namespace(stack).filter), services)
-    defaults = SAFE if listed and listed.safe else PLAIN
+    defaults = SAFE if listed.safe else PLAIN
     if as_json:
         print_json(
             {
                 "Stack": stack,
                 "Release": msgspec.to_builtins(releases[0]) if releases else None,
-                "RollbackTo": listed.rollback_to if listed else 0,
+                "RollbackTo": listed.rollback_to,
                 "Defaults": defaults,
-                "Expiry": msgspec.to_builtins(listed.expiry) if listed else None,
+                "Expiry": msgspec.to_builtins(listed.expiry),
                 "Addresses": addresses["Addresses"],
                 "Maintenance": addresses.get("Maintenance"),
                 "Services": [each | {"State": service_state(each)} for each in services],
@@ -59,7 +59,7 @@ def status(session: Session, as_json: bool) -> None:
         return
     print_line(f"Stack {stack}", *map(_release_line, _shown(releases)))
     print_line(f"Defaults: {defaults}")
-    if listed and listed.expiry:
+    if listed.expiry:
         print_line(expiry_text(listed.expiry))
     if maintenance := addresses.get("Maintenance"):
         print_advice(maintenance_text(stack, maintenance, session.project.environment))

@@ -10,20 +10,18 @@ from typing import Any
 import click
 import msgspec
 
-from cluster.api.deployments import PLAIN, SAFE
 from cluster.api.stacks.checkout import TAKE_OVER, Checkout, Purpose
 from cluster.api.stacks.inputs import ALLOW_UNSET, DROP_INPUT
-from cluster.errors import Conflict, InvalidArgument, ShoalError
+from cluster.errors import InvalidArgument, ShoalError
 from cluster.values.quantities import lifetime
 from shoal.cli.advised import addressed
 from shoal.cli.forms import flag, many
 from shoal.cli.output import eprint, eprint_lines, print_advice, print_json
 from shoal.cli.seconds import is_given, wait_option
-from shoal.cli.session import ProjectChoice, Session, empty_volumes_option, pass_session
+from shoal.cli.session import Session, empty_volumes_option, pass_session
 from shoal.cli.signals import exit_on_signals
 from shoal.cli.typed_command import with_command
 from shoal.client.stacks import deployments
-from shoal.client_side.run import Run
 from shoal.commands.bound_files.changed_files import REPLACE_FILES, changed_files
 from shoal.commands.here import check_owner, load, name_source, own_name, project_options
 from shoal.commands.stacks import renamed
@@ -31,10 +29,9 @@ from shoal.compose.project.loading import Project
 from shoal.deploy.addresses import address_lines
 from shoal.deploy.following import print_failure
 from shoal.deploy.notes import ALL_NOTES
-from shoal.deploy.preparation import Choices, Preparation, again
+from shoal.deploy.preparation import Choices, again
 from shoal.deploy.releasing import Releasing, is_safe
 from shoal.deploy.result import Result, Status
-from shoal.deploy.wanted import TooLarge, check_plain
 from shoal.stack.images import CHANGED
 from shoal.stack.planning import resolve_option
 from shoal.stack.secret_commands import commands_option
@@ -50,15 +47,7 @@ _INTERRUPTED = {
         "interrupted: the deployment continues in the cluster. Run the same command to follow it again, or "
         "`shoal cancel --stack {stack}` to cancel it"
     ),
-    "writing": (
-        "interrupted: changes made so far are kept, and any migration or update that has started "
-        "continues. Run the same command to resume"
-    ),
 }
-_NEEDS_RELEASES = (
-    "requires release tracking, which is not available for this cluster or stack. Omit it, or upgrade all "
-    "managers and run `shoal cluster finalize`"
-)
 
 
 class _Command(click.Command):
@@ -119,10 +108,6 @@ def _lifetime(text: str) -> int:
 def deploy(
     session: Session,
     /,
-    files: tuple[str, ...] = (),
-    name: str | None = None,
-    profiles: tuple[str, ...] = (),
-    env_files: tuple[str, ...] = (),
     as_json: bool = False,
     replace_files: bool = False,
     **chosen: Any,
@@ -136,15 +121,13 @@ def deploy(
     The exit code is 1 after a failure, 2 for an error in the command or the files, 3 after a rollback, and 4
     when a canary is waiting to be promoted.
     """
-    if files or name or profiles or env_files:  # from a program, as the flags go to the session
-        session.project = ProjectChoice(session.project.environment, name, files, profiles, env_files)
     session.project.deploying = True
     choices = Choices(
         allow_empty_volumes=session.allow_empty_volumes, has_timeout=is_given("timeout"), **chosen
     )
     result, show = Result(), eprint if as_json else print_advice
     warned: set[str] = set()
-    run: Preparation | None = None
+    run: Releasing | None = None
 
     def warn(message: str) -> None:
         warned.add(message)
@@ -158,18 +141,12 @@ def deploy(
             project = _loaded(session, choices)
             choices = replace(choices, name_source=name_source(session))
             result.stack = project.name
-            if releases := again(lambda: deployments.releases(session.engine, project.name)):
-                read = load(session, safe=True) if is_safe(project, releases) else project
-                check = partial(changed_files, session, replace_files=replace_files)
-                try:
-                    run = Releasing(session.engine, read, choices, result, show, warn, releases, check)
-                    run.deploy()
-                except TooLarge as error:
-                    check_plain(error, safe=releases.safe and project.defaults != PLAIN)
-                    releases = None
-            if releases is None:
-                _check_client_side(project, choices)
-                (run := Run(session.engine, project, choices, result, show, warn)).deploy()
+            releases = again(lambda: deployments.releases(session.engine, project.name))
+            if is_safe(project, releases, whole=not choices.services):
+                project = load(session, safe=True)
+            check = partial(changed_files, session, replace_files=replace_files)
+            run = Releasing(session.engine, project, choices, result, show, warn, releases, check)
+            run.deploy()
         code = result.status.exit_code
     except (KeyboardInterrupt, click.Abort, SystemExit):
         result.status = Status.INTERRUPTED
@@ -204,21 +181,6 @@ def _loaded(session: Session, choices: Choices) -> Project:
         with suppress(InvalidArgument):  # the files may not even give a name
             check_owner(session, own_name(session), Purpose.DEPLOY, completed)
         raise
-
-
-def _check_client_side(project: Project, choices: Choices) -> None:
-    """Raise Conflict for what only the leader can carry out."""
-    asked = {
-        "shoal deploy SERVICE": bool(choices.services),
-        "--force-recreate": choices.force_recreate,
-        "--detach": choices.detach,
-        "--upgrade-database": choices.upgrade_database,
-        "--expires": choices.expires is not None,
-        "x-shoal: {expires: …}": project.expires is not None,
-        "x-shoal: {defaults: safe}": project.defaults == SAFE,
-    }
-    if name := next(filter(asked.__getitem__, asked), ""):
-        raise Conflict(f"`{name}` {_NEEDS_RELEASES}")
 
 
 def _report(result: Result, show: Callable[[str], None], warned: set[str]) -> None:

@@ -46,7 +46,7 @@ def releases(session: Session, number: int | None, stack: str | None, form: str,
     Each deployment is a release. `shoal rollback` returns to the last good one.
     """
     name, form = _stack(session, stack), "json" if as_json else form
-    listed = _listed(session.engine, name)
+    listed = deployments.releases(session.engine, name)
     if number is None:
         if not listed.releases:
             if not listed.exists:
@@ -113,7 +113,7 @@ def cancel(session: Session, stack: str | None, detach: bool, yes: bool) -> int:
     The exit code is 1 if no deployment is in progress, or if the rollback fails.
     """
     engine, name = session.engine, _stack(session, stack)
-    listed = _listed(engine, name).releases
+    listed = deployments.releases(engine, name).releases
     running = next((each for each in listed if each.active), None)
     if running is None:
         advice = f"`{shoal_line('rollback', '--stack', name)}` returns to an earlier release"
@@ -143,7 +143,7 @@ def roll_back(
 ) -> int:
     """Return a stack to a release, by default the last good one. Returns `shoal deploy`'s exit code."""
     engine, name = session.engine, _stack(session, stack)
-    listed = _listed(engine, name)
+    listed = deployments.releases(engine, name)
     if not listed.releases:
         raise NotFound(_without_releases(name, listed))
     last = listed.releases[0]
@@ -288,12 +288,6 @@ def _stack(session: Session, given: str | None) -> str:
         raise InvalidArgument(
             f"specify a stack with --stack NAME. The stack could not be determined from this folder:\n{error}"
         ) from None
-
-
-def _listed(engine: Engine, stack: str) -> Releases:
-    if (listed := deployments.releases(engine, stack)) is None:
-        raise Conflict(f"this cluster keeps no releases until its upgrade is finalized. {_by_version(stack)}")
-    return listed
 
 
 def _without_releases(stack: str, listed: Releases) -> str:

@@ -5,7 +5,6 @@ from typing import TypedDict
 
 import click
 
-from cluster.earlier_messages import notable
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.volumes.empty_volumes import ALLOW, HEADER
 from shoal.cli.forms import Count, flag, one
@@ -61,7 +60,7 @@ def rollback(
     dry_run: bool,
     wait: bool,
     timeout: float | None,
-    release: int | None = None,
+    release: int | None,
 ) -> int:
     """Roll the stack of this folder's project back to its last good release.
 
@@ -104,18 +103,12 @@ def rollback(
         lambda _: session.engine.post("/shoal/rollback/plan", wanted),
     )
     print_line(f"Back to version {planned['Version']}, of {clock_time(planned)}:")
-    # An older manager does not say which differences are more than records of restarts.
-    shown = differences(
-        [
-            {**each, "Differences": each.get("Notable", notable(each["Differences"]))}
-            for each in planned["Changes"]
-        ]
-    )
+    shown = differences([{**each, "Differences": each["Notable"]} for each in planned["Changes"]])
     lines = [*shown, *planned["Sentences"], *planned["Lost"]]
     nothing = "Only the records of restarts would change." if planned["Changes"] else "Nothing would change."
     print_line(*(f"  {line}" for line in lines or [nothing]))
-    failed = planned.get("FailedSteps", ())  # an older manager says nothing of steps
-    for line in (*planned.get("Steps", ()), *failed):
+    failed = planned["FailedSteps"]
+    for line in (*planned["Steps"], *failed):
         print_line(f"  {line}")
     if dry_run:
         return 0

@@ -14,33 +14,23 @@ from shoal.cli.forms import Group, flag, many
 from shoal.cli.output import eprint, print_data, print_line, print_warnings
 from shoal.cli.seconds import is_given, wait_option
 from shoal.cli.session import Session, empty_volumes_option, pass_session
-from shoal.client.engine.credentials import Credentials
 from shoal.client.observing import list_services
-from shoal.client.pinning import LOG_IN, SEND_LOGIN, pin
-from shoal.client.stacks import deployments
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.state import name_of
-from shoal.client_side.deploy import Options
-from shoal.client_side.planning import show_stack
-from shoal.client_side.stack_deploy import deploy_from_client
 from shoal.commands.listing import lists
 from shoal.commands.stack_logs import Wanted, show_logs, stack_log_options
 from shoal.commands.stacks.volumes import remove_stacks
-from shoal.compose.compose_file import read_files, without_collector
+from shoal.compose.compose_file import read, read_files, without_collector
 from shoal.compose.profiles import with_profiles
-from shoal.compose.stack import Stack
+from shoal.compose.stack import Stack, examine, load
 from shoal.compose.syntax.node import Remarks
 from shoal.compose.syntax.yaml_text import yaml_text
 from shoal.deploy.as_docker import StackDeployment
-from shoal.deploy.wanted import TooLarge, check_plain, timeout_of
-from shoal.earlier.compose.comparison import read
-from shoal.earlier.new_reading import confirm, new_reading_option, risks
-from shoal.earlier.older_managers import warn_of_ignored_options
+from shoal.deploy.wanted import timeout_of
 from shoal.stack.failovers import failover_warnings
 from shoal.stack.images import ALWAYS, NEVER
 from shoal.stack.planning import resolve_option, show_plan
 from shoal.stack.secret_commands import commands_option, with_values
-from shoal.stack.stack import examine, load
 
 files_option = many("-c --compose-file files", "A Compose file, - for standard input")
 profile_option = many("--profile profiles", "Also deploy the services of this profile, * for all")
@@ -77,7 +67,7 @@ def read_stack(
     files: tuple[str, ...],
     arguments: tuple[str, ...],
     profiles: tuple[str, ...],
-    allow_commands: bool = False,
+    allow_commands: bool,
 ) -> Stack:
     """Load the stack that a command line names, print its warnings, and get its secrets' values."""
     paths, name = files_and_name(files, arguments)
@@ -95,43 +85,12 @@ def read_stack(
     return with_values(loaded, source.folder, allowed=allow_commands)
 
 
-def _stored(
-    session: Session,
-    loaded: Stack,
-    options: Options,
-    has_timeout: bool = False,
-    no_backup: bool = False,
-    login_advice: str = SEND_LOGIN,
-    upgrade_database: bool = False,
-) -> StackDeployment | None:
-    """Return the deployment for the leader to carry out; None where the client has to."""
-    if (releases := deployments.releases(session.engine, loaded.namespace.name)) is None:
-        return None
-    try:
-        return StackDeployment(
-            session.engine,
-            loaded,
-            releases,
-            prune=options.prune,
-            resolve=options.resolve,
-            allow_empty_volumes=session.allow_empty_volumes,
-            login=options.auth,
-            login_advice=login_advice,
-            timeout=timeout_of(options.timeout if has_timeout else None),
-            no_backup=no_backup,
-            upgrade_database=upgrade_database,
-        )
-    except TooLarge as error:
-        check_plain(error, safe=releases.safe)
-        return None
-
-
 def show_preview(session: Session, loaded: Stack, prune: bool, form: str, resolve: str = NEVER) -> None:
     """Print what deploying the stack would do."""
-    if (stored := _stored(session, loaded, Options(prune=prune, resolve=resolve))) is None:
-        show_stack(session, loaded, prune, form, resolve)
-    else:
-        show_plan(session, stored.plan(), form, risks(session.engine, loaded))
+    deployment = StackDeployment(
+        session.engine, loaded, prune=prune, resolve=resolve, allow_empty_volumes=session.allow_empty_volumes
+    )
+    show_plan(session, deployment.plan(), form)
 
 
 @stack.command()
@@ -145,7 +104,6 @@ def show_preview(session: Session, loaded: Stack, prune: bool, form: str, resolv
 @click.option("-d", "--detach/--no-detach", default=True, help="The opposite of --wait (the default).")
 @wait_option("--timeout", "How long to wait for each dependency and, with --wait, for the rollout", "10m")
 @empty_volumes_option
-@new_reading_option
 @commands_option
 @flag("--no-backup", "Skip the backup that is taken before the image of a service with data changes")
 @flag("--upgrade-database", "Move PostgreSQL's data to the major version of its new image")
@@ -163,12 +121,11 @@ def deploy(
     wait: bool,
     detach: bool,
     timeout: float,
-    allow_new_reading: bool,
     allow_commands: bool,
     dry_run: bool,
     quiet: bool,
-    no_backup: bool = False,
-    upgrade_database: bool = False,
+    no_backup: bool,
+    upgrade_database: bool,
 ) -> None:
     """Create or update stack NAME from Swarm stack files.
 
@@ -179,31 +136,22 @@ def deploy(
     if dry_run:
         show_preview(session, loaded, prune, "table")
         return
-    confirm(session.engine, loaded, allow_new_reading)
-    warn_of_ignored_options(
-        session.engine, {key for each in loaded.services for key in each.spec.labels or ()}
-    )
-    advice = LOG_IN if with_registry_auth else SEND_LOGIN
-    options = Options(
+    deployment = StackDeployment(
+        session.engine,
+        loaded,
         prune=prune,
         resolve=resolve,
-        auth=Credentials.usual().header if with_registry_auth else lambda image: "",
-        pin=partial(pin, advice=advice),
-        timeout=timeout,
         allow_empty_volumes=session.allow_empty_volumes,
-        read_back=wait or not detach,
-        tell=(lambda line: None) if quiet else print_line,
-        warn=lambda line: eprint(f"warning: {line}"),
+        with_login=with_registry_auth,
+        timeout=timeout_of(timeout if is_given("timeout") else None),
+        no_backup=no_backup,
+        upgrade_database=upgrade_database,
     )
     try:
-        stored = _stored(session, loaded, options, is_given("timeout"), no_backup, advice, upgrade_database)
-        if stored is None:
-            deploy_from_client(session.engine, loaded, options, quiet=quiet)
-            return
-        release = stored.write(options.tell)
+        release = deployment.write((lambda line: None) if quiet else print_line)
         if wait or not detach:
             try:
-                stored.wait(release, (lambda line: None) if quiet else eprint)
+                deployment.wait(release, (lambda line: None) if quiet else eprint)
             except KeyboardInterrupt:
                 eprint("the deployment continues in the cluster; `shoal service ps` shows its progress")
     except KeyboardInterrupt:
@@ -245,10 +193,10 @@ def rm(
     names: tuple[str, ...],
     wait: bool,
     detach: bool,
-    volumes: bool = False,
-    yes: bool = False,
-    variables: bool = False,
-    if_exists: bool = False,
+    volumes: bool,
+    yes: bool,
+    variables: bool,
+    if_exists: bool,
 ) -> None:
     """Remove stacks. Each service is removed before its dependencies.
 
@@ -270,8 +218,6 @@ def rm(
         try:
             remove([name])
         except NotFound:
-            if list_services(session.engine, Namespace(name).filter):
-                raise  # the stack is there, so an older manager has not found the route
             print_warnings(f"stack {name} has nothing to remove")
 
 

@@ -14,6 +14,7 @@ from cluster.volumes.local_data import is_only_copy
 from shoal.cli.output import eprint, print_line, print_warnings
 from shoal.cli.session import Session
 from shoal.client.answers import ServiceJson
+from shoal.client.engine.errors import OlderEngine
 from shoal.client.stacks import removal
 from shoal.client.stacks.expiry import expiries, when
 from shoal.client.stacks.namespace import Namespace
@@ -147,7 +148,7 @@ def _remove_leaving_volumes(session: Session, stack: str, *, wait: bool, keep_in
     try:
         volumes = _look_up(session, [stack])
     except ShoalError as error:
-        if error.status != 404:  # an older manager, or dockerd
+        if not isinstance(error, OlderEngine):  # the removal refuses dockerd
             print_warnings(f"the stack's volumes stay, and can't be listed now: {error}")
     removal.remove_stack(session.engine, Namespace(stack), print_line, wait=wait, keep_inputs=keep_inputs)
     _name_staying(volumes)
@@ -164,7 +165,7 @@ def _remove_with_volumes(
 ) -> None:
     plans = [removal.preview(session.engine, Namespace(stack).name, wanted) for stack in stacks]
     volumes = _look_up(session, stacks)
-    if keep_folders and all(plan.takes_only_volumes for plan in plans):
+    if keep_folders:
         volumes = [_kept_if_folder(each) for each in volumes]
     copies = set_aside.outlasting(session, stacks, {each.name for each in volumes})
     for plan in plans:
@@ -184,11 +185,6 @@ def _remove_with_volumes(
     ]
     for line in losses:
         eprint(line)
-    if not all(plan.takes_only_volumes for plan in plans):
-        print_warnings(
-            "managers with Shoal 0.3.0 also delete the stack's volumes on nodes that are down, even if "
-            "they are not listed here"
-        )
     live = [each for each in volumes if each.set_aside and each.stays == _HAS_COPIES]
     print_warnings(*map(_live_data_warning, live))
     confirm(yes or not losses)
@@ -227,8 +223,6 @@ def _remove_with_volumes(
 
 def _limited(wanted: WantedRemoval, plan: Removal, volumes: Sequence[StackVolume]) -> WantedRemoval:
     """Return the request that deletes only the volumes whose loss was announced."""
-    if not plan.takes_only_volumes:
-        return wanted
     by_node = {"": [each.name for each in plan.objects if each.kind == Volume.kind]}
     for volume in volumes:
         if not volume.stays:

@@ -328,7 +328,7 @@ def _read(root: Node, source: Source, remarks: Remarks, values: Values, inputs: 
         "secrets": partial(_payload, secret=True),
         "configs": _payload,
     }
-    files = read_trees([known], source, remarks, own, fallback=None)
+    files = read_trees([known], source, remarks, own)
     remarks.check()
     return files
 

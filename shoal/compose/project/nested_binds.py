@@ -94,8 +94,8 @@ def _is_folder(work: Translation, bind: _Bind) -> bool:
 def _is_wanted(work: Translation, binds: list[_Bind], outer: _Bind, inner: _Bind, target: str) -> bool:
     """Return whether a service gets an implied mount. Services that are deployed without it stay so.
 
-    Shoal 0.4.0 accepted nested folders if the inner folder's service bound an outer one too, and kept
-    separate files in the two volumes. The implied mount would hide one of the copies.
+    If the inner folder's service binds an outer one too, the two volumes may hold different files at that
+    place. The implied mount would hide one of the copies.
     """
     if mount_at(_deployed(work, outer.service), target) is not None:
         return True

@@ -67,8 +67,7 @@ def ignored_command(payload: LongPayload) -> str:
 
 
 def command_of(payload: LongPayload) -> SecretCommand:
-    """Return the command that gives a secret its value, or "". Beside another source it has no effect:
-    earlier releases took such files, and ran nothing."""
+    """Return the command that gives a secret its value, or "". Beside another source it has no effect."""
     command = "" if other_source(payload) else payload.get(X_SHOAL, {}).get("command", "")
     return command if isinstance(command, str) else tuple(command)
 

@@ -2,8 +2,7 @@
 
 import os
 import re
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, TypedDict
 
@@ -121,8 +120,6 @@ SERVICE: dict[str, reading.Reader] = {
 }
 _ODD = re.compile(r"""\A(["']).*\1\Z|[ \t]#|[ \t]\Z""", re.DOTALL)
 """Values of an `env_file` that other programs read otherwise."""
-Fallback = Callable[[Path, Mapping[str, str]], tuple[dict[str, str], str]]
-"""Reads an `env_file` that docker refuses, and gives a warning with it. Raises InvalidArgument."""
 
 
 class EnvFile(TypedDict, total=False):
@@ -149,10 +146,7 @@ class ServiceReader:
     """This reader reads services. Relative paths start from `folder`; `variables` are the caller's
     environment."""
 
-    def __init__(
-        self, folder: Path, variables: Mapping[str, str], remarks: Remarks, *, fallback: Fallback | None
-    ) -> None:
-        self._fallback = fallback
+    def __init__(self, folder: Path, variables: Mapping[str, str], remarks: Remarks) -> None:
         self._remarks = remarks
         self._folder = folder
         self._variables = variables
@@ -191,17 +185,8 @@ class ServiceReader:
         try:
             variables = env_file.read(path, self._variables)
         except InvalidArgument as error:
-            return name, self._refused_file(item, path, error)
+            raise ComposeError(item, str(error)) from error
         if odd := [variable for variable, value in variables.items() if _ODD.search(value)]:
             rule = "quotes, remarks and blanks at its end are part of a value, as with docker"
             self._remarks.warn(item, f"{rule}: see {', '.join(odd)} in {name}")
         return name, variables
-
-    def _refused_file(self, item: Node, path: Path, refusal: InvalidArgument) -> dict[str, str]:
-        """Read an `env_file` that docker refuses by the fallback. Raises ComposeError."""
-        if self._fallback is not None:
-            with suppress(InvalidArgument):
-                variables, warning = self._fallback(path, self._variables)
-                self._remarks.warn(item, f"{refusal}; {warning}")
-                return variables
-        raise ComposeError(item, str(refusal)) from refusal

@@ -39,11 +39,11 @@ def judged(
     Searching Git's history takes time, as may `completed`, which adds facts. Both are left out if the
     present marks settle the question.
     """
-    verdict = _ask(engine, stack, checkout, purpose)
+    verdict = stored.verdict(engine, stack, checkout, purpose)
     if verdict.settled:
         return checkout, verdict
     whole = replace(completed(checkout), former_marks=origin_of(folder, history=True).former_marks)
-    return whole, verdict if whole == checkout else _ask(engine, stack, whole, purpose)
+    return whole, verdict if whole == checkout else stored.verdict(engine, stack, whole, purpose)
 
 
 def check(verdict: Verdict) -> None:
@@ -51,11 +51,3 @@ def check(verdict: Verdict) -> None:
     if verdict.objections:
         refusal = Conflict("\n".join(verdict.objections))
         raise refusal.unless(verdict.flag) if verdict.flag else refusal
-
-
-def _ask(engine: Engine, stack: str, checkout: Checkout, purpose: Purpose) -> Verdict:
-    if verdict := stored.verdict(engine, stack, checkout, purpose):
-        return verdict
-    from shoal.earlier import project_config
-
-    return project_config.verdict(engine, stack, checkout, purpose)

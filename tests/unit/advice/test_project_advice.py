@@ -12,7 +12,6 @@ from cluster.api.stacks.checkout import Verdict
 from cluster.errors import ErrorCode, InvalidArgument
 from cluster.objects import DeploymentStep, Node, Secret, Task
 from cluster.states import NodeState
-from manager.api.access import ACCESS
 from shoal.client.engine.requests import EngineError
 from shoal.deploy.building import other_environments
 from shoal.deploy.context import IGNORE, Listing, ignored_in
@@ -166,21 +165,15 @@ async def test_a_release_whose_parts_are_gone(shoal: Shell, gone: type) -> None:
     assert await deployed(shoal) == RUNS
 
 
-async def test_no_release_to_return_to(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_release_to_return_to(shoal: Shell) -> None:
     write(WEB)
     for line in ("rollback", "releases"):
         await shoal.follow(await refused(shoal, line), "stack ls")
     await deployed(shoal)
-    version, refusal = shoal.live.view.index, await refused(shoal, "rollback")
+    refusal = await refused(shoal, "rollback")
     await shoal.follow(refusal, "releases")
     _, answer = await shoal.live.api("POST", "/shoal/stacks/shop/rollback", {})
     await shoal.follow(Ended(1, "", answer["message"]))
-    await deployed(shoal, "web: {image: v2:1}")
-    monkeypatch.setattr("shoal.client.stacks.deployments.releases", lambda *_: None)
-    refusal = await refused(shoal, "rollback")
-    await shoal.follow(refusal, "history")
-    await shoal.follow(refusal._replace(err=refusal.err.replace("VERSION", f"{version} --yes")))
-    assert await running(shoal) == RUNS
 
 
 async def test_a_release_that_never_ran(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -223,12 +216,12 @@ async def test_scaling_a_job(shoal: Shell) -> None:
 
 
 async def test_a_stack_that_is_too_large(shoal: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    await deployed(shoal, WEB)
-    await shoal.live.elect(shoal.live.api.client.app[ACCESS].board)
-    monkeypatch.setattr("shoal.deploy.wanted.MAX_OBJECTS", 0)
-    write_advised_yaml((await refused(shoal)).err, FILE)
-    (option,) = re.findall(r"`(\S+)` requires release tracking.*Omit it", (await refused(shoal)).err)
-    await succeeds(shoal, DEPLOY.replace(option, ""))
+    monkeypatch.setattr("shoal.deploy.wanted.MAX_OBJECTS", 2)
+    write("web: {image: v1:1, secrets: [key]}", "secrets: {key: {environment: KEY}}")
+    assert "external" in (await refused(shoal, code=2)).err
+    await shoal.live.api.ok("POST", "/secrets/create", {"Name": "key", "Data": "eA=="})
+    edit("environment: KEY", "external: true")
+    await succeeds(shoal, DEPLOY)
 
 
 async def test_a_task_that_would_fit_nowhere(shoal: Shell) -> None:

@@ -1,24 +1,16 @@
-"""A batch of services does what their single requests do, in few entries; `stack deploy` and `rm` use it."""
+"""A batch of services does what their single requests do, in few entries."""
 
-import asyncio
 from typing import Any
 
 import pytest
 
-from cluster.errors import Conflict
 from cluster.objects import AuditRecord, Service
 from cluster.seams import SECOND
 from manager.api import caller
 from manager.audit import records
 from manager.raft.errors import NotLeader, OutcomeUnknown
-from shoal.client.engine.requests import Engine, EngineError
-from shoal.client.stacks.namespace import Namespace
-from shoal.client.stacks.remove import remove
-from shoal.client_side.deploy import NEVER, Deployment, Options
-from shoal.client_side.interference import check_untouched
 from tests.unit.api.manager import Api
 from tests.unit.api.teams import ADMIN, ANN, BOB, create, service, two_teams
-from tests.unit.stack.compose import stack
 
 Json = dict[str, Any]
 BATCH = "/shoal/services/batch"
@@ -149,89 +141,3 @@ async def test_a_lost_leadership_keeps_the_outcomes_so_far(
     monkeypatch.setattr(proposer, "propose", once)
     outcomes = await batch(api, creations(70))
     assert results(outcomes) == ["created"] * 64 + [result] + ["skipped"] * 5
-
-
-FILE = """
-services:
-  a: {image: i, environment: {V: $V}}
-  b: {image: i, secrets: [key]}
-  c: {image: i}
-  d: {image: i, depends_on: [c]}
-  e: {image: i}
-  f: {image: i, environment: {V: $V}}
-secrets: {key: {environment: V}}
-"""
-
-
-class Noting(Engine):
-    """This engine notes how services are written."""
-
-    def __init__(self, api: Api, *, older: bool = False) -> None:
-        super().__init__(f"tcp://127.0.0.1:{api.client.port}")
-        self.older = older
-        self.batches: list[int] = []
-
-    def request(self, method: str, path: str, **rest: Any) -> Any:
-        if path == BATCH:
-            if self.older:
-                raise EngineError(404, "page not found")
-            self.batches.append(len(rest["body"]["Writes"]))
-        return super().request(method, path, **rest)
-
-
-def deploy(engine: Engine, value: str, told: list[str]) -> dict[str, str]:
-    files = stack(FILE, variables={"V": value})
-    deployment = Deployment(engine, files, Options(resolve=NEVER, tell=told.append))
-    deployment._wait_for = lambda *_: None  # type: ignore[method-assign]  # no task runs here
-    deployment.run()
-    return deployment.services
-
-
-def life(engine: Engine) -> list[str]:
-    told: list[str] = []
-    for value in "112":
-        assert list(deploy(engine, value, told)) == list("abcdef")
-    remove(engine, Namespace("s"), told.append, wait=False)
-    return told
-
-
-async def test_a_stack_s_life_is_told_alike_with_batches_and_with_an_older_manager(api: Api) -> None:
-    engine = Noting(api)
-    told = await asyncio.to_thread(life, engine)
-    assert engine.batches == [3, 2] * 3 + [5]
-    assert {"service s_b: updated", "service s_c: unchanged", "service s_f: removed"} <= set(told)
-    assert await asyncio.to_thread(life, Noting(api, older=True)) == told
-
-
-async def test_a_service_whose_version_has_moved_is_tried_again_alone(api: Api) -> None:
-    class Overtaken(Noting):
-        def request(self, method: str, path: str, **rest: Any) -> Any:
-            if path == BATCH:
-                found = self.get("/services/s_b")
-                self.post("/services/s_b/update", found["Spec"], version=found["Version"]["Index"])
-            return super().request(method, path, **rest)
-
-    told: list[str] = []
-    await asyncio.to_thread(deploy, Noting(api), "1", [])
-    await asyncio.to_thread(deploy, Overtaken(api), "1", told)
-    assert told == [f"service s_{name}: unchanged" for name in "abcdef"]
-
-
-@pytest.mark.parametrize("older", [False, True])
-async def test_a_deployment_knows_what_it_wrote_and_tells_what_others_did(api: Api, older: bool) -> None:
-    def overtaken(engine: Engine) -> None:
-        for value in "12":
-            files = stack(FILE, variables={"V": value})
-            deployment = Deployment(engine, files, Options(resolve=NEVER, read_back=True))
-            deployment._wait_for = lambda *_: None  # type: ignore[method-assign]  # no task runs here
-            deployment.run()
-            assert set(deployment.written) == set(deployment.services.values())
-            check_untouched(engine, files.namespace, deployment.written)
-        found = engine.get("/services/s_b")
-        found["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = "other"
-        engine.post("/services/s_b/update", found["Spec"], version=found["Version"]["Index"])
-        engine.delete("/services/s_f")
-        with pytest.raises(Conflict, match=r"changed service s_b .*Image\n.*removed service s_f"):
-            check_untouched(engine, files.namespace, deployment.written)
-
-    await asyncio.to_thread(overtaken, Noting(api, older=older))

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.extensions.registry import OPTIONS
 from cluster.objects.formats import Format
-from shoal.earlier.older_managers import introduced
+from shoal.earlier.upgrade.releases import introduced
 from shoal.tools.upgrade import commands, machine
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run
@@ -19,12 +19,6 @@ NODE = {
     "Status": {"State": "ready", "Addr": "192.0.2.11"},
     "ManagerStatus": {"Leader": True},
 }
-
-
-def test_a_manager_that_is_older_than_the_engine_is_named(engine: FakeEngine, run: Run) -> None:
-    engine.on("GET", "/shoal/history", NO_ROUTE)
-    engine.on("GET", FORMAT, {"OlderManagers": ["host2"]})
-    assert "manager host2 is an older Shoal and does not have /shoal/history: upgrade" in run("history").err
 
 
 def test_an_odd_name_is_not_blamed_on_the_managers(engine: FakeEngine, run: Run) -> None:

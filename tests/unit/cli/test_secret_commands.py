@@ -8,13 +8,12 @@ import pytest
 from cluster.errors import InvalidArgument
 from shoal.compose.compose_file import read_files
 from shoal.compose.project.loading import load_project
+from shoal.compose.stack import load
 from shoal.compose.syntax.node import ComposeError
 from shoal.stack.secret_command import output_of
 from shoal.stack.secret_commands import with_values
-from shoal.stack.stack import load
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run
-from tests.unit.cli.stacks import Stacks
 
 FILE = """
 services:
@@ -40,7 +39,6 @@ def test_the_command_runs_in_the_folder_of_the_file(file: str, tmp_path: Path) -
 
 
 def test_nothing_runs_without_consent(engine: FakeEngine, run: Run, file: str, tmp_path: Path) -> None:
-    stacks = Stacks(engine)
     assert "touch ran; cat store" in run("stack", "config", file).out
     for words in (("stack", "deploy"), ("plan", "stack")):
         refused = run(*words, file, "s")
@@ -48,30 +46,22 @@ def test_nothing_runs_without_consent(engine: FakeEngine, run: Run, file: str, t
         assert "touch ran; cat store" in refused.err
         assert "--allow-commands" in refused.err
     assert not (tmp_path / "ran").exists()
-    assert not stacks.created
-    done = run("stack", "deploy", "--allow-commands", file, "s")
-    assert done.status == 0, done.err
-    assert "s3cr3t" not in done.out + done.err
+    assert not engine.calls
 
 
-def test_a_file_that_earlier_releases_took_runs_nothing(
-    engine: FakeEngine, run: Run, file: str, tmp_path: Path
-) -> None:
-    Stacks(engine)
+def test_a_command_beside_another_source_is_not_run(file: str, tmp_path: Path) -> None:
     Path(file).write_text(FILE.replace("key: {x-shoal", "key: {file: store, x-shoal"))
-    done = run("stack", "deploy", "--allow-commands", file, "s")
-    assert done.status == 0, done.err
-    assert "the command is not run" in done.err
+    stack = with_values(load(read_files([file], {}), "s"), tmp_path, allowed=True)
+    assert "the command is not run" in stack.warnings[0]
     assert not (tmp_path / "ran").exists()
 
 
 def test_a_failure_changes_nothing(engine: FakeEngine, run: Run, file: str, tmp_path: Path) -> None:
-    stacks = Stacks(engine)
     (tmp_path / "store").unlink()
     failed = run("stack", "deploy", "--allow-commands", file, "s")
     assert "stack.yml:5" in failed.err
     assert "failed with exit code 1" in failed.err
-    assert not stacks.created
+    assert not engine.calls
 
 
 @pytest.mark.parametrize(

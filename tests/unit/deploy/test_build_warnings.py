@@ -7,10 +7,12 @@ from typing import Any, cast
 import pytest
 
 from cluster.api.builds import MAIN, Line, Order
+from cluster.api.deployments import Releases
 from shoal.client.engine.requests import Engine
-from shoal.client_side.run import Choices, Run
 from shoal.compose.project.loading import load_project
 from shoal.deploy import building
+from shoal.deploy.preparation import Choices
+from shoal.deploy.releasing import Releasing
 from shoal.deploy.result import Result
 
 IMAGE = "shoal.internal/app/web@sha256:" + "a" * 64
@@ -46,8 +48,8 @@ def warnings(folder: Path, taken: str, nodes: int = 2, problem: str = "") -> lis
 
     choices, result = Choices(True, True, False, True, False, False, "never", 1), Result()
     said: list[str] = []
-    engine = cast(Engine, Manager(nodes, problem))
-    run = Run(engine, load_project(folder, environ={}), choices, result, print, said.append)
+    engine, project = cast(Engine, Manager(nodes, problem)), load_project(folder, environ={})
+    run = Releasing(engine, project, choices, result, print, said.append, Releases(exists=False, safe=False))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(building._Exchange, "_ask", ask)
         run._build(run._outline())

@@ -10,11 +10,10 @@ import pytest
 from shoal.cli.session import Session
 from shoal.client.engine.requests import Engine
 from shoal.commands.stacks import deploy as command
-from shoal.compose.compose_file import Source
+from shoal.compose.compose_file import Source, read
 from shoal.compose.project.loading import Project, load_project
 from shoal.compose.syntax.node import Remarks
 from shoal.deploy.building import BuildFailed, build_images
-from shoal.earlier.compose.comparison import read
 from tests.fakes.engine_api import serve
 
 FILLED = """

@@ -37,7 +37,7 @@ class User:
 
     def pin(self, image: str = IMAGE, kept: str = "") -> Json:
         template: Json = {"ContainerSpec": {"Image": image}, "Placement": {"MaxReplicas": 1}}
-        self.registries.pin(self.engine, {"TaskTemplate": template}, "", kept)
+        self.registries.pin({"TaskTemplate": template}, "", kept)
         return template
 
     def registry_fails(self, image: str, status: int, code: str) -> None:
@@ -61,16 +61,6 @@ def test_a_public_image_is_asked_for_once_and_pulled_on_the_account(user: User) 
     (call,) = user.fake.asked("GET", PATH)
     assert call.headers["X-Registry-Auth"] == user.registries.login(IMAGE) != ""
     assert not user.registries.login("other.test/app:1")
-
-
-def test_only_a_login_that_is_needed_is_a_reason_to_write_a_service(user: User) -> None:
-    locked = "/distribution/r.test/locked/json"
-    user.fake.on("GET", PATH, MANIFEST)
-    user.fake.on("GET", locked, lambda call: MANIFEST if "X-Registry-Auth" in call.headers else (401, "no"))
-    assert not user.registries.needs_login(IMAGE)
-    assert user.registries.needs_login("r.test/locked")
-    assert not user.registries.needs_login("other.test/locked")
-    assert Registries(user.engine, user.credentials, ask=False).needs_login(IMAGE)
 
 
 def test_an_expired_login_does_not_keep_a_public_image_away(user: User) -> None:
@@ -111,6 +101,5 @@ def test_a_registry_that_cannot_tell_is_one_warning(user: User, status: int, cod
     user.registry_fails(IMAGE, status, code)
     assert user.pin() == user.pin()
     assert user.warnings == [
-        f"warning: image {IMAGE} could not be pinned to a digest, "
-        "so nodes may run different versions of it: no"
+        f"warning: image {IMAGE} could not be pinned to a digest, so the managers will try to pin it: no"
     ]

@@ -10,13 +10,11 @@ import pytest
 
 from cluster.errors import Conflict, Forbidden
 from shoal.cli.seconds import SECONDS
+from shoal.client.convergence import measure
 from shoal.client.engine.requests import Engine, Json, Unreachable
 from shoal.client.stacks import deployments
-from shoal.client.task_ends import CRASHES
-from shoal.client_side.rollout import Standing, crashing, verdict
 from shoal.deploy.lease import Lease
 from shoal.deploy.reconnecting import TIMEOUT_SECONDS, Disconnected, reconnecting
-from shoal.deploy.result import Status
 from tests.fakes.engine_api import FakeEngine, serve
 
 LEASE = "/shoal/stacks/shop/lease"
@@ -122,50 +120,19 @@ def test_a_long_deployment_is_looked_at_less_often_and_its_end_is_still_seen_soo
     assert time.now - end <= min(0.1 + seconds / 20, 0.5)
 
 
-def task(service: str, state: str, slot: int = 1) -> Json:
-    return {"ServiceID": service, "Slot": slot, "DesiredState": "running", "Status": {"State": state}}
-
-
-def test_a_service_that_keeps_crashing_ends_the_wait_unless_another_is_still_starting() -> None:
-    failed = [task("web", "failed")] * CRASHES
-    assert crashing(failed, [task("web", "starting"), task("db", "running")]) == "web"
-    assert not crashing(failed, [task("db", "starting")])
-    assert not crashing(failed[1:], [])
-    assert not crashing([task("web", "failed", slot) for slot in range(1, CRASHES + 1)], [])
-
-
-def standing(update: str, running: int = 2, labels: Json | None = None, old: int = 0) -> Standing:
-    service = {
-        "ID": "web",
-        "Spec": {"Name": "web", "Labels": labels or {}, "Mode": {"Replicated": {"Replicas": 2}}},
-        "UpdateStatus": {"State": update, "Message": "why"},
-        "ServiceStatus": {"DesiredTasks": 2, "RunningTasks": running + old},
-        **({"Rollout": {"Share": "1", "LastGood": {"Image": "web:1"}}} if labels else {}),
-    }
-    return Standing(service, [task("web", "running", slot + 1) for slot in range(running)], {})
-
-
-def test_the_worst_end_of_a_service_gives_the_exit_code() -> None:
-    found = {}
-    for each, code in (
-        (standing("completed"), 0),
-        (standing("updating", 1, {"shoal.release.canary": "1"}, old=1), 4),
-        (standing("rollback_completed"), 3),
-        (standing("rollback_paused"), 1),
-    ):
-        found[f"s{code}"] = each
-        status, words = verdict(found)
-        assert status.exit_code == code
-        assert each.awaited.done
-    assert status is Status.FAILED
-    assert "`shoal canary promote web`" in words
-
-
 def test_the_wait_for_a_timed_canary_says_when_the_old_version_does_not_run() -> None:
-    labels = {"shoal.release.canary": "1", "shoal.release.after": "5m"}
-    assert "follow after 5m0s" in standing("updating", 1, labels, old=1).convergence.trial
-    alone = standing("updating", 1, labels).convergence.trial
-    assert alone.startswith("no task of the last good revision of web runs: `shoal canary promote web`")
+    def trial(running: int) -> str:
+        labels = {"shoal.release.canary": "1", "shoal.release.after": "5m"}
+        service = {
+            "Spec": {"Name": "web", "Labels": labels, "Mode": {"Replicated": {"Replicas": 2}}},
+            "UpdateStatus": {"State": "updating"},
+            "ServiceStatus": {"DesiredTasks": 2, "RunningTasks": running},
+            "Rollout": {"Share": "1", "LastGood": {"Image": "web:1"}},
+        }
+        return measure(service, [{"Slot": 1, "Status": {"State": "running"}}], {}).trial
+
+    assert "follow after 5m0s" in trial(2)
+    assert trial(1).startswith("no task of the last good revision of web runs: `shoal canary promote web`")
 
 
 def test_a_timeout_is_a_duration_or_seconds() -> None:

@@ -52,4 +52,4 @@ def test_each_declared_key_is_one_that_shoal_writes() -> None:
         for name in pair
     }
     declared = {key for each in vars(answers).values() if is_typeddict(each) for key in each.__annotations__}
-    assert {key for key in declared if key.lower() not in written} == {"NewReading"}  # which the client adds
+    assert {key for key in declared if key.lower() not in written} == set()

@@ -8,6 +8,7 @@ import pytest
 
 from cluster.api.deployments import MAX_BYTES
 from cluster.objects import Deployment, Secret, Service
+from cluster.values.stack_label import DEFAULTS
 from manager.api.app import MAX_BODY
 from manager.serving.guard import Bounds
 from shoal.deploy.checkout.commits import commit_of
@@ -56,13 +57,23 @@ async def test_a_bad_release_takes_the_whole_stack_back(shoal: Shell, live: Live
     assert live.images() == {"web": {"v1:1"}, "worker": {"v1:1"}, "db": {"v1:1"}}
 
 
-async def test_a_plain_stack_gets_one_line_on_how_to_opt_in(shoal: Shell, live: Live) -> None:
+async def test_a_plain_stack_becomes_safe_unless_its_file_says_plain(shoal: Shell, live: Live) -> None:
+    async def is_safe() -> bool:
+        labelled = {DEFAULTS in (each.spec.labels or {}) for each in live.view.all(Service)}
+        safe = (await live.api.ok("GET", PATH))["Safe"]
+        assert labelled == {safe}
+        return bool(safe)
+
     await shoal(f"{STACK_DEPLOY} --wait")
-    assert (await shoal.deploy())["Told"].count("defaults: safe") == 1
-    assert not (await live.api.ok("GET", PATH))["Safe"]
-    write(SHOP + "x-shoal: {defaults: safe}")
-    assert "defaults: safe" not in (await shoal.deploy())["Told"]
-    assert (await live.api.ok("GET", PATH))["Safe"]
+    await shoal.deploy("worker", WORKER="v2")
+    assert not await is_safe(), "the other services would have stayed unprotected"
+    write(SHOP + "x-shoal: {defaults: plain}")
+    await shoal.deploy()
+    assert not await is_safe()
+    write(SHOP)
+    assert (await shoal.deploy())["Told"].count("defaults: plain") == 1
+    assert await is_safe()
+    assert "defaults: plain" not in (await shoal.deploy(WEB="v2"))["Told"]
 
 
 async def test_one_service_is_deployed_and_its_release_has_the_whole_stack(shoal: Shell, live: Live) -> None:
@@ -99,14 +110,6 @@ async def test_an_update_config_keeps_the_safe_defaults_that_it_does_not_name(
     assert back is not None
     assert (update.parallelism, update.failure_action) == (2, "rollback")
     assert update.order == back.order == "start-first"
-
-
-async def test_a_stack_that_the_client_has_written_is_unchanged(shoal: Shell, live: Live) -> None:
-    write("services: {web: {image: v1:1, deploy: {update_config: {parallelism: 2}, rollback_config: {}}}}")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("shoal.client.stacks.deployments.releases", lambda engine, stack: None)
-        assert (await shoal.deploy())["Release"] == 0
-    assert (await shoal.deploy())["Plan"][0] == "Nothing would change."
 
 
 async def test_force_recreate_replaces_tasks_and_runs_no_migration(shoal: Shell, live: Live) -> None:
@@ -202,15 +205,24 @@ async def test_stack_deploy_keeps_its_lines_and_codes(shoal: Shell, live: Live) 
     assert "A task of shop_migrate failed" in failed.err
 
 
-async def test_a_stack_beyond_one_request_is_deployed_by_the_client(shoal: Shell, live: Live) -> None:
+@pytest.mark.parametrize("line", ["stack deploy compose.yml shop", "deploy -p shop --yes"])
+@pytest.mark.parametrize("by", ["bytes", "objects"])
+async def test_a_stack_beyond_one_request_is_refused_before_a_registry_is_asked(
+    shoal: Shell, live: Live, monkeypatch: pytest.MonkeyPatch, line: str, by: str
+) -> None:
     assert min(MAX_BODY, Bounds().body_bytes) == MAX_BYTES
-    write("x" * 450_000, "large")
-    secrets = ", ".join(f"s{number}: {{file: large}}" for number in range(8))
-    write(f"services: {{web: {{image: v1:1}}}}\nsecrets: {{{secrets}}}")
-    ended = await shoal(STACK_DEPLOY)
-    assert ended.code == 0
-    assert "too large for a release" in ended.err
-    assert [len(list(live.view.all(kind))) for kind in (Secret, Service, Deployment)] == [8, 1, 0]
+    for module in ("client.pinning", "deploy.registries"):
+        monkeypatch.setattr(f"shoal.{module}.manifest_of", lambda *_: pytest.fail("a registry was asked"))
+    if by == "objects":
+        monkeypatch.setattr("shoal.deploy.wanted.MAX_OBJECTS", 9)
+    write("x" * (450_000 if by == "bytes" else 1), "large")
+    names = [f"s{number}" for number in range(8)]
+    secrets = ", ".join(f"{name}: {{file: large}}" for name in names)
+    write(f"services: {{web: {{image: v1:1, secrets: {names}}}}}\nsecrets: {{{secrets}}}")
+    ended = await shoal(line)
+    assert ended.code == 2, ended.err
+    assert "too large" in ended.err
+    assert [live.view.count(kind) for kind in (Secret, Service, Deployment)] == [0, 0, 0]
 
 
 def test_a_commit_is_marked_if_its_files_have_changed(tmp_path: Path) -> None:

@@ -74,19 +74,15 @@ def given(live: Live) -> set[str]:
     return {*environment_of(spec).values(), *files_of(spec)}
 
 
-@pytest.mark.parametrize("cluster", ["current", "unrecorded", "older managers", "no releases"])
+@pytest.mark.parametrize("cluster", ["current", "unrecorded"])
 async def test_a_clone_keeps_what_its_missing_files_gave(
     shoal: Shell, monkeypatch: pytest.MonkeyPatch, cluster: str
 ) -> None:
     check_out(FILES)
     if cluster == "current":
         Path("own.local").write_text("LEVEL=high")
-    elif cluster == "unrecorded":
-        monkeypatch.setattr("manager.deployments.inputs.records_after", lambda *_: {})
-    elif cluster == "older managers":
-        monkeypatch.setattr("manager.api.workloads.releases.managers_know", lambda *_: False)
     else:
-        monkeypatch.setattr("shoal.client.stacks.deployments.releases", lambda *_: None)
+        monkeypatch.setattr("manager.deployments.inputs.records_after", lambda *_: {})
     await shoal.deploy()
     os.chdir("../clone")
     cloned = await shoal.deploy()

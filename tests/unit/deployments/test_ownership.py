@@ -6,8 +6,7 @@ from pathlib import Path
 import pytest
 
 from cluster.api.deployments import RunningCommit
-from cluster.objects import Config, Stack
-from manager.api.access import ACCESS
+from cluster.objects import Stack
 from shoal.deploy.checkout.commits import MAX_LISTED, commit_of, compare
 from shoal.deploy.checkout.naming import with_name
 from shoal.deploy.identity import origin_of
@@ -144,19 +143,6 @@ async def test_the_deployment_itself_is_judged(shoal, live):
     assert live.view.get(Stack, "shop").project == before
     await live.api.ok("DELETE", "/services/shop_web")  # as docker does, without a removal
     assert (await live.api("POST", path, {"Checkout": {"Marks": ["remote:0"]}}))[0] == 409
-
-
-async def test_the_config_of_earlier_releases_stands_for_the_stack(shoal, live, monkeypatch):
-    await live.elect(live.api.client.app[ACCESS].board)  # so that the controllers see the lease
-    monkeypatch.setattr("shoal.client.stacks.stored.verdict", lambda *_: None)
-    monkeypatch.setattr("manager.api.workloads.releases.managers_know", lambda *_: False)
-    await ok(shoal, f"{DEPLOY} -e staging")
-    sh("rm -rf .git; git init -q; git remote add origin https://example.com/others/wiki")
-    await shoal.follow(await shoal(f"{DEPLOY} -e staging"))
-    shown = await live.api.ok("GET", "/shoal/stacks/shop-staging")
-    assert (shown["Origin"], shown["Environment"]) == ("the repository others/wiki", "staging")
-    assert not live.view.count(Config)
-    assert await live.api.ok("GET", "/configs") == []
 
 
 async def test_the_running_commit_follows_rollbacks_and_squash_merges(shoal):

@@ -7,7 +7,6 @@ import pytest
 from cluster.api.spec_json import spec_json
 from cluster.spec import effective
 from cluster.values.stack_label import STACK
-from shoal.deploy import wanted
 from tests.unit.deployments.command_line import Shell
 from tests.unit.deployments.other_clients import write
 
@@ -130,10 +129,3 @@ async def test_the_note_names_only_the_services_without_restarts(shoal):
     assert "services.new" in note
     assert "web" not in note
     assert shoal.live.service("new").spec.task_template.restart_policy.condition == "none"
-
-
-async def test_a_stack_that_the_client_deploys_keeps_them_too(shoal, monkeypatch):
-    monkeypatch.setattr(wanted, "MAX_OBJECTS", 0)
-    await as_docker(shoal)
-    assert await deploy(shoal, image="v2") == "any"
-    assert not shoal.live.view.deployments_of("shop")

@@ -35,7 +35,7 @@ from manager.orchestrator.task_labels import SPARE, task_labels
 from manager.rbac.allowed import needs_of
 from shoal.commands.services import service, service_changes, service_spec
 from shoal.compose.compose_file import Source
-from shoal.stack.stack import load
+from shoal.compose.stack import load
 from tests.fakes.world import World
 
 FILE = Path(__file__).with_name("answers.json.gz")

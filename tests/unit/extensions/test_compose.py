@@ -4,11 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from shoal.compose.compose_file import Source
+from shoal.compose.compose_file import Source, read
+from shoal.compose.stack import load
 from shoal.compose.syntax.node import ComposeError, Remarks
 from shoal.compose.syntax.yaml_text import yaml_text
-from shoal.earlier.compose.comparison import read
-from shoal.stack.stack import load
 
 WEB = "services:\n  web:\n    image: app\n"
 FULL = f"""\

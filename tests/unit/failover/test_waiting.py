@@ -25,7 +25,6 @@ from manager.explain import explain_service
 from manager.explain.ports import Notices
 from manager.orchestrator.start_order import standing
 from manager.planning.simulation import Simulation
-from shoal.client_side.conditions import progress
 from tests.unit.failover.cluster import DATA, Cluster, spec
 
 REPLICATED = Mount(
@@ -211,9 +210,6 @@ async def test_an_awaited_task_does_not_count_as_running_and_says_why(cluster: C
     assert "its node is down" in _refusal(view, service, cluster.tasks[0], cluster.node("b"))
     shown = Notices(view).told(cluster.tasks[0]).status
     assert (shown.message, shown.error) == (AWAITED, "node a is down: the service waits for the node")
-    listed = [{"Slot": 1, "Status": {"State": "running", "Message": shown.message}}]
-    for condition in ("service_started", "service_healthy"):
-        assert not progress(condition, {"Spec": {"Mode": {"Replicated": {}}}}, listed).met
     told = explain_service(view, service, cluster.node("a").status.down_at + 20 * SECOND)
     assert told.summary == "service db: 0 of 1 replicas run"
     waits = "node a is down and has its data: the task waits for the node for about 40 s more"

@@ -4,12 +4,10 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cluster.api.spec_json import Json, spec_json
-from shoal.compose.compose_file import Source
-from shoal.compose.stack import Stack
+from shoal.compose.compose_file import Source, read
+from shoal.compose.stack import Stack, load
 from shoal.compose.syntax.long_form import LongFile
 from shoal.compose.syntax.node import Remarks
-from shoal.earlier.compose.comparison import read
-from shoal.stack.stack import load
 
 
 def source(*texts: str, folder: Path = Path("/srv"), variables: Mapping[str, str] | None = None) -> Source:

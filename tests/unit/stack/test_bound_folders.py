@@ -8,7 +8,6 @@ import pytest
 from cluster import template
 from cluster.api.spec_json import spec_json
 from cluster.extensions.registry import label_warnings
-from shoal.client_side.data_checks import hidden_data, left_volumes
 from shoal.compose.project.loading import load_project
 from shoal.deploy.kept_secrets import with_kept_secrets
 from tests.unit.stack.project_folder import Folder, files, mounts
@@ -152,25 +151,6 @@ def test_an_empty_secret_names_its_source(folder: Folder) -> None:
     ]
 
 
-@pytest.mark.parametrize(
-    ("name", "before", "after", "left"),
-    [
-        ("p_web", "./data:/d", "./data/db:/d/db", ["p_bind.data"]),
-        ("p_web", "./data:/d", "/tmp:/d", ["p_bind.data"]),
-        ("p_web", "/d", "/d2", ["p_web.d.N"]),
-        ("p_renamed", "./data:/d", "/d", ["p_bind.data"]),
-        ("p_renamed", "./data:/d", "./data:/e", []),
-        ("p_inactive", "./data:/d", "/d", []),
-    ],
-)
-def test_a_volume_that_is_left_behind_is_named(
-    folder: Folder, name: str, before: str, after: str, left: list[str]
-) -> None:
-    deployed = [{"Spec": {**folder.specs(f"volumes: ['{before}']")["web"], "Name": name}}]
-    stack = folder.load(f"volumes: ['{after}']").stack({})
-    assert [note.split()[4] for note in left_volumes(stack, deployed, {"p_inactive"})] == left
-
-
 def test_a_copy_of_a_declared_file_is_a_secret_and_the_rest_is_called_readable(folder: Folder) -> None:
     for name in ("vars", "vars~", ".vars.swp", "environment.md", "page.bak", "..bak"):
         folder.write(f"c/{name}", b"A=b")
@@ -192,28 +172,6 @@ def test_a_secret_stays_one_and_restarts_nothing(folder: Folder, web: str) -> No
     for got, wanted in ((kept.secrets, first.secrets), (kept.configs, first.configs)):
         assert {each.name: each.spec for each in got} == {each.name: each.spec for each in wanted}
     assert kept.warnings[0].startswith("/app/vars in web is stored as a secret")
-
-
-@pytest.mark.parametrize(
-    ("before", "after", "hides"),
-    [
-        ("./app:/app", "./app:/app, ./app/up:/app/up", True),
-        ("./app:/app", "./app:/app, ./up:/app/a/up", True),
-        ("/app", "/app, /srv:/app/up", True),
-        ("./app:/app", "./app/up:/app/up", True),
-        ("/srv/data:/data", "./data:/data", True),
-        ("/srv/data:/data:ro", "./data:/data", False),
-        ("./app:/app", "./app:/app/up", False),
-        ("./app:/app", "./app:/app, ./up:/app2", False),
-        ("./app:/app, /app/up", "./app:/app, /app/up", False),
-        ("./app:/app, /srv:/app/a", "./app:/app, /srv:/app/a, /app/a/up", False),
-    ],
-)
-def test_a_new_mount_in_a_volume_hides_data(folder: Folder, before: str, after: str, hides: bool) -> None:
-    deployed = [{"Spec": folder.specs(f"volumes: {before.split(', ')}")["web"]}]
-    stack = folder.load(f"volumes: {after.split(', ')}").stack({})
-    assert [name for name, _ in hidden_data(stack, deployed)] == ["p_web"] * hides
-    assert not list(hidden_data(stack, []))
 
 
 def test_a_file_that_is_named_under_secrets_stays_readable_by_all_users(folder: Folder) -> None:

@@ -10,10 +10,11 @@ from hypothesis import strategies as st
 from cluster.api.spec_json import spec_json
 from cluster.errors import InvalidArgument
 from cluster.values import env_file
+from shoal.compose.compose_file import Source
 from shoal.compose.sections import service_section
+from shoal.compose.stack import load
 from shoal.compose.syntax import environment
 from shoal.compose.syntax.long_form import LongDeploy
-from shoal.stack.stack import Source, load
 
 _INNER = (
     "a file external name source target type bind volume tmpfs size mode limits cpus memory condition delay "

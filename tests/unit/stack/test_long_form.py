@@ -7,12 +7,12 @@ from pathlib import Path
 from types import UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints, is_typeddict
 
+from shoal.compose.compose_file import read
 from shoal.compose.project.origin import Origin
 from shoal.compose.project.service import ServiceReader
 from shoal.compose.syntax.document import parse
 from shoal.compose.syntax.long_form import LongFile, LongService
 from shoal.compose.syntax.node import ComposeError, Remarks
-from shoal.earlier.compose.comparison import read
 from tests.unit.stack.compose import source
 
 KEYS = Path(__file__).with_name("specification_keys.txt").read_text().splitlines()[2:]

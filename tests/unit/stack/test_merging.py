@@ -2,8 +2,8 @@
 
 import pytest
 
+from shoal.compose.compose_file import read
 from shoal.compose.syntax.node import ComposeError, Remarks
-from shoal.earlier.compose.comparison import read
 from tests.unit.stack.compose import in_full, source, stack
 
 BASE = """

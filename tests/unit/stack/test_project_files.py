@@ -6,14 +6,12 @@ from pathlib import Path
 import pytest
 
 from cluster.api.spec_json import spec_json
-from cluster.errors import Conflict
-from shoal.client_side.data_checks import check_hidden, hidden_files
 from shoal.compose.compose_file import read_files
 from shoal.compose.project.discovery import with_env_files
+from shoal.compose.stack import load
 from shoal.compose.syntax.node import Remarks
 from shoal.deploy.kept_secrets import exposed_secrets, left_configs
 from shoal.stack.secret_commands import with_values
-from shoal.stack.stack import load
 from tests.unit.stack.project_folder import Folder, files
 
 
@@ -91,30 +89,6 @@ def test_a_config_that_stays_behind_is_named(folder: Folder) -> None:
     assert f"`shoal config rm {name}`" in "".join(left_configs(folder.load("").stack({}), deployed))
 
 
-@pytest.mark.parametrize("mode", [0o644, 0o600])
-@pytest.mark.parametrize("web", ["volumes: ['./data:/data']", "volumes: [/data, './data/a:/data/a:ro']"])
-def test_a_new_file_over_a_volume_hides_data(folder: Folder, web: str, mode: int) -> None:
-    deployed = [{"Spec": folder.specs(web.replace(", './data/a:/data/a:ro'", ""))["web"]}]
-    folder.write("data/a", b"a", mode)
-    stack = folder.load(web).stack({})
-    (found,) = hidden_files(stack, deployed)
-    assert found.first
-    assert "written to /data/a. " in found.warning
-    assert not [*hidden_files(stack, []), *hidden_files(stack, [{"Spec": folder.specs(web)["web"]}])]
-
-
-def test_a_further_file_is_a_warning_only_over_a_volume(folder: Folder) -> None:
-    web = "volumes: ['./app:/app', './ro:/app/ro:ro']"
-    for name in ("app/a", "ro/a"):
-        folder.write(name, b"a")
-    deployed = [{"Spec": folder.specs(web)["web"]}]
-    for name in ("app/b", "ro/b"):
-        folder.write(name, b"b")
-    (found,) = hidden_files(folder.load(web).stack({}), deployed)
-    assert not found.first
-    assert "written to /app/b. " in found.warning
-
-
 def test_a_volume_binds_no_relative_path(folder: Folder) -> None:
     volume = "volumes: {dv: {driver_opts: {type: none, o: 'bind,rw', device: '%s'}}}"
     for device in ("./d", "d", "~/d"):
@@ -138,13 +112,6 @@ def test_a_note_on_braces_names_the_file_that_has_them(folder: Folder, web: str)
 def test_an_escaped_dollar_is_no_filled_variable(folder: Folder, capsys: pytest.CaptureFixture[str]) -> None:
     with_values(folder.load("secrets: [k]", secret("echo $$TOK-x")).stack({}), folder.path, allowed=True)
     assert "filled in" not in capsys.readouterr().err
-
-
-def test_hidden_data_is_not_called_an_empty_volume() -> None:
-    check_hidden(["p_db"], allowed=True)
-    check_hidden([], allowed=False)
-    with pytest.raises(Conflict, match=r"would hide existing data of p_db\n.*--allow-empty-volumes"):
-        check_hidden(["p_db", "p_db"], allowed=False)
 
 
 def test_a_config_with_a_commands_output_is_warned_of(

@@ -2,9 +2,11 @@
 
 import pytest
 
+from cluster.api.deployments import Refusal
 from cluster.api.spec_json import spec_json
+from cluster.errors import ErrorCode
 from shoal.compose.profiles import with_profiles
-from shoal.compose.steps import explained, first_services
+from shoal.compose.steps import explained
 from tests.unit.stack.compose import stack
 
 DONE = "{condition: service_completed_successfully}"
@@ -40,9 +42,23 @@ def test_a_step_is_a_job_whose_attempts_end(given: str, policy: tuple[str, int |
 
 def test_a_refusal_says_why_a_step_is_a_job() -> None:
     found = stack(f"services: {{app: {{image: i, depends_on: {{m: {DONE}}}}}, m: {{image: i}}}}").services
-    step, app = (explained(found, each.spec.name, "for replicated services only") for each in found)
+    step, app = (
+        explained(
+            found, Refusal(kind="service", name=each.spec.name, message="<mode>", code=ErrorCode.WRONG_MODE)
+        )
+        for each in found
+    )
     assert "is a job because another waits for it" in step
-    assert app == "for replicated services only"
+    assert app == "<mode>"
+
+
+def test_advice_on_the_update_order_names_the_key_of_the_file() -> None:
+    code = ErrorCode.NO_ROOM_TO_START_FIRST
+    told = explained(
+        [], Refusal(kind="service", name="s_web", message="<advice>", code=code, cause="<cause>")
+    )
+    assert told.startswith("<cause>")
+    assert "deploy.update_config.order: stop-first" in told
 
 
 def test_a_label_makes_a_step_too() -> None:
@@ -68,21 +84,6 @@ def test_an_awaited_service_that_no_deployment_runs_gets_a_warning(deploy: str) 
     text = f"services: {{app: {{image: i, depends_on: {{m: {DONE}}}}}, m: {{image: i, deploy: {deploy}}}}}"
     (warning,) = stack(text).warnings
     assert "is not a migration" in warning
-
-
-def test_steps_and_what_they_need_go_first() -> None:
-    services = stack(f"""
-services:
-  api: {{image: i, depends_on: {{schema: {DONE}}}}}
-  cache: {{image: i}}
-  db: {{image: i}}
-  schema: {{image: i, depends_on: [db]}}
-  seed: {{image: i, depends_on: [api]}}
-  web: {{image: i, depends_on: {{seed: {DONE}}}}}
-""").services
-    assert [s.name for s in first_services(services, ())] == ["db", "schema", "api", "seed"]
-    everything = {s.name for s in services}
-    assert [s.name for s in first_services(services, everything)] == ["db", "schema", "cache", "api", "seed"]
 
 
 @pytest.mark.parametrize(
