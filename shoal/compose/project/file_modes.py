@@ -14,7 +14,7 @@ _USUAL_ID = 1000
 
 
 def translate(work: Translation) -> None:
-    """Set the mode of each reference to a file that names none; for an earlier stack, only note it."""
+    """Set the mode of each reference to a file that names none; for a plain stack, only note it."""
     for name, given in work.services.items():
         for part in ("secrets", "configs"):
             for reference in given.get(part, ()):

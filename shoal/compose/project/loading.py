@@ -170,7 +170,7 @@ def load_project(
     """Load the project for a command that is run in a folder.
 
     `safe` is for a stack with the safe defaults. It turns on the readings that would change the services
-    of an earlier stack. `kept` returns the values that the cluster keeps for a stack, and `imply` the
+    of a plain stack. `kept` returns the values that the cluster keeps for a stack, and `imply` the
     Compose file that a Dockerfile stands for in a stack. `deployed` returns a stack's specs by name: if it
     has any, a missing file is no mistake here, as the deployment may keep what that file has given them.
     `domain` returns the base domain of a stack's routes. `hosts` is for the second reading of a project that

@@ -67,10 +67,16 @@ async def fetched(shoal: Shell, volume: Volume) -> None:
     await deploy(shoal, volume, FIRST)
 
 
-async def test_a_file_that_was_never_fetched_is_replaced_with_a_warning(shoal: Shell, volume: Volume) -> None:
+async def test_a_file_that_was_never_fetched_is_replaced_only_with_the_flag(
+    shoal: Shell, volume: Volume
+) -> None:
     await deploy(shoal, volume, FIRST)
     (volume.data / "app.ini").write_text("theirs")
-    assert "fetch --merge" in await deploy(shoal, volume, "mine")
+    LOCAL.write_text("mine")
+    before, refused = shoal.live.service("web").spec, await shoal(UP)
+    assert (refused.code, shoal.live.service("web").spec) == (1, before)
+    assert "--replace-files" in refused.err
+    await deploy(shoal, volume, "mine", "--replace-files")
     assert volume.files() == {"app.ini": "mine", "app.ini.set-aside": "theirs"}
 
 
@@ -123,14 +129,6 @@ async def test_an_earlier_backup_gets_the_record_that_its_node_had(shoal: Shell,
     await deploy(shoal, volume, "newer")
     (warning,) = overwrite_warnings(part, shoal.live.view)
     assert "app.ini" in warning
-
-
-async def test_the_user_may_replace_the_services_version(shoal: Shell, volume: Volume) -> None:
-    await fetched(shoal, volume)
-    (volume.data / "app.ini").write_text("theirs")
-    await deploy(shoal, volume, "mine", "--replace-files")
-    assert volume.files()["app.ini"] == "mine"
-    assert "theirs" in volume.files().values()
 
 
 async def test_a_fetched_file_is_the_base_of_the_next_edit(shoal: Shell, volume: Volume) -> None:
