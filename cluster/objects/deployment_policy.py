@@ -53,6 +53,8 @@ class Policy:
     """An unchanged service that lacks tasks is restarted. Docker leaves such a service alone."""
     limits_cron_retries: bool
     """A scheduled job that would be retried for ever gets a limit."""
+    keeps_files: bool
+    """By default, a restart keeps the files that a container has written outside its volumes."""
     keeps_project_settings: bool
     """Services keep the settings from `shoal deploy` that a Docker stack file cannot express."""
 
@@ -89,5 +91,6 @@ def policy_for(kind: Kind, *, safe: bool, first: bool, upgrades: bool = False) -
         stops_at_crash_loop=not as_docker,
         revives_services=not as_docker,
         limits_cron_retries=safe and from_files,
+        keeps_files=safe and from_files,
         keeps_project_settings=safe and as_docker,
     )

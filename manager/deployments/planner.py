@@ -24,7 +24,7 @@ from cluster.volumes.task_data import mount_key
 from manager.admission.host_names import named
 from manager.admission.kept_settings import with_project_settings
 from manager.admission.predecessors import predecessor
-from manager.admission.safe_defaults import answering, with_open_labels
+from manager.admission.safe_defaults import answering
 from manager.admission.sidecars import group_faults
 from manager.deployments import service_drafts
 from manager.deployments.changes import service_changes
@@ -89,8 +89,8 @@ class Planner:
         own = with_kept_policies(view, self._stack, self._with_drivers(own))
         if self._policy.keeps_project_settings:
             own = [replace(each, spec=self._with_project_settings(each.spec)) for each in own]
-        if self._keeps_files():
-            own = [replace(each, spec=with_open_labels(each.spec, {KEEPS_FILES: "true"})) for each in own]
+        if self._policy.keeps_files:
+            own = [replace(each, spec=self._with_kept_files(each.spec)) for each in own]
         gains_defaults = context.deployment.safe and not any(has_defaults(each.spec) for each in own)
         if not self._policy.is_restore or gains_defaults:
             spared = [old.spec for name in wanted.spare if (old := self._present.get(name))]
@@ -176,19 +176,6 @@ class Planner:
         if images := pulls.drafts(self._before, context, self.steps):
             self.steps = [replace(step, position=at) for at, step in enumerate([*images, *self.steps])]
 
-    def _keeps_files(self) -> bool:
-        """Return whether, by default, a restart keeps the files that the stack's containers have written.
-
-        A stack gets this default if its first release has the safe defaults (`x-shoal: {defaults: safe}`),
-        and retains it in later releases that have them. An existing stack never gains the default, because
-        its services may rely on getting fresh containers.
-        """
-        if not (self._context.deployment.safe and self._policy.from_files):
-            return False
-        if not self._present:
-            return self._policy.kind is Kind.RELEASE
-        return any(KEEPS_FILES in (each.spec.labels or ()) for each in self._present.values())
-
     def _one_off_jobs(self) -> set[str]:
         """Return the names of the services that run to completion like jobs, but are not in a job mode.
 
@@ -244,6 +231,15 @@ class Planner:
         for before, after in zip(own, new, strict=True):
             self.warnings += adoption_warnings(before.spec, after.spec, others)
         return new
+
+    def _with_kept_files(self, spec: ServiceSpec) -> ServiceSpec:
+        """Return `spec` with the default to keep files. A stored service that lacks it gets it in `draft`."""
+        old = self._present.get(spec.name)
+        return (
+            spec
+            if old and KEEPS_FILES not in (old.spec.labels or ())
+            else service_drafts.with_kept_files(spec)
+        )
 
     def _with_project_settings(self, spec: ServiceSpec) -> ServiceSpec:
         """Return `spec`, plus the settings of the service's previous version that only `shoal deploy` sets.

@@ -18,9 +18,10 @@ from cluster.spec.stored_form import with_defaults
 from cluster.states import UpdateState
 from cluster.validation.specs import mode_word
 from cluster.values.logins import bound
+from cluster.values.stack_label import KEEPS_FILES
 from manager.admission.mutators import checked_and_mutated
 from manager.admission.revisions import with_credential
-from manager.admission.safe_defaults import has_clients, names_no_scale, with_safe_defaults
+from manager.admission.safe_defaults import has_clients, names_no_scale, with_open_labels, with_safe_defaults
 from manager.data.inner_volumes import without_inner_volumes
 from manager.data.location import is_unstarted
 from manager.data.overlap import may_overlap, with_overlap
@@ -69,6 +70,9 @@ def draft(
             spec, wanted = restarts.forced(spec), replace(wanted, registry_auth="")
     elif old is not None and any(each.restart for each in member.dependents):
         spec = restarts.revised(spec, old)
+    if policy.keeps_files and old is not None and not (member.migration or is_job(old)):
+        # The default alone must restart no dependent, so it comes last. It would run a job again.
+        spec = with_kept_files(spec)
     if (
         old
         and wanted.registry_auth
@@ -132,6 +136,11 @@ def _with_defaults_and_restarts(
         spec = replace(spec, labels=safe.labels) if has_them else safe
     spec = _restarted(tx, context, member, spec, old)
     return with_overlap(tx, spec, _stored_form(tx, old, spec), old) if overlaps else spec
+
+
+def with_kept_files(spec: ServiceSpec) -> ServiceSpec:
+    """Return a spec whose containers keep their files by default; the same object if it is such a spec."""
+    return spec if KEEPS_FILES in (spec.labels or ()) else with_open_labels(spec, {KEEPS_FILES: "true"})
 
 
 def draft_record(
@@ -233,7 +242,7 @@ def _is_same(one: ServiceSpec, other: ServiceSpec) -> bool:
 def keeps_form(tx: Transaction, member: Member, old: Service) -> bool:
     """Return whether a migration that was deployed as an ordinary service should not be converted to a job.
 
-    Docker or an older Shoal may have deployed the migration that way. Converting the service would run the
+    `docker stack deploy` may have deployed the migration that way. Converting the service would run the
     migration again, so the service is left alone unless its spec has changed or its run has failed.
     """
     written = member.wanted.written

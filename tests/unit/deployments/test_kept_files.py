@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from cluster.extensions.keep_files import KEEP_FILES, files_id
 from cluster.extensions.secret_env import LABEL as SECRET_ENV
-from cluster.objects import Cluster, Node, Task, TaskStatus
+from cluster.objects import Cluster, Node, Service, Task, TaskStatus
 from cluster.seams import SECOND
 from cluster.spec.settings import OrchestrationConfig
 from cluster.states import NodeState, TaskState
@@ -16,7 +16,7 @@ from cluster.volumes.databases import EMBEDDED
 from manager.failover.delay import KEPT_DATABASE_DELAY
 from manager.store import Transaction
 from tests.unit.deployments.command_line import Shell
-from tests.unit.deployments.live import Json, Live, service
+from tests.unit.deployments.live import Json, Live, migration, service
 from tests.unit.deployments.shop import preview, secret, with_secret
 
 WEB = service("web", port=8080, replicas=1)
@@ -43,18 +43,6 @@ async def crash(live: Live, seconds: int = 10) -> None:
 
     await live.store.update_retrying(fail)
     await live.run(seconds)
-
-
-async def as_deployed_by_an_earlier_version(live: Live) -> None:
-    old = live.service("web")
-    labels = {label: value for label, value in (old.spec.labels or {}).items() if label != KEEPS_FILES}
-
-    def forget(tx: Transaction) -> None:
-        tx.update(replace(old, spec=replace(old.spec, labels=labels)))
-        for task in list(tx.all(Task)):
-            tx.update(replace(task, service_labels=labels))
-
-    await live.store.update_retrying(forget)
 
 
 @pytest.mark.parametrize("mode", [{"Replicated": {"Replicas": 2}}, {"Global": {}}])
@@ -191,6 +179,7 @@ async def test_a_new_file_in_a_writable_bound_folder_keeps_the_files(
     [
         (WEB, {"Defaults": "plain", "AsDocker": True}, False),
         (ASKING, {"Defaults": "plain", "AsDocker": True}, True),
+        (WEB, {"Defaults": "safe", "AsDocker": True}, True),
         (DECLINING, {}, False),
     ],
 )
@@ -201,34 +190,33 @@ async def test_which_new_stacks_keep_files(live: Live, wanted: Json, how: Json, 
     assert (files(live) == before) is keeps
 
 
-async def test_an_existing_stack_keeps_files_once_it_asks(live: Live) -> None:
-    await live.deploy(WEB)
-    await as_deployed_by_an_earlier_version(live)
-    assert [step["Action"] for step in (await preview(live, WEB))["Steps"]] == ["keep"]
-    before = files(live)
-    await crash(live)
-    assert files(live).isdisjoint(before)
-    before, starts = files(live), live.starts.total()
-    await live.deploy(ASKING)
-    assert live.starts.total() == starts
+async def test_a_safe_stack_without_the_default_gains_it_and_nothing_restarts(live: Live) -> None:
+    wanted = (
+        service(
+            "web", port=8080, replicas=1, DependsOn="db:restart=true,migrate:service_completed_successfully"
+        ),
+        service("db", replicas=1),
+        migration(Migration=True),
+    )
+    await live.deploy(*wanted)
+
+    def without(labels: dict[str, str] | None) -> dict[str, str]:
+        return {label: value for label, value in (labels or {}).items() if label != KEEPS_FILES}
+
+    def forget(tx: Transaction) -> None:
+        for each in list(tx.all(Service)):
+            tx.update(replace(each, spec=replace(each.spec, labels=without(each.spec.labels))))
+        for task in list(tx.all(Task)):
+            tx.update(replace(task, service_labels=without(task.service_labels)))
+
+    await live.store.update_retrying(forget)
+    await live.run(10)
+    before, starts = files(live), live.starts.copy()
+    assert (await live.deploy(*wanted))["Status"] == "deployed"
+    assert live.starts == starts
+    assert {step["Action"] for step in (await preview(live, *wanted))["Steps"]} == {"keep"}
     await crash(live)
     assert files(live) == before
-
-
-async def test_an_existing_stacks_plan_says_how_to_ask(
-    live: Live, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("manager.controller.stack_leases.DURATION", 1 << 60)
-    shoal, file, advice = Shell(live, monkeypatch, capsys), Path("compose.yml"), "x-shoal: {keep-files: true}"
-    file.write_text("services:\n  web:\n    image: v1:1\n    restart: always\n")
-    await shoal.deploy()
-    assert advice not in str((await shoal.deploy("--dry-run"))["Plan"])
-    await as_deployed_by_an_earlier_version(live)
-    assert advice in str((await shoal.deploy("--dry-run"))["Plan"])
-    file.write_text(f"{file.read_text()}    {advice}\n")
-    assert advice not in str((await shoal.deploy())["Plan"])
-    assert KEEP_FILES.get(live.service("web").spec.labels)
 
 
 async def test_a_database_outside_any_volume_is_named_before_it_is_discarded(live: Live) -> None:
