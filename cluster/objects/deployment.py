@@ -69,8 +69,7 @@ class RouteDoubt(StrEnum):
 
 
 class RestorePoint(Record, frozen=True):
-    """A deployment backs its stack up before it changes anything. That is no step, as 0.3.0 could not read
-    another kind of step."""
+    """A deployment backs its stack up before it changes anything."""
 
     volumes: tuple[str, ...] = ()
     """The backup must have these, as services write them with a new image."""

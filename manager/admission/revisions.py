@@ -20,7 +20,6 @@ from manager.orchestrator.rollout import (
     continued,
     ended,
     previous_version,
-    recorded,
     returned,
     slot_count,
     with_rollout,
@@ -30,11 +29,6 @@ from manager.store import View
 from manager.task_versions import dirty, same_version
 
 _MAX_FORMER_LOGINS = 3
-
-
-def picked_up(view: View, service: Service) -> Service:
-    """Return the service with its rollout as it stands, also if an earlier release wrote it last."""
-    return recorded(service, view.tasks_of_service(service.id), view.by_id(Node))
 
 
 def unchanged(service: Service, spec: ServiceSpec) -> bool:
@@ -50,7 +44,6 @@ def respecified(view: View, service: Service, spec: ServiceSpec, now: int) -> Se
     With the same one a paused update goes on, and with another pace the one under way. A job whose spec
     changes is executed anew; `now` in ns.
     """
-    service = picked_up(view, service)
     status = service.update_status
     if service.updating and status and status.aborts and same_version(service.spec, spec):
         return replace(service, spec=spec, rollout=ended(spec))  # the abort goes on
@@ -59,11 +52,25 @@ def respecified(view: View, service: Service, spec: ServiceSpec, now: int) -> Se
     if service.last_good is not None:
         return _during_rollout(view, service, spec)
     if service.updating and only_steers(service.spec, spec):
-        # The update goes on, and rolls back to what was there before it.
-        return picked_up(view, replace(service, spec=spec))
+        return _steered(view, service, spec)
     changed, good = _superseded(service, spec, now), _good_version(view, service, spec)
     slots = slot_count(spec, view.by_id(Node))
     return with_rollout(changed, ended(spec) if good is None else begun(good, spec, slots))
+
+
+def _steered(view: View, service: Service, spec: ServiceSpec) -> Service:
+    """Return an updating service with other canary labels. The update goes on, and keeps its way back.
+
+    The first canary label turns the rest of the update into a rollout.
+    """
+    changed, status = replace(service, spec=spec), service.update_status
+    goes_forward = status is not None and status.state is UpdateState.UPDATING
+    begins = goes_forward and service.rollout is None and release(spec.labels).canary
+    if not begins or (good := previous_version(changed)) is None:
+        return with_rollout(changed, ended(spec))
+    tasks = (each for each in view.tasks_of_service(service.id) if each.spec_version == good.spec_version)
+    good = replace(good, registry_auth=next((each.registry_auth for each in tasks), ""))
+    return with_rollout(changed, begun(good, spec, slot_count(spec, view.by_id(Node))))
 
 
 def _good_version(view: View, service: Service, spec: ServiceSpec) -> GoodVersion | None:
@@ -117,7 +124,6 @@ def _steering(spec: ServiceSpec) -> object:
 
 def scaled(view: View, service: Service, spec: ServiceSpec) -> Service:
     """Return the service with the replicas that its load asks for, which is no update."""
-    service = picked_up(view, service)
     if service.last_good is not None:
         return _during_rollout(view, service, spec)
     return replace(service, spec=spec, rollout=ended(spec))
@@ -128,7 +134,7 @@ def promoted(view: View, service: Service, to: str, now: int) -> Service | None:
 
     A paused update goes on, and the deadline counts from `now` (ns). Raises InvalidArgument.
     """
-    wanted, service = share(to), picked_up(view, service)
+    wanted = share(to)
     if service.rollout is None or service.rollout.good is None:
         return None
     slots = slot_count(service.spec, view.by_id(Node))

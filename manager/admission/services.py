@@ -27,7 +27,7 @@ from manager.admission.host_names import named
 from manager.admission.images import check_images
 from manager.admission.mutators import check_spec, checked_and_mutated
 from manager.admission.references import check_secret_variables, resolve
-from manager.admission.revisions import picked_up, respecified, rolled_back, scaled, unchanged
+from manager.admission.revisions import respecified, rolled_back, scaled, unchanged
 from manager.admission.service_names import check_new_name
 from manager.admission.sidecars import check_group
 from manager.admission.stack_policy import safe_stack_of, with_policy, with_safe_previous_spec
@@ -154,7 +154,7 @@ def admit(
             Service(id=new_id, spec=spec, endpoint=_ready_endpoint(spec), rollout=ended(spec)), now
         )
     elif origin is Origin.ROLLBACK:
-        new = rolled_back(with_safe_previous_spec(tx, picked_up(tx, old)), tx.index, now)
+        new = rolled_back(with_safe_previous_spec(tx, old), tx.index, now)
         new = replace(new, spec=adopted(unscoped(tx), new.spec, any_mode=True))
         if lost := ", ".join(sorted(claims(old.spec) - claims(new.spec))):
             warnings = [

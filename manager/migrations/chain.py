@@ -7,15 +7,15 @@ from msgspec.structs import replace
 
 from cluster.objects import AuditRecord, Cluster, ReplicatedVolume, Volume
 from cluster.objects.formats import NEWEST_FORMAT, PREVIOUS_FORMAT, Format
-from manager.migrations import credentials, privileges, sentences, stacks
+from manager.migrations import credentials, privileges, restore_points, rollouts, sentences, stacks
 from manager.migrations.step import Step, each
 from manager.store import Store, Transaction, View
 
 STEPS: dict[Format, tuple[Step, ...]] = {
     Format.FIRST: privileges.STEPS,
-    Format.SECOND: (),
+    Format.SECOND: rollouts.STEPS,
     Format.THIRD: (),
-    Format.FOURTH: (),
+    Format.FOURTH: restore_points.STEPS,
     Format.FIFTH: (),
     Format.SIXTH: (
         *stacks.STEPS,

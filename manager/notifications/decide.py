@@ -16,7 +16,7 @@ FREE_RETURNS = 2
 RECOVERY = 60 * SECOND
 """What a problem has caused may begin or end so much later than it, and be no news."""
 MAX_TOLD, MAX_TEXT_BYTES = 200, 600
-"""A record keeps so many problems that have ended. Earlier releases need the text of the others."""
+"""A record keeps so many problems that have ended."""
 _MAX_EFFECTS, _MAX_CAUSES = 50, 20
 
 
@@ -102,8 +102,6 @@ def decide(
 def _follow(before: Told, problem: Problem, steady: Mapping[str, int]) -> tuple[str, Told]:
     """Return the news of a problem that was told, or "", and its record."""
     key, hold, quiet = problem.key, problem.kind.hold, end_hold(before.returns)
-    if not before.kind:  # an earlier release has told of it
-        before = replace(_told(problem, before.returns), severity=before.severity)
     causes = _causes(problem)
     kept = [each for each in before.causes if each in causes or steady.get(_level(key, each), 0) < quiet]
     fresh = [each for each in causes if each not in kept and steady.get(_level(key, each), 0) >= hold]

@@ -1,7 +1,5 @@
 """The orchestrator finds the services that an event concerns, and reconciles each by its mode."""
 
-from dataclasses import replace
-
 import msgspec
 
 from cluster.objects import Cluster, ClusterImage, DataMove, Node, Service, Task
@@ -12,15 +10,14 @@ from cluster.states import TaskState
 from cluster.values.stack_label import DEFAULTS
 from manager.controller.base import Controller
 from manager.controller.events import node_matters
-from manager.controller.plan import Plan, Step
+from manager.controller.plan import Plan
 from manager.images.needs import served_by
 from manager.orchestrator import global_, replicated, stopping
 from manager.orchestrator.backlog import MIN_BACKLOG, is_limited
 from manager.orchestrator.data_moves import stopping_with
 from manager.orchestrator.jobs import global_job, replicated_job
 from manager.orchestrator.jobs.job import never_ran
-from manager.orchestrator.plan import Create, SetRollout
-from manager.orchestrator.rollout import recorded
+from manager.orchestrator.plan import Create
 from manager.orchestrator.snapshot import ServiceSnapshot, TaskFactory, misplaced_on
 from manager.orchestrator.updates.member_turns import takes_turns
 from manager.orchestrator.updates.rolling_update import config_of
@@ -180,13 +177,7 @@ def reconcile(snapshot: ServiceSnapshot) -> Plan:
         return replicated_job.reconcile(snapshot)
     if global_job.is_global_job(service):
         return global_job.reconcile(snapshot)
-    first: list[Step] = []
-    if (known := recorded(service, snapshot.tasks, snapshot.nodes)) is not service:
-        first.append((SetRollout(service, known.rollout),))
-        snapshot = replace(snapshot, service=known)
-    decided = global_.reconcile(snapshot) if global_.is_global(service) else replicated.reconcile(snapshot)
-    decided.steps[:0] = first
-    return decided
+    return global_.reconcile(snapshot) if global_.is_global(service) else replicated.reconcile(snapshot)
 
 
 def _is_only_allocated(event: Event) -> bool:

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from cluster.objects import Rollout, Service, Task, TaskStatus, UpdateStatus
+from cluster.objects import Service, Task, TaskStatus, UpdateStatus
 from cluster.objects.service import Served
 from cluster.spec import ServiceSpec
 from cluster.states import TaskState, UpdateState
@@ -165,23 +165,6 @@ class SetUpdateStatus(Change):
 
     def __str__(self) -> str:
         return f"update {self.status.state}: {self.status.message}"
-
-
-@dataclass(frozen=True)
-class SetRollout(Change):
-    """This change stores the rollout that a leader of an earlier release left without a fitting record."""
-
-    service: Service
-    rollout: Rollout | None
-
-    def apply(self, tx: Transaction) -> None:
-        """Write the change, unless the service changed since the decision."""
-        service = tx.get(Service, self.service.id)
-        if service is not None and service.version == self.service.version:
-            tx.update(with_rollout(service, self.rollout))
-
-    def __str__(self) -> str:
-        return "record the rollout"
 
 
 @dataclass(frozen=True)

@@ -44,7 +44,7 @@ def _served_by(service: Service, task: Task) -> Served | None:
     status = task.status
     if not task.running_at or status.confined:
         return None
-    if status.served is None:  # plain stacks, and the nodes of 0.3.0, report only the outer ports
+    if status.served is None:  # plain stacks report only the outer ports
         return Served(ports=status.listening, declared=status.listening) if status.listening else None
     inherited = task.expectation.served if task.expectation and not task.expectation.is_release else None
     if not status.served.ports and inherited and inherited.ports:

@@ -1,6 +1,6 @@
 """The leader gives stored services the driver of their replicated volumes (`mounts`).
 
-A spec lacks the driver after a conversion or an automatic rollback, or if an earlier version stored it.
+A spec lacks the driver after a conversion or an automatic rollback.
 """
 
 from dataclasses import dataclass

@@ -45,9 +45,7 @@ def why_no_origin(restore: Restore) -> str:
     """Return a message that says why a restore did not note the state before it, and can't be reverted."""
     if restore.subject == CLUSTER:
         return "the restore of a whole cluster has no earlier state to go back to"
-    return (
-        "the restore began before `shoal cluster finalize`, and older versions don't record what they replace"
-    )
+    return "the restore has no record of what it has replaced"
 
 
 def record_back_to(view: View, subject: str, origin: Origin, now: int, *, keep: bool) -> Restore:

@@ -188,7 +188,7 @@ def _async_json(view: View, volume: ReplicatedVolume, now: int) -> Json:
 
 
 def _sync_json(view: View, volume: ReplicatedVolume, mirror: Mirror, now: int) -> Json:
-    """Return the mirror's state. The secondary is among `Copies` too, which earlier clients read."""
+    """Return the mirror's state. The secondary is among `Copies` too."""
     last = mirror.verification
     at = now if mirror.in_sync else mirror.outdated_at
     secondary = {

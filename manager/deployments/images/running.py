@@ -22,7 +22,7 @@ def started_digests(view: View, service: Service) -> set[str]:
     """Return the image digests of a service's live tasks, or of its last started task if none is alive.
 
     Only tasks with the service's current image count. "" stands for an image that was loaded rather than
-    pulled, or whose node is too old to report digests.
+    pulled.
     """
     image = service.spec.task_template.image
     tasks = [task for task in view.tasks_of_service(service.id) if task.spec.image == image and started(task)]

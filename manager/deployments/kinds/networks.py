@@ -19,7 +19,6 @@ from cluster.spec import NetworkSpec, ServiceSpec
 from cluster.states import TaskState, UpdateState
 from cluster.validation.specs import check_network
 from manager.admission.networks import add_network, comparable
-from manager.admission.revisions import picked_up
 from manager.deployments.context import DONE, Context, Standing
 from manager.failover.awaited import on_down_node
 from manager.orchestrator.jobs.job import is_job
@@ -186,7 +185,7 @@ def _remake(tx: Transaction, old: Network, spec: NetworkSpec, id: str, now: int)
         at_once=True,
     )
     for service in users:
-        moved = _moved(picked_up(tx, service), old, id)
+        moved = _moved(service, old, id)
         tx.update(moved if is_job(service) else replace(moved, update_status=status, may_start=None))
     return warning
 

@@ -17,7 +17,7 @@ from cluster.validation.handover import claims, port_claim, without_claims
 from cluster.values.logins import reinstated
 from manager.admission.predecessors import remember_specs
 from manager.admission.references import resolve
-from manager.admission.revisions import login_warnings, picked_up, with_credential
+from manager.admission.revisions import login_warnings, with_credential
 from manager.admission.services import Origin, admit
 from manager.allocator.routes import https_warnings
 from manager.allocator.shared_ports import handover_warnings
@@ -337,7 +337,7 @@ def undo(tx: Transaction, context: Context, step: DeploymentStep) -> None:
             automatic=True,
         )
         service = replace(
-            picked_up(tx, service),
+            service,
             previous_spec=spec,
             previous_spec_version=before.spec_version,
             previous_sent_objects=before.sent_objects,

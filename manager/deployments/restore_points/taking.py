@@ -30,19 +30,10 @@ def backups_of(view: View) -> Backups | None:
 
 
 def awaits_backup(view: View, deployment: Deployment, now: int) -> bool:
-    """Return whether a deployment has finished pulling its images, and must now wait for its restore point.
-
-    The result is False once any other step has been applied, because it is then too late for the backup. That
-    can happen if the previous leader ran Shoal 0.3.0, which does not wait.
-    """
-    if not _wants_backup(deployment):
-        return False
-    steps = view.steps_of(deployment.id)
-    if any(step.since for step in steps if step.stage is not Stage.PULL):
-        return False
-    return all(
+    """Return whether a deployment has pulled its images, and must now wait for its restore point."""
+    return _wants_backup(deployment) and all(
         step.state is StepState.APPLIED and pulls.standing(view, step, now).progress is Progress.DONE
-        for step in steps
+        for step in view.steps_of(deployment.id)
         if step.stage is Stage.PULL
     )
 

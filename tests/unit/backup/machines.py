@@ -142,14 +142,19 @@ class Machine:
         return self.state.backups
 
     async def back_up(
-        self, id: str, contents=None, *, stack: str = "", reports: bool = True, wait: int = HOUR
+        self, id: str, contents=None, *, stack="", reports=True, compares=True, wait: int = HOUR
     ):
-        """Make a backup. Unless the machine `reports`, the managers never hear the result."""
+        """Make a backup. Unless the machine `reports`, the managers never hear the result.
+
+        Unless it `compares`, the manifest names no ancestry, like those of 0.4.0.
+        """
         self.world.time += wait
         running = BackupRun(id=id, stack=stack, node_id="founder", started_at=self.world.time)
         await self.change(backups=replace(self.backups, running=running, asked=()))
         opened = SimpleNamespace(repository=self.repository, catalog=self.world.folder / self.hostname)
-        comparer = Comparer(self.proxy.call, self.repository, self.state.id, self.hostname)
+        comparer = (
+            Comparer(self.proxy.call, self.repository, self.state.id, self.hostname) if compares else None
+        )
         run = Run(
             id, self.state.id, SETTINGS, opened, self.world.now, confirm, stack=stack, comparer=comparer
         )

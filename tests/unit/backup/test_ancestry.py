@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from cluster.errors import Unavailable
 from cluster.objects import Node, NodeDescription
 from cluster.objects.ancestry import KEPT_RUNS, Ancestry
-from cluster.objects.formats import Format
 from cluster.states import Role
 from shoal.backup.layers import EarlierParts
 from shoal.backup.manifest import TAG, Layers, find_manifest
@@ -276,9 +275,8 @@ async def test_each_line_builds_on_its_own_layers(world: World) -> None:
 
 async def test_a_server_of_an_earlier_release_returns(world: World) -> None:
     old, new = await restored_elsewhere(world)
-    await old.change(format=Format.FIFTH)
     await new.back_up("new1")
-    await old.back_up("old1")
+    await old.back_up("old1", compares=False)
     assert await new.newest(outside=True) == "new1"
     await new.back_up("new2")
     assert new.problems.keys() == {RIVAL}
@@ -344,10 +342,8 @@ async def test_a_trial_beside_the_original_disturbs_nothing(world: World) -> Non
 
 async def test_backups_from_before_the_record_of_ancestry_raise_no_alarm(world: World) -> None:
     host = await world.boot("host")
-    await host.change(format=Format.FIFTH)
-    await host.back_up("before")
+    await host.back_up("before", compares=False)
     assert host.state.ancestry == Ancestry()
-    await host.change(format=Format.SIXTH)
     await host.back_up("after")
     await host.back_up("last")
     assert (host.problems, world.repository.backups) == ({}, {"after", "last"})

@@ -6,8 +6,8 @@ from itertools import permutations
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import VOLUME_LEASES, Cluster, EngineDescription, FloatingAddress, Node, NodeDescription
-from cluster.objects.ingress import INGRESS_SETTINGS, Edge, Ingress
+from cluster.objects import Cluster, FloatingAddress, Node, NodeDescription
+from cluster.objects.ingress import Edge, Ingress
 from cluster.protocol.floating import LEASE, LIFETIME, RENEWAL, Claim, Lease, Report, Reports
 from cluster.seams import SECOND
 from cluster.spec import ClusterSpec, NodeSpec
@@ -28,16 +28,11 @@ from worker.floating.asking import rules_out_a_leader
 
 IP = "192.0.2.250"
 IDLE, SERVING = Claim(), Claim(held=True, serving=True)
-FOLLOWS = (VOLUME_LEASES, INGRESS_SETTINGS)
 OFF, ON = Ingress(), Ingress(enabled=True)
 
 
-def node(
-    id: str, *, port: int = 80, drained: bool = False, knows: tuple[str, ...] = (VOLUME_LEASES,)
-) -> Node:
-    description = NodeDescription(
-        hostname=id, http_port=port, engine=EngineDescription(version="1", knows=knows)
-    )
+def node(id: str, *, port: int = 80, drained: bool = False) -> Node:
+    description = NodeDescription(hostname=id, http_port=port, own_http_ports=("http-port",) if port else ())
     spec = NodeSpec(availability=Availability.DRAIN if drained else Availability.ACTIVE)
     return Node(id=id, spec=spec, description=description)
 
@@ -77,8 +72,8 @@ class Leader:
         """Have a node describe itself as one that has carried out the cluster's ingress settings."""
 
         def followed(old: Node) -> Node:
-            told, engine = node_ingress(self.ingress, old), EngineDescription(version="1", knows=FOLLOWS)
-            said = replace(old.description, ingress=told, http_port=told.http_port, engine=engine)
+            told = node_ingress(self.ingress, old)
+            said = replace(old.description, ingress=told, http_port=told.http_port, own_http_ports=())
             return replace(old, description=said)
 
         self.nodes = tuple(followed(each) if each.id == id else each for each in self.nodes)

@@ -25,9 +25,9 @@ def updated(**said: str) -> World:
     """Ten tasks, and their update to v2 for five seconds."""
     world = World()
     world.node("a")
-    world.service(spec(10, "v1", CONFIG))
+    write(world, spec(10, "v1", CONFIG))
     world.work()
-    world.service(labelled("v2", **said))
+    write(world, labelled("v2", **said))
     world.advance(5)
     return world
 
@@ -60,3 +60,13 @@ def promote(world: World, to: str = "100%") -> None:
 def images(world: World) -> dict[str, int]:
     """How many tasks run each image."""
     return Counter(task.spec.container_spec.image for task in world.running())
+
+
+def waiting(**said: str) -> World:
+    """Four tasks of v1, and their update to v2."""
+    world = World()
+    world.node("a")
+    for image in ("v1", "v2"):
+        write(world, labelled(image, 4, **said))
+        world.advance(5)
+    return world

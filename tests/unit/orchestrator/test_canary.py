@@ -13,7 +13,7 @@ from cluster.spec import ReplicatedJobMode, ServiceMode
 from cluster.states import TaskState, UpdateState
 from cluster.validation.combinations import check_extensions
 from manager.admission.revisions import respecified
-from tests.unit.orchestrator.canaries import labelled, of, service, updated
+from tests.unit.orchestrator.canaries import labelled, of, service, updated, write
 
 
 def test_the_others_wait_until_somebody_raises_the_share() -> None:
@@ -41,9 +41,9 @@ def test_a_smaller_share_keeps_the_canary_that_runs() -> None:
     world.report(of(world, "v2")[0], TaskState.FAILED)
     world.advance(10)
     (canary,) = of(world, "v2")
-    world.put(respecified(world.view, service(world), labelled("v2", canary="2"), world.now))
+    write(world, labelled("v2", canary="2"))
     world.settle()  # the second canary has yet to start, beside an old task that has run for longer
-    world.put(respecified(world.view, service(world), labelled("v2", canary="1"), world.now))
+    write(world, labelled("v2", canary="1"))
     world.settle()
     world.advance(5)
     assert of(world, "v2") == [canary]

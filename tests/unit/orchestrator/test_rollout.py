@@ -1,4 +1,4 @@
-"""A rollout's record outlasts scaling, promotions, power losses and leaders of an earlier release."""
+"""A rollout's record outlasts scaling, promotions and power losses."""
 
 import dataclasses
 import random
@@ -11,21 +11,20 @@ from cluster.objects import Node
 from cluster.seams import SECOND
 from cluster.spec import GlobalMode, Placement, ServiceMode, ServiceSpec
 from cluster.states import Availability, TaskState, UpdateState
-from manager.admission.mutators import mutated
 from manager.orchestrator.orchestrator import reconcile
 from manager.orchestrator.snapshot import ServiceSnapshot, TaskFactory
 from tests.fakes.world import World
-from tests.unit.orchestrator.canaries import abort, images, labelled, of, promote, service, write
-
-
-def waiting(**said: str) -> World:
-    """Four tasks of v1, and their update to v2."""
-    world = World()
-    world.node("a")
-    for image in ("v1", "v2"):
-        write(world, labelled(image, 4, **said))
-        world.advance(5)
-    return world
+from tests.unit.orchestrator.canaries import (
+    CONFIG,
+    abort,
+    images,
+    labelled,
+    of,
+    promote,
+    service,
+    waiting,
+    write,
+)
 
 
 def after(world: World, spec: ServiceSpec) -> dict[str, int]:
@@ -141,40 +140,18 @@ def test_a_task_that_missed_a_completed_update_is_no_good_version() -> None:
     assert images(world) == {"v2": 4}
 
 
-# `World.service` writes as the earlier releases do: the spec before becomes the previous one.
-EARLIER = {
-    "nothing": [],
-    "scale": [labelled("v2", 5, canary="1")],
-    "second attempt": [labelled("v3", 4, canary="1")],
-}
-
-
-@pytest.mark.parametrize("recorded", [False, True])
-@pytest.mark.parametrize("what", EARLIER)
-def test_what_an_earlier_leader_left_is_picked_up(what: str, recorded: bool) -> None:
-    world = waiting(canary="1")
-    if not recorded:
-        world.put(replace(service(world), rollout=None))
-    for spec in EARLIER[what]:
-        world.service(mutated(world.view, spec, None))
-    for task in of(world, "v1"):
-        world.report(task, TaskState.FAILED)
-    world.advance(10)
-    tasks = len(world.running())
-    assert images(world)["v1"] == tasks - 1 >= 3
+def test_a_canary_label_holds_an_update_that_is_under_way() -> None:
+    world, slowly = World(), replace(CONFIG, parallelism=1, delay=60 * SECOND)
+    world.node("a")
+    for image in ("v1", "v2"):
+        write(world, replace(labelled(image, 4), update_config=slowly))
+        world.advance(5)
+    write(world, replace(labelled("v2", 4, canary="2"), update_config=slowly))
+    world.advance(300)
+    assert images(world) == {"v1": 2, "v2": 2}
     abort(world)
-    world.advance(30)
-    assert images(world) == {"v1": tasks}
-
-
-def test_a_record_is_void_once_an_earlier_leader_has_completed_its_update() -> None:
-    world = waiting(canary="1")
-    carried = service(world).rollout
-    assert after(world, labelled("v2", 4, canary="100%")) == {"v2": 4}
-    world.put(replace(service(world), rollout=carried))
-    world.service(labelled("v3", 4, canary="1"))
-    world.advance(10)
-    assert images(world) == {"v2": 3, "v3": 1}
+    world.advance(300)
+    assert images(world) == {"v1": 4}
 
 
 def test_a_crash_does_not_pause_an_abort() -> None:
