@@ -209,8 +209,6 @@ class NodeDescription(Record, frozen=True):
     """These volumes of the node mount a host folder or device, and are not labelled as shared."""
     volume_stacks: dict[str, str] = {}
     """This maps the node's volumes to their stack labels, where a name could belong to two stacks."""
-    unbounded_logs: bool = False
-    """The node's own log settings set no limit."""
     disk_full: str = ""
     """If the node's disk is too full for new tasks, this says what fills it."""
     http_blocked: tuple[tuple[str, str], ...] = ()

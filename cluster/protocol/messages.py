@@ -162,7 +162,7 @@ class Welcome(Message, frozen=True, tag="welcome"):
     session_id: str
     heartbeat_period: int
     managers: tuple[ManagerAddress, ...] = ()
-    bounded_logs: bool = False  # the cluster's setting, for standalone containers
+    bounded_logs: bool = False  # sent as true, or a node of 0.5.0 limits no container's log
 
 
 class SessionRedirect(Message, frozen=True, tag="redirect"):

@@ -74,7 +74,6 @@ def found_cluster(
         id=new_id(rng),
         spec=stored_cluster(spec),
         format=NEWEST_FORMAT.value,
-        bounded_logs=True,
         root_ca=RootCA(
             certificate=certificate,
             key=key,

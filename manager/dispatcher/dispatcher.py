@@ -368,9 +368,8 @@ class Dispatcher(ControlLoop):
             await channel.send(Removed(message=why_not_listed(self.store.view(), peer.node_id)))
             return False
         session = Session(new_id(self._rng), peer, channel, hello)
-        cluster = self.store.view().cluster()
         welcome = Welcome(session_id=session.id, heartbeat_period=term.period(), managers=managers)
-        session.send(replace(welcome, bounded_logs=cluster is not None and cluster.bounded_logs))
+        session.send(replace(welcome, bounded_logs=True))
         if node.spec.role != peer.role:
             session.send(RoleChanged(role=node.spec.role.value))
         term.opened(session)

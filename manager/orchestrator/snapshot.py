@@ -83,7 +83,6 @@ class TaskFactory:
     log_driver: DriverConfig | None = None
     quotas: tuple[Quota, ...] = ()
     view: View | None = field(default=None, compare=False, repr=False)
-    bounded_logs: bool = False
     _shared: dict[str, _Shared] = field(default_factory=dict, init=False, compare=False, repr=False)
 
     def of(self, cluster: Cluster | None) -> "TaskFactory":
@@ -93,7 +92,6 @@ class TaskFactory:
             self.rng,
             defaults.log_driver if defaults else None,
             cluster.quotas if cluster else (),
-            bounded_logs=cluster is not None and cluster.bounded_logs,
         )
 
     def at(self, view: View) -> "TaskFactory":
@@ -146,7 +144,7 @@ class TaskFactory:
             job_iteration=iteration(service),
             held=held(service),
             log_driver=None if service.spec.task_template.log_driver else self.log_driver,
-            bounded_log=self.bounded_logs,
+            bounded_log=True,
             registry_auth=service.login,
             not_before=not_before,
             restarts=restarts or RestartHistory(),

@@ -28,7 +28,7 @@ from manager.problems import explainer
 from manager.problems.backups import backup_notes
 from manager.problems.last_lines import Logs
 from manager.problems.monitor import Monitor
-from manager.problems.nodes import acting_role, log_hints, why_down
+from manager.problems.nodes import acting_role, why_down
 from manager.problems.shares import within_shares
 from manager.problems.snapshot import Snapshot
 from manager.problems.standing import Standing
@@ -85,7 +85,7 @@ class Overviews:
             self._of, self._stacks = (view.index, who), stack_rows(view, who)
         self.problems = within_shares(look.problems)
         for_admins = () if who else (*backup_notes(view, now), *(board.held_deletions() if board else ()))
-        notes = (*reminders(view), *log_hints(view), *for_admins)
+        notes = (*reminders(view), *for_admins)
         return Overview(
             index=view.index,
             problems=tuple(map(str, self.problems)),

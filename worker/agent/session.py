@@ -3,7 +3,7 @@ breaks, and tries other managers when the leader is silent."""
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any, Protocol
 
@@ -93,13 +93,10 @@ class Session:
         managers: Sequence[ManagerAddress],
         clock: Clock,
         rng: Random,
-        bound_logs: Callable[[bool], None] = lambda _: None,
         advice: str = "",
     ) -> None:
-        """`bound_logs` learns from each new session whether the cluster limits logs by default. `advice` is
-        added to the error when the only manager is not found."""
+        """`advice` is added to the error when the only manager is not found."""
         self._advice = advice
-        self._bound_logs = bound_logs
         self._handler = handler
         self._seeker = LeaderFinder(connector, handler.hello, self._hear_of, clock)
         self._managers = tuple(managers)
@@ -234,7 +231,6 @@ class Session:
                 await self._handler.received(leader.first)
                 raise SessionClosed(f"the machine at {leader.first.holder} is connected as this node")
             self._learn(leader.first.managers)
-            self._bound_logs(leader.first.bounded_logs)
             log.info("session opened", extra={"manager": leader.address, "session": leader.first.session_id})
             self.error = ""
             await self._converse(leader, leader.first.heartbeat_period)

@@ -78,15 +78,20 @@ class AgentState:
     def open(self) -> None:
         """Replay the journal and rewrite it compacted."""
         self._disk.make_directory(self._directory)
-        self._tasks = {}
-        with contextlib.suppress(FileNotFoundError):
-            self._replay(self._disk.read(self._journal))
+        self.read()
         try:
             self._rewrite()
         except OSError as error:
             _report(self._journal, error)
             self._file = self._disk.open_append(self._journal)
             self._torn = True  # written anew with the next change that finds room
+
+    def read(self) -> list[Assigned]:
+        """Replay the journal without changing it, and return its tasks."""
+        self._tasks = {}
+        with contextlib.suppress(FileNotFoundError):
+            self._replay(self._disk.read(self._journal))
+        return self.load()
 
     def close(self) -> None:
         """Close the journal."""

@@ -53,8 +53,7 @@ class Containers(Checkpoints):
             self._runtime.defaults,
             unified_cgroups=unified,
         )
-        if self._runtime.defaults.bounded_logs and not build_step:  # a build reads its output from the log
-            host = settings.with_bounded_log(host)
+        host = settings.with_log_limit(host, whole=build_step)  # a build reads its output from the log
         settings.check(request, host, self._engine.machine.cpus, self._runtime.defaults.runtimes)
         check_cpus(host, self._engine.machine.cpu_numbers)
         check_user_namespace(host, remapped=self._runtime.defaults.ids is not None)

@@ -24,7 +24,7 @@ from worker.containers.request import (
 from worker.health import effective_check
 from worker.images.model import Image
 from worker.images.oci.config import ImageConfig
-from worker.logs.rotation import bounded
+from worker.logs.rotation import bounded, unbounded
 from worker.model.container import (
     DEFAULT_PATH,
     ContainerConfig,
@@ -122,9 +122,13 @@ def _log(asked: LogSettings, default: LogConfig) -> LogSettings:
     return LogSettings(type=driver, config={**options, **asked.config})
 
 
-def with_bounded_log(host: HostConfig) -> HostConfig:
-    """Return a normalized host config with a new cluster's log limit, unless it has its own."""
-    log = bounded(LogConfig(host.log_config.type, host.log_config.config))
+def with_log_limit(host: HostConfig, *, whole: bool) -> HostConfig:
+    """Return a normalized host config with the default log limit, unless it has its own. A `whole` log gets
+    none instead."""
+    log = LogConfig(host.log_config.type, host.log_config.config)
+    log = (
+        LogConfig(log.driver, log.options | {"max-size": "-1"}) if whole and unbounded(log) else bounded(log)
+    )
     return replace(host, log_config=LogSettings(type=log.driver, config=log.options))
 
 

@@ -1,6 +1,5 @@
 """The catalog lists the images and their names in one small file, which every change replaces."""
 
-import logging
 from pathlib import Path
 
 import msgspec
@@ -14,7 +13,6 @@ from worker.images.oci.digest import hex_of
 from worker.images.origin import Origin
 from worker.images.private import PrivateTo, joined
 
-_log = logging.getLogger("shoal.images")
 _HEX = frozenset("0123456789abcdef")
 _ID_REPOSITORY = "docker.io/library/sha256"
 
@@ -40,7 +38,7 @@ class ImageRecord(msgspec.Struct, frozen=True):
     digests: list[str] = []
     tagged_at: int = 0
     parent: str = ""  # the image that it was made of here, by a commit
-    origin: Origin | None = None  # None: made here, or loaded, or pulled by an earlier version
+    origin: Origin | None = None  # None: made here, or loaded, or not recorded
     step: bool = False  # what a build was like after a step: kept for its files, and shown by no list
     private_to: PrivateTo = None
 
@@ -60,11 +58,6 @@ class Catalog:
         )
         records = read_with_spare(self._path, json_of(list[ImageRecord]), advice) or []
         self._records = {record.id: record for record in records}
-        for record in records:
-            for tag in record.tags:
-                if is_digest(tag.removeprefix("docker.io/library/")):  # earlier releases took such a tag
-                    _log.warning("dropping a tag that is an image id", extra={"image": record.id, "tag": tag})
-                    self.unname(record.id, tag)
 
     def copy(self) -> dict[str, ImageRecord]:
         """Return a copy of the records, for `restore` after a change that could not be saved."""

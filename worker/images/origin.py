@@ -105,7 +105,7 @@ class Statements:
             return None
 
     def manifest(self, origin: Origin) -> Document | None:
-        """Return the manifest that an image came with; None when an earlier version pulled it."""
+        """Return the manifest that an image came with; None if it was not kept."""
         try:
             content = self._path(origin.manifest.digest).read_bytes()
         except FileNotFoundError:

@@ -19,6 +19,8 @@ log = logging.getLogger("shoal.logs")
 T = TypeVar("T")
 
 COMPRESSED = ".gz"
+KEPT_NUMBERS = range(2_000_000_000, 1_000_000_000, -1)
+"""Rotation leaves the files with these numbers alone, which are beyond any `max-file`."""
 _TIME_BYTES = 35
 """A file begins with a timestamp of so many bytes, which tells it from the others."""
 _BLOCK = 1 << 16
@@ -42,6 +44,16 @@ def log_files(path: Path) -> list[Path]:
             numbered[int(number)] = candidate
     paths = [numbered[number] for number in sorted(numbered, reverse=True)]
     return [*paths, path] if path.exists() else paths
+
+
+def rotating_files(path: Path) -> list[Path]:
+    """Return `log_files` without those that are kept."""
+    return [file for file in log_files(path) if file_number(path, file) not in KEPT_NUMBERS]
+
+
+def file_number(path: Path, file: Path) -> int:
+    """Return the number of one of a log's files; the newest has 0."""
+    return int(file.name.removeprefix(path.name).removesuffix(COMPRESSED).lstrip(".") or 0)
 
 
 def _open_plain(file: Path) -> int:
@@ -166,6 +178,7 @@ class Tail:
         self._descriptor = -1
         self._dropped = self._shift = 0  # of a cut file: the bytes it lacks, and by how many its lines moved
         self._left = b"", 0  # the position while no line of the present file has been read
+        self._resumes = file is not None  # if rotation has taken its place, the kept files are behind it
         if file is not None:
             self._open(file)
             if at_end and self._descriptor >= 0:
@@ -199,6 +212,7 @@ class Tail:
 
     def seek(self, first: bytes, offset: int) -> bool:
         """Go to what `position` has returned; return False if the log has that place no longer."""
+        self._resumes = True
         for file in reversed(log_files(self._path)):
             with suppress(FileNotFoundError):
                 if _head(file)[:_TIME_BYTES] != first:  # spares unpacking it
@@ -244,13 +258,13 @@ class Tail:
             return False
         files = log_files(self._path)
         if self._descriptor < 0:
-            if not files:
+            if not (files := rotating_files(self._path) if self._resumes else files):
                 return False
             self._open(files[0])
             return self._descriptor >= 0
         ours = os.fstat(self._descriptor)
         head = os.pread(self._descriptor, _PREFIX_BYTES, 0)
-        following = files
+        following = left = [file for file in files if file_number(self._path, file) not in KEPT_NUMBERS]
         for index, file in enumerate(files):
             try:
                 info = file.stat()
@@ -275,7 +289,7 @@ class Tail:
         self._left = self.position()
         self.close()
         self._begin(following[0], descriptor)
-        if following is files or self._dropped:
+        if following is left or self._dropped:
             self.overtaken = True
             log.warning(
                 "a log was rotated before it was read: lines may be lost", extra={"path": str(self._path)}

@@ -23,12 +23,14 @@ from cluster.files import closing_fd
 from cluster.log_drivers.options import check_log_options, file_options, log_size
 from cluster.seams import SECOND, Clock
 from cluster.values.booleans import truth
-from worker.logs.files import COMPRESSED, cut, log_files, plain_size
+from worker.logs.files import COMPRESSED, cut, file_number, log_files, plain_size, rotating_files
 from worker.model.container import LogConfig
 
 log = logging.getLogger("shoal.logs")
 
 INTERVAL = SECOND
+DEFAULT_SIZE = 10_000_000
+_DEFAULT_LIMIT = {"max-size": f"{DEFAULT_SIZE // 1_000_000}m", "max-file": "3"}
 
 
 class RotationPolicy(msgspec.Struct, frozen=True):
@@ -49,7 +51,7 @@ def rotation_policy(config: LogConfig) -> RotationPolicy | None:
 
     Logs that go elsewhere are kept here, too, as those of the driver `local`: to be read by `docker logs`.
     """
-    return _policy(config.driver, tuple(config.options.items()))
+    return _policy(config.driver, tuple(bounded(config).options.items()))
 
 
 @lru_cache(16)
@@ -71,15 +73,15 @@ def _policy(name: str, given: tuple[tuple[str, str], ...]) -> RotationPolicy | N
 
 
 def unbounded(config: LogConfig) -> bool:
-    """Return whether a log has no limit only because its options say nothing of one."""
+    """Return whether a log has options that say nothing of its limit."""
     return config.driver == "json-file" and not config.options.keys() & {"max-size", "max-file"}
 
 
 def with_default_driver(config: LogConfig, default: LogConfig) -> LogConfig:
     """Return a task's settings. Without a driver, its options go over those of the node's `default`.
 
-    Options that the node's driver refuses are left out together. Earlier versions ignored options without a
-    driver, so a stored service may have any, and its tasks must still start.
+    Options that the node's driver refuses are left out together. A service can't know each node's driver,
+    and its tasks must still start.
     """
     if config.driver:
         return config
@@ -92,9 +94,8 @@ def with_default_driver(config: LogConfig, default: LogConfig) -> LogConfig:
 
 
 def bounded(config: LogConfig) -> LogConfig:
-    """Return the settings with a new cluster's default limit, unless they have their own."""
-    limit = {"max-size": "10m", "max-file": "3"} if unbounded(config) else {}
-    return LogConfig(config.driver, config.options | limit)
+    """Return the settings with the default limit, unless they have their own."""
+    return LogConfig(config.driver, config.options | _DEFAULT_LIMIT) if unbounded(config) else config
 
 
 def reopen(control: Path) -> bool:
@@ -121,7 +122,7 @@ def rotate(path: Path, control: Path, max_files: int) -> None:
 def trim(path: Path, policy: RotationPolicy) -> None:
     """Drop the oldest lines of the rotated files, where bursts have made them too large. Blocks."""
     room = policy.max_size * max(1, policy.max_files - 1)
-    older = [file for file in log_files(path) if file != path]
+    older = [file for file in rotating_files(path) if file != path]
     sizes = [plain_size(file) for file in older]
     while sum(sizes[1:]) >= room:
         older.pop(0).unlink()
@@ -133,18 +134,14 @@ def trim(path: Path, policy: RotationPolicy) -> None:
 
 def shift(path: Path, max_files: int) -> None:
     """Give each file of a log the next number, and remove the oldest. A log of one file stays as it is."""
-    for number in range(min(max_files - 1, _last_number(path) + 1), 0, -1):
+    last = file_number(path, next(iter(log_files(path)), path))
+    for number in range(min(max_files - 1, last + 1), 0, -1):
         for suffix in ("", COMPRESSED):
             older = path.with_name(f"{path.name}.{number}{suffix}")
             newer = path.with_name(f"{path.name}.{number - 1}{suffix}") if number > 1 else path
             older.unlink(missing_ok=True)
             if newer.exists() and not (suffix and newer == path):
                 newer.rename(older)
-
-
-def _last_number(path: Path) -> int:
-    oldest = next(iter(log_files(path)), path)
-    return int(oldest.name.removeprefix(path.name).removesuffix(COMPRESSED).lstrip(".") or 0)
 
 
 def compress(path: Path) -> None:

@@ -7,20 +7,31 @@ version must be able to start on what a step writes.
 
 import logging
 from collections.abc import Callable, Sequence
+from itertools import product
 from pathlib import Path
 
 from cluster.errors import Conflict
 from worker.migrations import last_version
 from worker.migrations.changes import Change
+from worker.migrations.forwarding import claim_forwarding_of_unknown_origin
+from worker.migrations.images import close_images_of_unknown_login, drop_tags_that_are_ids
 from worker.migrations.mount_points import record_mount_points
 from worker.migrations.replicated_folders import record_replicated_folders
+from worker.migrations.unlimited_logs import keep_unlimited_logs
 
 log = logging.getLogger("shoal.migrations")
 
 Step = Callable[[Path], Sequence[Change]]
 """A step reads the data root, and returns what is to change there."""
 
-STEPS: tuple[Step, ...] = (record_replicated_folders, record_mount_points)
+STEPS: tuple[Step, ...] = (
+    record_replicated_folders,
+    record_mount_points,
+    keep_unlimited_logs,
+    drop_tags_that_are_ids,
+    close_images_of_unknown_login,
+)
+EXEC_ROOT_STEPS: tuple[Step, ...] = (claim_forwarding_of_unknown_origin,)
 
 
 def migrate(data_root: Path, exec_root: Path) -> None:
@@ -32,8 +43,8 @@ def migrate(data_root: Path, exec_root: Path) -> None:
     """
     if why := last_version.refusal(data_root, exec_root):
         raise Conflict(why)
-    for step in STEPS:
-        if changes := step(data_root):
+    for step, root in (*product(STEPS, [data_root]), *product(EXEC_ROOT_STEPS, [exec_root])):
+        if changes := step(root):
             log.info("migrating the data root", extra={"step": step.__name__, "changes": len(changes)})
         for change in changes:
             change.apply()

@@ -33,4 +33,17 @@ class Remove:
         sync_directory(self.path.parent)
 
 
-Change = Write | Remove
+@dataclass(frozen=True)
+class Rename:
+    """A file gets another name in its folder."""
+
+    path: Path
+    target: Path
+
+    def apply(self) -> None:
+        """Rename it. Raises OSError."""
+        self.path.rename(self.target)
+        sync_directory(self.path.parent)
+
+
+Change = Write | Remove | Rename

@@ -24,8 +24,6 @@ class ContainerDefaults(Struct, frozen=True):
     """These are a node's defaults for containers; each is dockerd's unless configured."""
 
     log: LogConfig = LogConfig()
-    bounded_logs: bool = False
-    """The node's cluster limits the logs of standalone containers that have no limit of their own."""
     init: bool = False
     ulimits: tuple[Rlimit, ...] = ()
     shm_size: int = DEFAULT_SHM_SIZE  # bytes

@@ -22,7 +22,6 @@ from cluster.spec import ContainerSpec
 from cluster.states import Role, TaskState
 from netplane.plane import NetPlane
 from shoal.daemon.agent.diagnosis import NodeExaminer
-from shoal.daemon.agent.log_limit import LogLimit
 from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.agent.task_logs import TaskLogs
 from shoal.daemon.agent.task_volumes import TaskVolumes
@@ -40,7 +39,6 @@ from worker.containers.lost_output import LostOutput
 from worker.containers.one_offs import OneOffs
 from worker.engine import Engine
 from worker.logs.archive import KeptLog, LogArchive
-from worker.logs.rotation import unbounded
 from worker.model.task_ids import container_id, task_id_of
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.moving.clone_volumes import bound_path_warnings, set_aside_copies
@@ -92,7 +90,6 @@ class AgentRunner:
         self._prober = Prober(clock, lambda probe: send_probe(self._network, probe))
         self._http_errors = ErrorHistory()
         self._copy_sizes = CopySizes()
-        self._log_limit = LogLimit(engine.runtime, store.worker)
         self.one_offs = OneOffs(engine.runtime, clock, LostOutput(engine.runtime, engine.data_root))
         self._fileless = FilelessVolumes(engine.volumes, engine.runtime.list, clock)
         self._local_volumes: dict[str, int] = {}
@@ -163,7 +160,6 @@ class AgentRunner:
     async def start(self, membership: Membership, events: NodeEvents) -> None:
         """Connect the network plane to the cluster, adopt the node's tasks, and open a session."""
         engine, clock = self._engine, self._clock
-        self._log_limit.restore()
         await self.check_sync_volumes()
         await self._network.join(
             membership.node_id,
@@ -222,9 +218,7 @@ class AgentRunner:
             self._store.client_context, lambda: membership.cluster_id, membership.nearest
         )
         advice = IF_MOVED if membership.role is Role.WORKER else ""
-        self._session = Session(
-            connector, agent, membership.managers, clock, self._rng, self._log_limit.set, advice
-        )
+        self._session = Session(connector, agent, membership.managers, clock, self._rng, advice)
         self._session.follow(membership.managers, membership.left_managers)
         self._tasks = [
             asyncio.create_task(agent.run(), name="agent"),
@@ -401,7 +395,6 @@ class AgentRunner:
             await self._session.take_leave()
         for session in self._tasks[1:]:
             await cancel_and_wait(session)
-        self._log_limit.set(False)
         if self._agent is not None:
             await self._agent.abandon()
         else:
@@ -478,7 +471,6 @@ class AgentRunner:
             stopping=self._stopping,
             restarting=self._restarting,
             volumes_closed=self._volumes_closed,
-            unbounded_logs=unbounded(self._engine.runtime.defaults.log),
             csi_drivers=self._engine.csi.described,
         )
 

@@ -87,10 +87,7 @@ class Reloading:
         told, self.config = self.config.idle, config
         engine.images.helpers.configure(config.credential_helpers, config.credential_helper_stacks)
         engine.images.bound_downloads(config.max_concurrent_downloads, config.max_download_attempts)
-        before = engine.runtime.defaults
-        engine.runtime.defaults = msgspec.structs.replace(
-            container_defaults(config, before.ids), bounded_logs=before.bounded_logs
-        )
+        engine.runtime.defaults = container_defaults(config, engine.runtime.defaults.ids)
         engine.network.defaults = network_defaults(config)
         logs.configure(config.level, config.log_format)
         tell_idle(config, told)

@@ -16,6 +16,7 @@ from worker.images.model import Image, ImageUser
 from worker.images.oci.config import ImageConfig
 from worker.images.oci.manifest import Manifest, decode_document
 from worker.images.store import ImageStore
+from worker.migrations.chain import migrate
 
 pytestmark = pytest.mark.host
 ONE, TWO = (
@@ -33,7 +34,7 @@ async def load(store: ImageStore, archive: bytes) -> Image:
 
 @pytest.fixture
 async def store(tmp_path: Path) -> AsyncIterator[ImageStore]:
-    store = ImageStore(tmp_path, transport=FakeRegistry(), clock=InstantClock())
+    store = ImageStore(tmp_path / "images", transport=FakeRegistry(), clock=InstantClock())
     await store.open()
     await load(store, docker_archive(ONE, "one:1"))
     await load(store, docker_archive(TWO, "two:1"))
@@ -55,10 +56,11 @@ async def test_an_archive_cannot_claim_a_digest(store: ImageStore) -> None:
     assert (loaded.repo_tags, loaded.repo_digests) == (("two:1", "app:1"), ())
 
 
-async def test_such_tags_of_an_earlier_release(store: ImageStore, tmp_path: Path) -> None:
-    records = json.loads((tmp_path / "images.json").read_text())
+async def test_such_tags_of_an_earlier_version_go(store: ImageStore, tmp_path: Path) -> None:
+    records = json.loads((store.root / "images.json").read_text())
     records[1]["tags"] += [f"docker.io/library/{name}" for name in (ONE.id, ONE.id[:19], "sha256:v1")]
-    (tmp_path / "images.json").write_text(json.dumps(records))
+    (store.root / "images.json").write_text(json.dumps(records))
+    migrate(tmp_path, tmp_path / "exec")
     await store.open()
     assert [store.get(name).id for name in (ONE.id, ONE.id[:19], "sha256:v1")] == [ONE.id, ONE.id, TWO.id]
     assert ONE.id not in store.get(TWO.id).repo_tags

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.objects import Task
+from cluster.objects import Task, TaskStatus
 from cluster.rbac import STACK
 from cluster.seams import system_random
 from cluster.spec import ContainerSpec, TaskSpec
@@ -19,10 +19,13 @@ from tests.support.instant_clock import InstantClock
 from tests.support.layers import make_image, make_tar, member
 from worker.agent.execution.task_images import TaskImages
 from worker.agent.executor import TaskRejected
+from worker.agent.state import AgentState
 from worker.images.distribution.auth import RegistryAuth
 from worker.images.store import ImageStore
+from worker.migrations.chain import migrate
 
 pytestmark = pytest.mark.host
+CATALOG = "images/images.json"
 NAME = "127.0.0.1:5000/b/app:1"
 MADE = make_image([make_tar(member("marker", b"of b"))], "gzip")
 
@@ -50,7 +53,7 @@ def registry() -> FakeRegistry:
 async def node(root: Path, registry: FakeRegistry) -> AsyncIterator[tuple[ImageStore, TaskImages]]:
     """One run of a node, on which the stacks a and b are teams'."""
     clock = InstantClock()
-    store = ImageStore(root / "store", transport=registry, clock=clock)
+    store = ImageStore(root / "images", transport=registry, clock=clock)
     await store.open()
     try:
         yield store, TaskImages(store, Tracer(clock, system_random(), None), lambda: {"a", "b"})
@@ -139,3 +142,55 @@ async def test_a_manifest_that_only_names_the_image_gives_it_to_nobody(
         registry.put_manifest("a/app", "1", MADE.manifest)
         assert "No such image" in await refusal(images, task("a"), "127.0.0.1:5000/a/app:1")
         assert store.get(NAME).private_to == ("b",)
+
+
+async def upgrade_with_an_old_pull(root: Path, registry: FakeRegistry, *running: Task) -> None:
+    """Leave the image as 0.2.0 does, which noted no login, and start today's version on that."""
+    async with node(root, registry) as (store, _):
+        await store.pull(NAME, auth=RegistryAuth("bob", "right"))
+    (record,) = json.loads((root / CATALOG).read_text())
+    (root / CATALOG).write_text(json.dumps([record | {"private_to": None}]))
+    state = AgentState(root / "swarm/worker")
+    state.open()
+    for each in running:
+        state.save(each, TaskStatus())
+    state.close()
+    migrate(root, root / "exec")
+
+
+async def test_an_old_pull_stays_with_the_stacks_that_run_it(tmp_path: Path, registry: FakeRegistry) -> None:
+    await upgrade_with_an_old_pull(tmp_path, registry, task("b"))
+    async with node(tmp_path, registry) as (_, images):
+        assert "No such image" in await refusal(images, task("a"))
+        go_away(registry)
+        for stack in ("b", "of_no_team"):
+            assert (await images.get(task(stack), NAME)).id == MADE.id
+
+
+async def test_the_registry_is_asked_once_about_an_old_pull(tmp_path: Path, registry: FakeRegistry) -> None:
+    await upgrade_with_an_old_pull(tmp_path, registry)
+    registry.login = None
+    async with node(tmp_path, registry) as (_, images):
+        await images.get(task("a"), NAME)
+    migrate(tmp_path, tmp_path / "exec")
+    go_away(registry)
+    async with node(tmp_path, registry) as (_, images):
+        assert (await images.get(task("b"), NAME)).id == MADE.id
+
+
+@pytest.mark.parametrize("how", ["loaded", "pulled by 0.5.0"])
+async def test_an_upgrade_leaves_open_what_surely_came_without_a_login(
+    tmp_path: Path, registry: FakeRegistry, how: str
+) -> None:
+    async def archive() -> AsyncIterator[bytes]:
+        yield docker_archive(MADE, NAME)
+
+    registry.login = None
+    async with node(tmp_path, registry) as (store, _):
+        await (store.load(archive()) if how == "loaded" else store.pull(NAME))
+    if how != "loaded":
+        (tmp_path / "memory-reserve-default").touch()
+    migrate(tmp_path, tmp_path / "exec")
+    go_away(registry)
+    async with node(tmp_path, registry) as (_, images):
+        assert (await images.get(task("a"), NAME)).id == MADE.id

@@ -2,9 +2,7 @@
 
 import json
 
-from msgspec.structs import replace
-
-from cluster.objects import Node, NodeDescription, Task
+from cluster.objects import Task
 from cluster.protocol.messages import LogChunk
 from tests.unit.api.manager import Api
 from tests.unit.api.users import ANN
@@ -20,13 +18,6 @@ async def test_a_team_searches_only_its_stacks(api: Api) -> None:
         assert [line["Task"] for line in map(json.loads, content.splitlines()) if "Task" in line] == names
         asked = api.manager.log_requests[-1]
         assert (asked.task_ids, asked.search.stacks) == (task_ids, stacks)
-
-
-async def test_only_an_upgraded_cluster_is_told_of_unbounded_logs(api: Api) -> None:
-    await api.put(Node(id="w1", description=NodeDescription(hostname="host1", unbounded_logs=True)))
-    assert not (await api.ok("GET", "/shoal/overview"))["Note"]
-    await api.manager.store.update(lambda tx: tx.update(replace(tx.cluster(), bounded_logs=False)))
-    assert "without limit on host1" in (await api.ok("GET", "/shoal/overview"))["Note"]
 
 
 async def test_a_tail_is_left_to_the_nodes_only_where_it_hides_no_match(api: Api) -> None:

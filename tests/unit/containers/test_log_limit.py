@@ -1,4 +1,4 @@
-"""A standalone container gets its cluster's log limit, and shows it."""
+"""A standalone container gets the default log limit, and shows it."""
 
 import pytest
 from msgspec.structs import replace
@@ -10,17 +10,16 @@ from worker.model.container import LogConfig
 
 
 @pytest.mark.parametrize(
-    ("bounded", "of_node", "own", "options"),
+    ("of_node", "own", "options"),
     [
-        (True, {}, {}, {"max-size": "10m", "max-file": "3"}),
-        (True, {}, {"max-size": "-1"}, {"max-size": "-1"}),
-        (True, {"max-size": "1m"}, {}, {"max-size": "1m"}),
-        (False, {}, {}, {}),
+        ({}, {}, {"max-size": "10m", "max-file": "3"}),
+        ({}, {"max-size": "-1"}, {"max-size": "-1"}),
+        ({"max-size": "1m"}, {}, {"max-size": "1m"}),
     ],
 )
-async def test_the_limit_yields_to_options(node: Node, bounded, of_node, own, options) -> None:
+async def test_the_limit_yields_to_options(node: Node, of_node, own, options) -> None:
     log = LogConfig("json-file", of_node)
-    node.runtime.defaults = replace(node.runtime.defaults, bounded_logs=bounded, log=log)
+    node.runtime.defaults = replace(node.runtime.defaults, log=log)
     await node.run("web", "sleep", "9", log_config=LogSettings(config=own))
     config = node.containers.find("web")[0]
     assert config.log.options == record_of(config).host.log_config.config == options

@@ -46,7 +46,9 @@ def kinds(messages: list[object]) -> list[type]:
 async def joined(managers: Spread, manager: str, node_id: str) -> Agent:
     agent = Agent(managers.all[manager], node_id)
     await managers.pass_time(SECOND // 10)
-    assert kinds(agent.listen()) == [Welcome, Assignments]
+    said = agent.listen()
+    assert kinds(said) == [Welcome, Assignments]
+    assert said[0].bounded_logs
     return agent
 
 

@@ -135,7 +135,8 @@ async def test_no_log_yet(tmp_path: Path) -> None:
 
 
 def test_policies() -> None:
-    assert rotation_policy(LogConfig()) is None
+    assert rotation_policy(LogConfig()) == RotationPolicy(10_000_000, 3)
+    assert rotation_policy(LogConfig(options={"max-size": "-1"})) is None
     assert rotation_policy(LogConfig(driver="local")) == RotationPolicy(20 << 20, 5, compress=True)
     assert rotation_policy(LogConfig(options={"max-size": "10m", "max-file": "3"})) == RotationPolicy(
         10_000_000, 3

@@ -72,7 +72,7 @@ def test_warnings(driver: str, options: dict[str, str], named: list[str]) -> Non
 def test_the_cache_options_limit_the_copy_on_the_node() -> None:
     options = {"cache-max-size": "1m", "cache-max-file": "2", "cache-compress": "false"}
     assert rotation_policy(LogConfig("syslog", options)) == RotationPolicy(1_000_000, 2, False)
-    assert rotation_policy(LogConfig("json-file", options)) is None
+    assert rotation_policy(LogConfig("json-file", options)) == rotation_policy(LogConfig())
     assert rotation_policy(LogConfig("syslog", dict.fromkeys(options, "?"))) == rotation_policy(
         LogConfig("syslog")
     )

@@ -11,6 +11,8 @@ from netplane.kernel import host_sysctls
 from netplane.kernel.forwarding import Forwarding, Origin, while_off, while_on
 from netplane.kernel.host_sysctls import read_ledger
 from netplane.rules import transit
+from worker.migrations.chain import migrate
+from worker.migrations.forwarding import claim_forwarding_of_unknown_origin
 
 FORWARD = "ipv4/ip_forward"
 
@@ -43,6 +45,19 @@ def test_a_ledger_of_another_boot_says_nothing(tmp_path: Path) -> None:
     assert ledger.forwarding == {}
     file.write_text("")
     assert read_ledger(tmp_path) is None
+
+
+def test_forwarding_that_0_5_could_not_place_becomes_shoals(tmp_path: Path) -> None:
+    forwarding = {"ip": {"origin": "unknown", "links": [], "overruled": False}, "ip6": {"origin": "host"}}
+    changes = {"ip": {}, "others": {"ipv4/conf/all/rp_filter": ["1", "0"]}}
+    ledger = {"boot": host_sysctls._boot(), "forwarding": forwarding, "changes": changes, "undecided": True}
+    (run := tmp_path / "exec/network").mkdir(parents=True)
+    (run / "sysctls.json").write_text(json.dumps(ledger))
+    migrate(tmp_path, run.parent)
+    now = read_ledger(run)
+    assert now.forwarding == {"ip": Forwarding(Origin.SHOAL), "ip6": Forwarding(Origin.HOST)}
+    assert now.changes == {"ip": {FORWARD: ("0", "1")}, "others": {"ipv4/conf/all/rp_filter": ("1", "0")}}
+    assert claim_forwarding_of_unknown_origin(run.parent) == []
 
 
 def test_a_links_name_stays_text() -> None:

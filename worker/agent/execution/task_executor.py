@@ -200,8 +200,7 @@ class TaskExecutor:
                 network = await self._sandbox(task, name)
         now = self.clock.now()
         config = container_config(task, image, network, mounts, files, template, access, now)
-        log_settings = with_default_driver(config.log, self.runtime.defaults.log)
-        config = replace(config, log=bounded(log_settings) if task.bounded_log else log_settings)
+        config = replace(config, log=bounded(with_default_driver(config.log, self.runtime.defaults.log)))
         with self.tracer.span("create container", trace):
             await self.runtime.create(
                 replace(
