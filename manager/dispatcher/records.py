@@ -39,9 +39,8 @@ from manager.dispatcher.gaps import awaits_its_group, holds_clients, is_single
 from manager.dispatcher.versions import (
     asks_for,
     held_targets,
-    main_route,
     misdirected,
-    split_routes,
+    served_routes,
     traffic,
     untried_names,
 )
@@ -269,8 +268,7 @@ def service_records(view: View, service: Service) -> dict[str, ServiceRecord]:
             awaited=awaited,
             holds=holds if ingress else holds_inside,
             single=single,
-            http=main_route(routed) if ingress else None,
-            routes=split_routes(routed) if ingress else (),
+            routes=served_routes(routed) if ingress else (),
             untried=untried_names(service) if ingress else (),
             stack=(service.spec.labels or {}).get(STACK, ""),
             allow=network_policy(service.spec.labels),

@@ -26,17 +26,6 @@ class Traffic(NamedTuple):
     http_ports: tuple[tuple[str, int], ...] = ()
 
 
-def main_route(service: Service) -> HttpRoute | None:
-    """Return the one route for older nodes, which know neither versions nor named routes nor their options.
-
-    They get none if a route is guarded, as the first would take its requests, or if they'd answer wrongly.
-    """
-    routes = _good_routes(service)
-    if not routes or routes[0].strip_prefix or routes[0].redirect:
-        return None
-    return None if any(route.guarded for route in (*routes, *http_routes(service.spec))) else routes[0]
-
-
 def _routes(service: Service, spec: ServiceSpec) -> tuple[HttpRoute, ...]:
     """Return a version's routes. `keep-alive` is about its server, so it rests while others may serve."""
     routes = http_routes(spec)
@@ -91,12 +80,6 @@ def served_routes(service: Service) -> tuple[HttpRoute, ...]:
         for route in (*old, *new)
     )
     return tuple(route for route in (*both, *own) if route.hosts)
-
-
-def split_routes(service: Service) -> tuple[HttpRoute, ...]:
-    """Return `served_routes`; nothing if `main_route` says the same."""
-    routes = served_routes(service)
-    return () if routes == (main_route(service),) else routes
 
 
 def untried_names(service: Service) -> tuple[str, ...]:

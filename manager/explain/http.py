@@ -16,9 +16,8 @@ from manager.allocator.stand_ins import former_certificates, waiting
 from manager.certificate_status import is_for_another, public_part
 from manager.constraint.ingress import BLOCKED, FAILED, OFF, ingress_of, node_state
 from manager.controller.board import CERTIFICATES, Board
-from manager.dispatcher.versions import main_route
 from manager.store import View
-from manager.store.node_keys import HTTP, HTTP_FAILS, HTTPS, OLD_INGRESS, refused_key
+from manager.store.node_keys import HTTP, HTTP_FAILS, HTTPS, refused_key
 from manager.store.tables import stack_of
 
 ENABLE_INGRESS = "Run `shoal ingress enable`; `shoal ingress status` shows each node."
@@ -55,11 +54,6 @@ def http_faults(view: View, service: Service, board: Board | None = None) -> Ite
             yield HttpFault(HttpCause.SECRET, f"{route.names[0]} answers 503 to everybody: {fault}")
         if fault := never_matches(route.path):
             yield HttpFault(HttpCause.ROUTE, f"only the literal path {route.path} is routed; {fault}")
-    if routes and view.has_node_with(OLD_INGRESS):
-        if main_route(service) is None:
-            yield _too_old(view, "the options of its routes, and serves none of them")
-        elif len(routes) > 1 or routes[0].sticky or routes[0].max_body or routes[0].rate:
-            yield _too_old(view, "named routes, sticky, max-body and rate")
     yield from (HttpFault(HttpCause.WRONG_PORT, *each) for each in zip(*mistaken(view, service), strict=True))
 
 
@@ -78,11 +72,6 @@ def _withheld(view: View, service: Service, route: HttpRoute) -> Iterator[HttpFa
     if holder is not None and (stack_of(holder) or holder.id) != (stack_of(service) or service.id):
         why = f"requests for {route.hosts[0]} go to another service, which publishes port {port}"
         yield HttpFault(HttpCause.ROUTE, why, "`shoal ingress status` says how to hand the port over.")
-
-
-def _too_old(view: View, lacking: str) -> HttpFault:
-    name = min(node.display_name for node in view.nodes_with(OLD_INGRESS))
-    return HttpFault(HttpCause.ROUTE, f"the version of Shoal on node {name} is too old for {lacking}")
 
 
 def _of_route(view: View, service: Service, route: HttpRoute, board: Board | None) -> list[HttpFault]:

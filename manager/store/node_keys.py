@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from cluster.objects import Node
-from cluster.objects.formats import Format, format_of
 from cluster.states import NodeState
 
 DOWN = "down"
@@ -14,8 +13,6 @@ PORT_TAKEN = "port taken"
 HTTP = "http"
 HTTPS = "https"
 HTTP_FAILS = "http fails"
-OLD_INGRESS = "old ingress"
-"""The node takes requests, and knows only a service's first route without its options."""
 
 
 def hostname_key(hostname: str) -> str:
@@ -46,9 +43,5 @@ def condition_keys(node: Node) -> Iterator[str]:
         yield HTTPS
     if description.http_trouble:
         yield HTTP_FAILS
-    if (description.http_port or description.https_port) and (
-        format_of(description) or Format.THIRD
-    ) < Format.THIRD:
-        yield OLD_INGRESS
     for service_id, port in description.http_refused:
         yield refused_key(service_id, port)

@@ -134,7 +134,7 @@ class Door:
     def hosts(self) -> set[str]:
         """The names that it takes requests for."""
         services = self._machine.records.services.values()
-        return {host for each in services if each.http is not None for host in each.http.hosts}
+        return {host for each in services for route in each.http_routes for host in route.hosts}
 
     def serving(self, service_id: str) -> set[str]:
         """The tasks that it leads a service's requests to."""
@@ -149,7 +149,7 @@ class Door:
         now, before = machine.loop.now, self._counted
         new, self._counted = now * REQUESTS // SECOND - before * REQUESTS // SECOND, now
         for record in machine.records.services.values():
-            if record.http is not None and (tasks := self.serving(record.service_id)):
+            if record.http_routes and (tasks := self.serving(record.service_id)):
                 old = self._counts.get(record.service_id, RequestUsage())
                 failed = new * len(tasks & promises.erring) // len(tasks)
                 self._counts[record.service_id] = RequestUsage(old.requests + new, old.failed + failed)

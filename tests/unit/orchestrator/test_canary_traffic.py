@@ -155,10 +155,8 @@ def test_the_records_of_tasks_follow_their_service() -> None:
     assert index.networks["in"] == records(world.view, "in")
 
 
-def test_the_last_good_version_keeps_its_names_also_for_older_nodes() -> None:
+def test_the_last_good_version_keeps_its_names() -> None:
     assert set(hosts_of(on_trial())) == {"m.test", "k.test", "k2.test"}
-    known = at_a_node(on_trial()).service(("in", "s")).http
-    assert (known.hosts, known.port) == (("m.test", "k.test"), 80)
     with pytest.raises(InvalidArgument, match="already"):
         check_routes(with_tasks(on_trial()).view, version("v1", 1, 80, {"http.host": "k.test"}), "other")
 

@@ -20,7 +20,7 @@ from cluster.validation.handover import without_claims
 from cluster.values.htpasswd import users_of
 from manager.acme.decide import hosts_of
 from manager.dispatcher.records import http_keys
-from manager.dispatcher.versions import main_route, served_routes, untried_names
+from manager.dispatcher.versions import served_routes, untried_names
 from manager.rbac.owners import routes_of
 from manager.store import Transaction, View
 from tests.support.htpasswd import HASHES
@@ -104,13 +104,6 @@ def test_routes_keep_their_options_when_the_first_is_handed_over() -> None:
     spec = site("tls=acme a.path=/a a.password=staff a.sticky=true a.protocol=h2c b.path=/b b.port=81")
     _, a, b = http_routes(spec)
     assert http_routes(without_claims(spec, {"a.test/"})) == (replace(a, name=""), b)
-
-
-@pytest.mark.parametrize("options", ["password=staff", "x.path=/x x.allow=::1", "path=/a strip-prefix=1"])
-def test_older_nodes_get_no_route_that_they_would_serve_wrongly(options: str) -> None:
-    service = Service(id="s", spec=site(options))
-    assert main_route(service) is None
-    assert served_routes(service) == http_routes(service.spec) != ()
 
 
 def test_a_canary_holds_options_back_but_no_new_guard() -> None:
