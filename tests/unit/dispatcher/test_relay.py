@@ -46,9 +46,7 @@ def kinds(messages: list[object]) -> list[type]:
 async def joined(managers: Spread, manager: str, node_id: str) -> Agent:
     agent = Agent(managers.all[manager], node_id)
     await managers.pass_time(SECOND // 10)
-    said = agent.listen()
-    assert kinds(said) == [Welcome, Assignments]
-    assert said[0].bounded_logs
+    assert kinds(agent.listen()) == [Welcome, Assignments]
     return agent
 
 

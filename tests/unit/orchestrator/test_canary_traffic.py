@@ -140,7 +140,7 @@ def test_the_proxy_and_the_rules_keep_the_versions_apart() -> None:
 
 
 def test_requests_for_the_names_of_one_version_count_for_the_service() -> None:
-    assert counts("# pxname,hrsp_2xx\ns,1\ns.trial,2\n") == {("s", "2xx"): 3}
+    assert counts("# pxname,hrsp_2xx\ns,1\ns.trial,2\n", {"s": "s"}) == {("s", "2xx"): 3}
     head = "# svname,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,eresp,econ,wretr,wredis\n"
     answer = f"{head}trial,0,1,0,0,2,0,0,0,0\n\n"
     assert trial_counts(answer * 2)["failed"] == 4
