@@ -24,7 +24,7 @@ from manager.replicated_volumes.mounts import adopted
 from manager.store import View
 from manager.task_versions import same_version
 
-_BOOKKEEPING = (STACK, IMAGE, REVISION, SHARES, OVERLAPS, KEEPS_FILES, "shoal.stack.depends-on")
+_BOOKKEEPING = (STACK, IMAGE, REVISION, SHARES, OVERLAPS, KEEPS_FILES)
 _SAFE_LABELS = {
     label_key(each)[0] for each in (discovery.LABEL, HEALTH_ACTION, RESTART_LOST, PORTS, GUARD.label)
 }

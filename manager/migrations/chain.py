@@ -7,7 +7,15 @@ from msgspec.structs import replace
 
 from cluster.objects import AuditRecord, Cluster, ReplicatedVolume, Volume
 from cluster.objects.formats import NEWEST_FORMAT, PREVIOUS_FORMAT, Format
-from manager.migrations import credentials, privileges, restore_points, rollouts, sentences, stacks
+from manager.migrations import (
+    credentials,
+    privileges,
+    removal_order,
+    restore_points,
+    rollouts,
+    sentences,
+    stacks,
+)
 from manager.migrations.step import Step, each
 from manager.store import Store, Transaction, View
 
@@ -21,6 +29,7 @@ STEPS: dict[Format, tuple[Step, ...]] = {
         *stacks.STEPS,
         *sentences.STEPS,
         *credentials.STEPS,
+        *removal_order.STEPS,
     ),
 }
 """These steps lead from a format to the next. A step stands at the last format that can hold its old form."""

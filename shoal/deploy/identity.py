@@ -44,9 +44,7 @@ def origin_of(folder: Path, *, history: bool = False) -> Origin:
     roots = [] if is_shallow else git(folder, "rev-list", "--max-parents=0", "HEAD", "--")[-3:]
     commits = git(folder, "rev-list", f"-{_RECENT_COMMITS}", "HEAD", "--")
     marks = (mark(FOLDER, place), *_git_marks(inside, repositories, roots, commits[:1]))
-    # Releases up to 0.2.0 made a remote's mark with its query.
-    with_query = [path for url in urls if (path := _path_of(url)) != repository_of(url)]
-    former = _git_marks(inside, with_query, [], [])
+    former: list[str] = []
     if history:
         commits += parents(folder)
         for prefix in (inside, *_former_folders(folder)):
