@@ -129,7 +129,7 @@ class NodeReport(Record, frozen=True):
     host_paths: dict[str, PathReport] = {}
     """The node has this at each of the requested paths of its host."""
     postgres_files: tuple[PostgresFiles, ...] | None = None
-    """The requested data has these. None: the node could not look, or is too old."""
+    """The requested data has these. None: the node could not look."""
     image_env: dict[str, tuple[str, ...]] = {}
     """The requested images that the node has set PG_MAJOR and PGDATA like this."""
 

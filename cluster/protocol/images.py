@@ -86,7 +86,7 @@ class Baseline(msgspec.Struct, frozen=True, rename="pascal"):
     base_images: dict[str, BaseImage]
     refreshed_at: int
     next_refresh: int  # a build without cache gets this time
-    limits: Limits = Limits()  # of the stack's builds; earlier releases name none
+    limits: Limits = Limits()  # of the stack's builds
     pool: str = ""  # the pattern whose stacks have those limits together, if any
 
 

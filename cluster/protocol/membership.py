@@ -43,7 +43,6 @@ class Membership(msgspec.Struct, frozen=True, kw_only=True):
     clone_of: str = ""
     """This machine is refused, because the one at this IP has the same identity."""
     interfaces: tuple[Interface, ...] = ()
-    """Earlier releases drop these when they write, so none is ever outdated."""
 
     @property
     def address(self) -> str:

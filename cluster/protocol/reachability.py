@@ -56,7 +56,7 @@ def losses(diagnosis: ClusterDiagnosis) -> Losses:
 
 def _in_time(sender: ProbeTimes | None, receiver: ProbeTimes | None, late: int, listens_late: int) -> bool:
     """Tell whether a probe was surely sent while the receiver listened, however busy either was. Each got the
-    request at most so `late`. Older versions give no times."""
+    request at most so `late`."""
     if sender is None or receiver is None:
         return True
     return any(listens_late + receiver.opened <= at <= receiver.closed - late - _FLIGHT for at in sender.sent)

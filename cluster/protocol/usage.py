@@ -30,7 +30,7 @@ class TaskUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     connections: int | None = None
     """The task has this many open inbound connections; None unless the count was requested."""
     memory_without_cache: int | None = None
-    """`memory` has the active page cache, as in `docker stats`, and this has none. Older nodes don't tell."""
+    """`memory` has the active page cache, as in `docker stats`, and this has none."""
 
 
 class RequestUsage(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -39,11 +39,11 @@ class RequestUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     requests: int = 0
     failed: int = 0
     begun: int = 0
-    """So many requests have arrived, while `requests` has those that are over. Older nodes don't tell."""
+    """So many requests have arrived, while `requests` has those that are over."""
     abandoned: int = 0
     """The clients of so many have left early. The proxy may count these among `requests`, as 4xx."""
     redirected: int = 0
-    """This many of `requests` got a 3xx status. Older nodes don't report it."""
+    """This many of `requests` got a 3xx status."""
 
     def __add__(self, other: "RequestUsage") -> "RequestUsage":
         return RequestUsage(
@@ -99,7 +99,7 @@ class TrialUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     refused: int = 0
     """So many more requests got no connection."""
     redirected: int = 0
-    """This many of `requests` got a 3xx status. Older nodes don't report it."""
+    """This many of `requests` got a 3xx status."""
 
 
 class Probe(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -126,7 +126,7 @@ class ProbeResult(msgspec.Struct, frozen=True, omit_defaults=True):
     timed_out: bool = False
     """The task has neither answered nor closed the connection."""
     location: str = ""
-    """The Location header of a redirect, as the task sent it. Older nodes don't report it."""
+    """The Location header of a redirect, as the task sent it."""
     request: Probe | None = None
     """The probe that got the `location`, so that the leader can follow it without remembering anything."""
 
@@ -158,17 +158,17 @@ class NodeUsage(msgspec.Struct, frozen=True, omit_defaults=True):
     memory_total: int = 0
     disk: int = 0
     disk_total: int = 0
-    """This is `disk` plus what is available, as `df` counts. Up to 0.4.0 it included reserved blocks."""
+    """This is `disk` plus what is available, as `df` counts."""
     tasks: dict[str, TaskUsage] = {}
     requests: dict[str, RequestUsage] = {}
     """This maps service ids to their HTTP requests since the node began to count."""
     trials: dict[str, TrialUsage] | None = None
-    """This has the trials that the leader named, by service id; None from an older Shoal, which has none."""
+    """This has the trials that the leader named, by service id."""
     probed: dict[str, ProbeResult] | None = None
-    """These probes have ended since the last sample, by service id; None from an older Shoal."""
+    """These probes have ended since the last sample, by service id."""
     oom_kills: tuple[OomKill, ...] = ()
     error_readings: dict[str, tuple[ErrorReading, ...]] | None = None
-    """These date the recent 5xx of each service, by id, the oldest first; None from an older Shoal."""
+    """These date the recent 5xx of each service, by id, the oldest first."""
     set_aside: dict[str, int] = {}
     """These local copies, which may be the only ones of their data, take so many bytes."""
 

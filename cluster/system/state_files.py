@@ -138,7 +138,7 @@ def read_with_spare(path: Path, decode: Callable[[bytes], T], advice: str, mode:
     damage = None
     try:
         if found := read_state(path, with_content, advice):
-            _keep_spare(path, found[1], mode)  # earlier releases keep none
+            _keep_spare(path, found[1], mode)  # it may be missing or outdated
             return found[0]
     except DamagedFile as error:
         damage = error

@@ -8,7 +8,7 @@ from cluster.objects.data_claim import DataMark
 
 
 class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A node describes one of its local volumes. Nodes up to 0.2.0 give only `name` and `stack`.
+    """A node describes one of its local volumes.
 
     `size` is in bytes, and `partial` if the time to count them ran out. `containers` are the plain containers
     that mount the volume, and `writers` those of them that run and may write. `running` has the ids of all

@@ -107,9 +107,6 @@ class FakeExecutor:
     async def remove(self, task: Task) -> None:
         self.calls.append(f"remove {task.id}")
 
-    def image_digest(self, task: Task) -> str:
-        return ""
-
     async def find(self, task: Task) -> ContainerPresence:
         return self.found.get(task.id, ContainerPresence.NOTHING)
 

@@ -209,9 +209,6 @@ class SimExecutor:
                 self.machine.exit(container, 137)
             self.machine.containers.pop(task.id, None)
 
-    def image_digest(self, task: Task) -> str:
-        return ""
-
     async def find(self, task: Task) -> ContainerPresence:
         container = self.machine.containers.get(task.id)
         if container is None:

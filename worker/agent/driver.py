@@ -243,15 +243,6 @@ class TaskDriver:
         elif self.status.state < TaskState.STARTING:
             # Prepared again from the beginning: what is there may be half, or may lack its secrets.
             self.status = replace(self.status, state=TaskState.PREPARING)
-        else:
-            self._add_image_digest()
-
-    def _add_image_digest(self) -> None:
-        """Report the digest of a container that an earlier release has started, so that it can be pinned."""
-        container = self.status.container
-        if container and not container.image_digest and (digest := self._executor.image_digest(self.task)):
-            self.status = replace(self.status, container=replace(container, image_digest=digest))
-            self._report(self.task, self.status)
 
     async def _prepare(self) -> None:
         if not self.status.missing_data:

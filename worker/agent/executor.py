@@ -155,9 +155,6 @@ class Executor(Protocol):
     def keep_volumes(self, task_id: str) -> list[str]:
         """Make the task's anonymous volumes survive its removal, and return their names."""
 
-    def image_digest(self, task: Task) -> str:
-        """Return `ContainerStatus.image_digest` of the task's container."""
-
     async def find(self, task: Task) -> ContainerPresence:
         """Return the state of the task's container on this host, as after a restart."""
 

@@ -35,7 +35,7 @@ class _Window:
 
     async def admit(self, chunk: LogChunk) -> None:
         async with self._line:  # the tasks of a request take turns
-            while self._size and self._unread >= self._size:  # 0: an older manager, which reports no reading
+            while self._size and self._unread >= self._size:  # 0: the manager reports no reading
                 self._read.clear()
                 await self._read.wait()
             self._unread += chunk_weight(chunk)

@@ -15,7 +15,7 @@ class Users(Protocol):
     """This interface keeps the RBAC users for this node's API."""
 
     def session_opened(self) -> None:
-        """Note that a session has begun: its leader may be of a version that sends no users."""
+        """Note that a session has begun, whose leader has yet to tell of the users."""
 
     def told(self, message: UsersChanged) -> None:
         """Replace the known users with those in the message."""

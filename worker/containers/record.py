@@ -20,7 +20,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     endpoints: dict[str, EndpointSettings] = {}
     stopped_by_user: bool = False
     needs_shareable_ipc: bool = False
-    """The IPC namespace that it joins must be shareable. Containers of earlier releases may join any."""
+    """The IPC namespace that it joins must be shareable."""
     stopped_with_machine: bool = False
     """It ran until its machine was shut down, so its exit code does not say that its work is done."""
     pids_updated: bool = False

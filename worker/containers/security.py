@@ -79,7 +79,7 @@ def _split(text: str) -> tuple[str, str]:
 
 
 def _switch(text: str, value: str) -> bool:
-    """Parse Go's booleans; a bare name is true. `no` and `off` are false, as in earlier releases."""
+    """Parse Go's booleans; a bare name is true. `no` and `off` are false, too."""
     if not value or value in TRUE:
         return True
     if yes_or_no(value) is False:

@@ -53,7 +53,8 @@ def refusal(data_root: Path, exec_root: Path) -> str:
         return (
             "a version of Shoal older than 0.5.0 has run on this node since it booted, and this version "
             "takes over a running node only from 0.5.0. Either upgrade the cluster to 0.5.0 first, and "
-            "finalize that. Or stop all machines of the cluster, and start them on this version"
+            "finalize that. Or stop all machines of the cluster, and start them on this version "
+            "(docs/how-to/upgrade.md#older-clusters)"
         )
     return ""
 

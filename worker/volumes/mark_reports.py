@@ -110,7 +110,7 @@ class MarkReports:
             self._found[source] = None
 
     async def _mark_running(self, tasks: Iterable[tuple[Task, TaskStatus]]) -> None:
-        """Mark the data of tasks that ran before they got their marks, as across an upgrade."""
+        """Mark the data of tasks that ran before they got their marks."""
         seen, self._seen_tasks = self._seen_tasks, {}
         for task, status in tasks:
             if status.state is TaskState.RUNNING and is_guarded(task.service_labels):

@@ -45,7 +45,7 @@ log = logging.getLogger("shoal.daemon.agent.diagnosis")
 CONNECT_SECONDS = 3.0
 _ASKING = aiohttp.ClientTimeout(total=2 * HUNG_SECONDS, sock_connect=CONNECT_SECONDS)
 LOOK_SECONDS = 18.0
-"""Earlier releases' managers wait a fixed time, before which the checks of this machine must end."""
+"""For a brief diagnosis the managers wait a fixed time, before which this machine's checks must end."""
 
 
 class NodeExaminer:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from cluster.networks.drivers import PREDEFINED
 from cluster.objects import Task
-from cluster.protocol.dataplane import NetworkRecord, ServiceRecord
+from cluster.protocol.dataplane import NetworkRecord
 from cluster.rbac import SHARED, STACK
 from cluster.values.booleans import yes_or_no
 from manager.store.tables import stack_of
@@ -20,9 +20,3 @@ def sees_network(network: NetworkRecord, stacks: tuple[str, ...]) -> bool:
 def own_tasks(tasks: Iterable[Task], stacks: tuple[str, ...]) -> list[Task]:
     """Return the tasks that belong to these stacks."""
     return [task for task in tasks if stack_of(task) in stacks]
-
-
-def own_services(records: Iterable[ServiceRecord], own: Iterable[Task], stacks: tuple[str, ...]) -> set[str]:
-    """Return the ids of these stacks' services. Where a leader of an earlier release names no stacks in its
-    records, they are known by the `own` tasks alone."""
-    return {each.service_id for each in records if each.stack in stacks} | {task.service_id for task in own}

@@ -35,7 +35,7 @@ from netplane.errors import NetworkNotFound
 from netplane.model import LocalNetwork
 from netplane.networks.config_only import completed
 from shoal.daemon.api.network_filters import FILTERS, PRUNE_FILTERS, check_filters, kept, listed
-from shoal.daemon.api.network_visibility import own_services, own_tasks, sees_network
+from shoal.daemon.api.network_visibility import own_tasks, sees_network
 from shoal.daemon.api.networks_json import (
     balancer_json,
     containers_json,
@@ -213,7 +213,7 @@ class NetworksAPI:
         if not (stacks := ASKS.get().stacks):
             return None, None
         tasks, known = own_tasks(self._tasks(), stacks), self._engine.network.known(network_id)
-        services = own_services(known.services if known is not None else (), tasks, stacks)
+        services = {each.service_id for each in known.services if each.stack in stacks} if known else set()
         return {task.id for task in tasks}, services
 
     def _no_such(self, name: str) -> NotFound:

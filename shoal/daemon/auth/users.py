@@ -94,7 +94,7 @@ class KnownUsers:
         self._asking = asyncio.Lock()
         self._uses = LastUses(store.root / "users-seen.json")
         self.by_session = False
-        """This says whether the leader pushes each change; one of an earlier release does not."""
+        """This says whether the present session has told of the users, and so pushes each change."""
         self.heard = asyncio.Event()
         """This event is set whenever a manager has told the users."""
 
@@ -117,11 +117,11 @@ class KnownUsers:
             self._uses.note(user.name, self.clock.now())
 
     async def last_used(self) -> Mapping[str, int]:
-        """Return when each user made the latest request here (Unix time, ns); nothing for an older leader."""
-        return await self._uses.of({user.name for user in self.latest}) if self.by_session else {}
+        """Return when each user made the latest request here (Unix time, ns)."""
+        return await self._uses.of({user.name for user in self.latest})
 
     def session_opened(self) -> None:
-        """Note that it is not known yet whether this leader tells of users."""
+        """Note that this session has not told of the users yet."""
         self.by_session = False
 
     def told(self, message: UsersChanged) -> None:
@@ -181,14 +181,14 @@ class KnownUsers:
         query = f"?since={since}&versioned"
         try:
             said = await (self._own_manager(query) if self._proxy.attached else self._others(node, query))
-            answer = msgspec.convert({"users": said} if isinstance(said, list) else said, UsersChanged)
+            answer = msgspec.convert(said, UsersChanged)
         except (ShoalError, OSError, TimeoutError, *UNREADABLE) as error:
             log.warning(
                 "no manager says which users there are: going by what this node knew",
                 extra={"reason": str(error) or type(error).__name__},
             )
             return
-        # The session may have told meanwhile. An earlier release's answer has no version.
+        # The session may have told meanwhile.
         if self._kept is before or answer.version > self._known().version:
             self._answered = answer.version
             self._keep(_Kept(node.cluster_id, answer.users, self._known().version))

@@ -6,7 +6,6 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from cluster.errors import ErrorCode, Unavailable
 from cluster.objects.cluster_image import COPIES, BuildInputs
 from cluster.protocol.images import Baseline, Publication, Search
 from cluster.rbac import Caller, UserRole
@@ -14,7 +13,7 @@ from cluster.seams import MILLISECOND, Clock
 from cluster.spec import Platform
 from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.images.reconciler import ImageReconciler
-from shoal.daemon.manager.proxy import ManagerProxy, NoManagerHere, RemoteError
+from shoal.daemon.manager.proxy import ManagerProxy, NoManagerHere
 from shoal.daemon.membership import Membership
 from worker.api.caller import ASKS
 from worker.images.model import ResolvedDescriptor
@@ -71,11 +70,13 @@ class Publisher:
     async def baseline(self, stack: str, services: list[str]) -> Baseline:
         """Return what a build of these services keeps of the stack's earlier builds."""
         search = msgspec.to_builtins(Search(stack, services, BuildInputs(), pulled=False))
-        return msgspec.convert(await self._call("POST", "/shoal/images/baseline", search), Baseline)
+        return msgspec.convert(await self._proxy.call("POST", "/shoal/images/baseline", search), Baseline)
 
     async def built_before(self, search: Search) -> dict[str, str]:
         """Return the references of the images that the cluster has of these inputs, by service."""
-        built: dict[str, str] = await self._call("POST", "/shoal/images/find", msgspec.to_builtins(search))
+        built: dict[str, str] = await self._proxy.call(
+            "POST", "/shoal/images/find", msgspec.to_builtins(search)
+        )
         return built
 
     async def _record(self, stack: str, service: str, image_id: str, inputs: BuildInputs) -> str:
@@ -104,7 +105,7 @@ class Publisher:
                         inputs,
                         image.config.volumes,
                     )
-                    await self._call("POST", "/shoal/images/publish", msgspec.to_builtins(given))
+                    await self._proxy.call("POST", "/shoal/images/publish", msgspec.to_builtins(given))
                 finally:
                     self._reconciler.wake.set()  # after a refusal, the next orders remove the copy
         return reference
@@ -121,14 +122,4 @@ class Publisher:
         )
 
     async def _inspect(self, reference: str) -> Any:
-        return await self._call("GET", f"/shoal/images/inspect?{urlencode({'reference': reference})}")
-
-    async def _call(self, method: str, path: str, body: object = None) -> Any:
-        try:
-            return await self._proxy.call(method, path, body)
-        except RemoteError as error:
-            if error.error_code == ErrorCode.NO_ROUTE:
-                raise Unavailable(
-                    "the leader is too old for cluster images: upgrade the managers with `shoal upgrade FILE`"
-                ) from error
-            raise
+        return await self._proxy.call("GET", f"/shoal/images/inspect?{urlencode({'reference': reference})}")

@@ -55,7 +55,7 @@ def missing(membership: Membership, present: Sequence[Address]) -> tuple[Missing
 def successor(membership: Membership, address: str, present: Sequence[Address]) -> str:
     """Return the address to which the interface of a missing one was renumbered; "" unless that is clear.
 
-    Earlier releases did not note the interface. Then only the same subnet shows that it is the same network.
+    If the address was never seen on an interface, only the same subnet shows that it is the same network.
     """
     usable = [each for each in present if not each.secondary]
     near = [each for each in usable if ip_address(address) in _subnet(each)]

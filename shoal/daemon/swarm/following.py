@@ -36,7 +36,7 @@ async def follow_managers(member: Member, request: JoinRequest, clock: Clock) ->
     if not remotes or (request.join_token and not _is_for(request.join_token, identity.root_ca)):
         return False
     try:
-        # Managers of every release list themselves in this answer. The node keeps its present certificate.
+        # The managers list themselves in this answer. The node keeps its present certificate.
         _, answer = await renew(identity, remotes, clock=clock)
     except ShoalError as error:
         raise Unavailable(

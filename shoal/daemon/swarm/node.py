@@ -270,11 +270,6 @@ class SwarmNode:
             data_path_address=membership.data_path_address,
             former=self._member.store.identity(),
         )
-        if joined.answer.node_id != membership.node_id:
-            raise Conflict(
-                "the manager is of a version that made this a new node, "
-                f"{joined.answer.node_id}: remove that one (docker node rm --force), and upgrade the managers"
-            )
         await self._renewal.take(membership, joined.identity, joined.answer)
         self._member.agents.reconnect(joined.answer.managers)  # they may have moved meanwhile
         log.info("came back to the cluster with another certificate", extra={"node": membership.node_id})

@@ -201,7 +201,7 @@ async def test_a_machine_that_stops_starts_nothing(story: Story) -> None:
 
 
 async def test_a_task_that_its_machine_stopped_has_not_completed(story: Story) -> None:
-    story.driver.status = TaskStatus(state=TaskState.RUNNING, message=MACHINE_STOPS, ready=False)
+    story.driver.status = TaskStatus(state=TaskState.RUNNING, reason=TaskReason.MACHINE_STOPS, ready=False)
     story.executor.found["t"] = ContainerPresence.ENDED
     story.begin()
     assert (await story.until(TaskState.FAILED)).error == driver_module.HALTED

@@ -182,7 +182,7 @@ async def test_it_is_told_also_while_the_session_is_opened_anew(world: World) ->
     await stop(world, running)
 
 
-@pytest.mark.parametrize("answers", [True, False], ids=["leader", "leader of 0.4.0"])
+@pytest.mark.parametrize("answers", [True, False], ids=["leader", "silent leader"])
 async def test_a_restart_waits_briefly_for_the_leader(world: World, answers: bool) -> None:
     assert not await world.session.restart_acknowledged(), "without a session there is nobody to wait for"
     running = await start(world)

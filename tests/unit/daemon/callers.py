@@ -22,7 +22,7 @@ class Managers:
         assert (method, path.partition("?")[0]) == ("GET", "/internal/users")
         if self.away:
             raise Unavailable("no manager")
-        return self.users
+        return {"users": self.users}
 
 
 async def ask(

@@ -54,7 +54,9 @@ def worker() -> NetworksAPI:
     known = SimpleNamespace(
         peers={},
         addresses={},
-        services=[ServiceRecord(network_id="proxy", service_id=f"s{s}", name=f"{s}_web") for s in "ab"]
+        services=[
+            ServiceRecord(network_id="proxy", service_id=f"s{s}", name=f"{s}_web", stack=s) for s in "ab"
+        ]
         + [ServiceRecord(network_id="proxy", service_id=f"far{s}", name=f"{s}_far", stack=s) for s in "ab"],
         endpoints=[
             EndpointRecord(

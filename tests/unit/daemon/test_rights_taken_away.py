@@ -183,7 +183,7 @@ async def test_an_answer_that_was_under_way_brings_nobody_back(node: Node) -> No
     async def overtaken(method: str, path: str, *, timeout: float) -> Any:
         assert path == "/internal/users?since=7&versioned"
         node.users.told(UsersChanged(version=8))
-        return msgspec.to_builtins([ADMIN])
+        return msgspec.to_builtins(UsersChanged(users=(ADMIN,), version=7))
 
     node.users.told(UsersChanged(users=(ADMIN,), version=7))
     node.managers.call = overtaken  # type: ignore[method-assign]
@@ -241,7 +241,7 @@ async def test_a_token_expires_without_any_manager(node: Node) -> None:
     assert "`shoal user token ann`" in message
 
 
-async def test_with_a_leader_that_tells_nothing_a_stream_ends_by_asking(node: Node) -> None:
+async def test_without_a_session_a_stream_ends_by_asking(node: Node) -> None:
     node.managers.away, node.managers.users = False, msgspec.to_builtins([ANN])
     head, reader = await node.open(EVENTS)
     assert b" 200 " in head

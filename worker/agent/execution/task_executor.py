@@ -442,10 +442,6 @@ class TaskExecutor:
         """Make the task's anonymous volumes survive its removal, and return their names."""
         return self.volumes.disown(container_id(task_id))
 
-    def image_digest(self, task: Task) -> str:
-        """Return `ContainerStatus.image_digest` of the task's container."""
-        return self._container_status(container_id(task.id)).image_digest
-
     async def find(self, task: Task) -> ContainerPresence:
         """Return the state of the task's container, as after a restart. One that was only created counts
         as nothing, unless it can surely still be started."""
@@ -453,7 +449,6 @@ class TaskExecutor:
         if state is None:
             return ContainerPresence.NOTHING
         if state.running:
-            self._note_use(task)  # a release that keeps no such record may have started it
             await self._sidecars.adopt(task)
             return ContainerPresence.RUNNING
         if state.status is not RuntimeStatus.CREATED:

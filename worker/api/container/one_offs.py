@@ -11,7 +11,7 @@ from worker.model.task_ids import RUN_BY_LABEL, task_id_of
 
 
 def is_hidden(config: ContainerConfig) -> bool:
-    """Tell whether a container is another user's one-off. That of an earlier release names no user."""
+    """Tell whether a container is another user's one-off."""
     is_one_off = config.stdin_once and bool(task_id_of(config))
     return is_one_off and not may_watch(ASKS.get(), config.labels.get(RUN_BY_LABEL))
 

@@ -121,7 +121,7 @@ def _warn_once() -> None:
 def ensure_loaded(loaded: Path = LOADED) -> None:
     """Load the default profile unless the kernel has the current one. Raises ProfileNotLoaded.
 
-    The kernel keeps an earlier release's profile until the next boot, so the first call replaces a loaded
+    The kernel keeps an earlier version's profile until the next boot, so the first call replaces a loaded
     profile, also for the containers that are running. A profile from the operator's own file stays.
     """
     with _loading:
