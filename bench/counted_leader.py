@@ -18,7 +18,6 @@ from typing import Any, cast
 
 import msgspec
 
-from cluster.extensions.registry import NODE_FEATURES
 from cluster.ids import new_id
 from cluster.objects import EngineDescription, NodeDescription, Task, TaskStatus
 from cluster.objects.formats import VOLUME_LEASES
@@ -51,7 +50,7 @@ Lines = Counter[tuple[str, str]]
 """How many lines ran in each function, by its file and name."""
 
 HEARTBEAT = 2 * SECOND
-_KNOWS = (*KINDS, *NODE_FEATURES, VOLUME_LEASES)
+_KNOWS = (*KINDS, VOLUME_LEASES)
 _ADDRESS = "10.0.0.1:2377"
 _PRODUCT = tuple(f"{Path(__file__).parents[1] / package}/" for package in ("cluster", "manager"))
 

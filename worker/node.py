@@ -8,32 +8,28 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from cluster.extensions.registry import NODE_FEATURES
 from cluster.log_drivers import DRIVERS
 from cluster.objects import (
-    LATER_KINDS,
-    VOLUME_LEASES,
-    ClusterImage,
-    DataMove,
     EngineDescription,
     NodeDescription,
-    Stack,
-    StackRemoval,
 )
-from cluster.objects.deployment import Deployment
 from cluster.objects.formats import KNOWS_NEWEST
-from cluster.objects.ingress import INGRESS_SETTINGS
-from cluster.objects.task import RELIEF
-from cluster.protocol.log_search import LOG_SEARCH
-from cluster.protocol.one_offs import ONE_OFFS, SHARING_ONE_OFFS
-from cluster.protocol.tunnels import TUNNELS, VOLUME_FILES
 from cluster.spec import GenericResource, Platform, Resources
 from cluster.values.version import VERSION
-from cluster.volumes.host_names import KEPT_HOST_NAMES
 from cluster.volumes.replicated import DRIVER
 from netplane.networks import drivers
 from worker.logs import journald
 from worker.runtime.spawn import lacking
+
+_ANNOUNCED_TO_PREVIOUS = (
+    *("audit", "volume", "following_volume", "volume_leases", "ingress_settings", "cluster_image"),
+    *("deployment", "data_move", "stack_removal", "stack", "tunnels", "volume-files", "one-offs"),
+    *("sharing-one-offs", "log-search", "relief", "kept-host-names", "cgroup-options", "early-discovery"),
+    *("gateway-priorities", "health-action", "job-timeout", "kept-files", "lost-tasks", "network-policy"),
+    *("observed-ports", "ready-ports", "secret-env", "sidecars", "standbys", "userns-host"),
+    "writable-configs",
+)
+"""A manager of 0.5.0 takes a node that lacks one of these for an old one, and withholds tasks from it."""
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv8l": "arm", "i686": "386"}
 NETWORK_DRIVERS = tuple(drivers.DRIVERS)
@@ -121,29 +117,7 @@ class Machine:
                 version=shoal_version(),
                 labels=labels,
                 plugins=plugins,
-                knows=tuple(
-                    dict.fromkeys(
-                        (
-                            KNOWS_NEWEST,
-                            *LATER_KINDS,
-                            VOLUME_LEASES,
-                            INGRESS_SETTINGS,
-                            ClusterImage.kind,
-                            Deployment.kind,
-                            DataMove.kind,
-                            StackRemoval.kind,
-                            Stack.kind,
-                            TUNNELS,
-                            VOLUME_FILES,
-                            ONE_OFFS,
-                            SHARING_ONE_OFFS,
-                            LOG_SEARCH,
-                            RELIEF,
-                            KEPT_HOST_NAMES,
-                            *NODE_FEATURES,
-                        )
-                    )
-                ),
+                knows=(KNOWS_NEWEST, *_ANNOUNCED_TO_PREVIOUS),
             ),
         )
 

@@ -127,8 +127,8 @@ class Removal(_Message, frozen=True):
     """A stack's removal has `Ended` once the stack can be deployed again. So many of its `Tasks` still stop.
 
     `Objects` are its volumes and what had to stay; in a dry run, the cluster's objects that would go.
-    `Nodes` have yet to delete their part, each for the reason given. A dry run has `TakesOnlyVolumes`, except
-    from managers of 0.3.0, which refuse `OnlyVolumes`.
+    `Nodes` have yet to delete their part, each for the reason given. A dry run has `TakesOnlyVolumes`, which
+    the `shoal` command of 0.5.0 reads.
     """
 
     stack: str
@@ -299,10 +299,8 @@ class Release(_Message, frozen=True):
 class Releases(_Message, frozen=True):
     """A stack has these releases, the newest first. `RollbackTo` is the number of the last good one, or 0.
 
-    `KnowsStacks`: all managers take the fields of requests that came after 0.3.0.
-    `KnowsHostPaths`: they also take a service's `HostPaths`.
     The next deployment takes newer images for the tags in `PulledImages`.
-    `TakesNoStart`: a wanted service may have `NoStart`.
+    `KnowsStacks`, `KnowsHostPaths` and `TakesNoStart` are always true, for the `shoal` command of 0.5.0.
     """
 
     exists: bool

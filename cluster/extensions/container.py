@@ -6,12 +6,11 @@ those. An empty value counts as not set.
 
 import re
 from collections.abc import Callable, Collection
-from functools import partial
 from typing import Any, NamedTuple
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.hooks import Hook, read_hooks
-from cluster.extensions.options import SINCE_SECOND_RELEASE, Extension, Form, Labels, Option, Who
+from cluster.extensions.options import Extension, Form, Labels, Option, Who
 from cluster.extensions.parsers import boolean, choice
 from cluster.values.quantities import size, whole
 
@@ -180,12 +179,7 @@ def _device_rules(text: str) -> tuple[str, ...]:
 
 
 def _option(
-    name: str,
-    parser: Callable[[str], Any],
-    help: str,
-    example: str,
-    form: Form = Form.VALUE,
-    node_feature: str = SINCE_SECOND_RELEASE,
+    name: str, parser: Callable[[str], Any], help: str, example: str, form: Form = Form.VALUE
 ) -> Option[Any]:
     return Option(
         label(name),
@@ -195,13 +189,11 @@ def _option(
         form=form,
         flag=f"--{name}",
         who=Who.BY_VALUE,
-        node_feature=node_feature,
         sensitive=parser is read_hooks,
         from_flag=checked(name),
     )
 
 
-_cgroup_option = partial(_option, node_feature="cgroup-options")
 _OWN_OR_HOST = choice("private", "host", any_case=True)
 CONTAINER: Extension = Extension(
     "Container options",
@@ -216,11 +208,9 @@ CONTAINER: Extension = Extension(
         _option("gpus", _gpus, "GPUs: all, a number, or device=0,1", "all"),
         _option("post-start", read_hooks, "Lifecycle hook: a command after the start", "/bin/warm-up"),
         _option("pre-stop", read_hooks, "Lifecycle hook: a command before the stop signal", "sleep 5"),
-        _cgroup_option(
-            "cpu-shares", _shares, "Weight among containers that compete for CPUs (default 1024)", "512"
-        ),
-        _cgroup_option("cpuset-cpus", _cpus, "CPUs of the node that the containers may use", "0-3"),
-        _cgroup_option(
+        _option("cpu-shares", _shares, "Weight among containers that compete for CPUs (default 1024)", "512"),
+        _option("cpuset-cpus", _cpus, "CPUs of the node that the containers may use", "0-3"),
+        _option(
             "device-cgroup-rule",
             _device_rules,
             "Devices that may be opened, by number",
@@ -232,7 +222,6 @@ CONTAINER: Extension = Extension(
             choice("host", any_case=True),
             "User namespace; host needs a node without userns-remap",
             "host",
-            node_feature="userns-host",
         ),
     ],
     replaces_tasks=True,

@@ -15,7 +15,7 @@ _EARLY = Option(
     "Early discovery: tasks reach themselves and each other by name before they are ready",
     "true",
     form=Form.SWITCH,
-    node_feature="early-discovery",
+    on_nodes=True,
 )
 DISCOVERY = Extension(
     "Early discovery", "how-to/service-discovery.md#reach-tasks-before-they-are-ready", [_EARLY], who=Who.TEAM

@@ -8,9 +8,6 @@ New content of a mounted secret or config counts as a restart, as Compose mounts
 
 Invariant: at most one running container has a set of files. The managers decide which files a new task gets
 (`manager.orchestrator.successors.kept_files`), and the node moves them (`worker.agent.execution.kept_files`).
-
-The option has no `node_feature`, as it is a default that must keep no task from a node. An older node or
-leader gives each task a fresh container.
 """
 
 from cluster.extensions.options import Extension, Form, Labels, Modes, Option, Who
@@ -34,8 +31,6 @@ KEPT_FILES = Extension(
     carried=True,
 )
 
-HANDS_FILES_ON = "kept-files"
-"""A node that moves the files to a successor has this among what it knows."""
 RESTART_STEP = 1_000_000
 """A restart that keeps the files raises `ForceUpdate` by this step. Any other change of `ForceUpdate`, such
 as the 1 that `docker service update --force` adds, asks for fresh containers."""

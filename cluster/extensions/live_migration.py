@@ -2,7 +2,7 @@
 
 import msgspec
 
-from cluster.extensions.options import SINCE_SECOND_RELEASE, Extension, Labels, Modes, Option, Who
+from cluster.extensions.options import Extension, Labels, Modes, Option, Who
 from cluster.extensions.parsers import choice
 
 LABEL = "shoal.move"
@@ -14,7 +14,7 @@ _MOVE = Option(
     choice(LIVE),
     "Live migration: a moved task keeps its memory",
     LIVE,
-    node_feature=SINCE_SECOND_RELEASE,
+    on_nodes=True,
 )
 LIVE_MIGRATION = Extension(
     "Live migration", "how-to/live-migration.md", [_MOVE], who=Who.TEAM, modes=Modes.REPLICATED

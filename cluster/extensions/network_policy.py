@@ -11,8 +11,6 @@ from cluster.extensions.options import Extension, Form, Labels, Option, Who
 from cluster.values.ports import Protocol
 
 LABEL = "shoal.allow"
-FEATURE = "network-policy"
-"""A node that enforces the label has this among what it knows (`EngineDescription.knows`)."""
 EVERYBODY, OF_STACK = "*", "stack:"
 MAX_LENGTH = 8192
 """The label has at most so many characters."""
@@ -109,7 +107,7 @@ _ALLOW = Option(
     "Network policy: who may connect to a port; nobody else may",
     "5432=api+stack:monitoring",
     form=Form.LIST,
-    node_feature=FEATURE,
+    on_nodes=True,
     from_flag=lambda text: rules_text(read(text)),
 )
 NETWORK_POLICY = Extension(

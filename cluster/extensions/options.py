@@ -23,9 +23,6 @@ Labels = Mapping[str, str] | None
 _MAX_TRIED = 32
 """So many labels are left out in turn, to find those that a bad combination is due to."""
 NAMESPACE = "shoal."
-SINCE_SECOND_RELEASE = "audit"
-"""Nodes of the second release run its options without announcing them. This kind of object, which they do
-announce, tells them from nodes of the first."""
 PORT_SUFFIX = re.compile(r"\.(?P<port>[1-9][0-9]{0,4})(?:/(?P<protocol>tcp|udp|sctp))?\Z")
 _GROUP = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}", re.ASCII)
 _UNITS = {
@@ -126,7 +123,7 @@ class Option(Generic[T]):
     field: str = ""  # in the result of `Extension.parse`; default: the label's last part
     needs: str = ""  # another label of the extension, without which this one is refused
     who: Who | None = None  # default: as for the extension
-    node_feature: str = ""  # a node runs the option only if it has this in `EngineDescription.knows`
+    on_nodes: bool = False  # nodes carry the option out, so tasks carry its label
     per_port: bool = False  # the label may end in .PORT or .PORT/PROTOCOL
     sensitive: bool = False  # the value may hold a password, so the audit log leaves it out
     from_flag: Callable[[str], object] | None = None  # checks one value of the flag, and normalizes it

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.http import http_routes
-from cluster.extensions.options import SINCE_SECOND_RELEASE, Extension, Form, Labels, Option, Who
+from cluster.extensions.options import Extension, Form, Labels, Option, Who
 from cluster.extensions.parsers import boolean, number, time
 from cluster.seams import SECOND
 from cluster.spec import EndpointSpec, ServiceSpec
@@ -18,8 +18,6 @@ PREFIX = "shoal.ready."
 NAMES = ("cmd", "http", "interval", "timeout", "retries")
 CMD, HTTP, INTERVAL, TIMEOUT, RETRIES = (PREFIX + name for name in NAMES)
 PORTS, STANDBYS = PREFIX + "ports", PREFIX + "standbys"
-OBSERVES_PORTS = "observed-ports"
-"""A node with this feature obeys `Task.expectation`. Earlier ones wait only for the ports of the label."""
 MAX_PORTS = 32
 """So many of a task's exposed ports count, and so many of those that it serves."""
 SETUP_TIMEOUT = 300 * SECOND
@@ -130,7 +128,7 @@ READINESS = Extension(
             _page,
             "Readiness check: a port and path that must answer with 200 to 399",
             "8080/ready",
-            node_feature=SINCE_SECOND_RELEASE,
+            on_nodes=True,
         ),
         Option(
             CMD,
@@ -139,7 +137,7 @@ READINESS = Extension(
             "test -f /ready",
             field="command",
             sensitive=True,
-            node_feature=SINCE_SECOND_RELEASE,
+            on_nodes=True,
         ),
         Option(INTERVAL, time(zero=False), "Time between readiness checks (default 5s)", "2s"),
         Option(TIMEOUT, time(zero=False), "Timeout of a readiness check (default 5s)", "1s"),
@@ -150,7 +148,7 @@ READINESS = Extension(
             "TCP ports of the container that must accept connections before a new task runs, or none",
             "8000,9000",
             form=Form.LIST,
-            node_feature="ready-ports",
+            on_nodes=True,
         ),
         Option(
             STANDBYS,
@@ -158,7 +156,7 @@ READINESS = Extension(
             "The readiness check finds the primary: a task that fails it runs as a standby",
             "true",
             form=Form.SWITCH,
-            node_feature="standbys",
+            on_nodes=True,
         ),
     ],
     who=Who.TEAM,

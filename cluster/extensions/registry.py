@@ -10,10 +10,7 @@ from itertools import chain, islice, repeat
 from typing import Any
 
 import cluster.extensions
-from cluster.extensions.keep_files import HANDS_FILES_ON
 from cluster.extensions.options import NAMESPACE, PORT_SUFFIX, Extension, Fault, Labels, Option
-from cluster.extensions.readiness import OBSERVES_PORTS
-from cluster.networks.gateway_priority import GATEWAY_PRIORITIES
 from cluster.rbac import SHARED
 from cluster.spec import ServiceSpec
 
@@ -27,13 +24,6 @@ EXTENSIONS: tuple[Extension, ...] = tuple(
     )
 )
 OPTIONS = {option.label: option for extension in EXTENSIONS for option in extension.options}
-NODE_FEATURES = tuple(
-    sorted(
-        {option.node_feature for option in OPTIONS.values()} - {""}
-        | {OBSERVES_PORTS, GATEWAY_PRIORITIES, HANDS_FILES_ON}
-    )
-)
-"""A node of this version announces these features."""
 BOOKKEEPING = frozenset((SHARED, "shoal.migrate.replicas", "shoal.stack.depends-on"))
 """These labels of a service are no options: RBAC, `shoal migrate` and older stacks have them."""
 TO_THE_SERVICE = (
@@ -51,7 +41,6 @@ _BY_PREFIX = {extension.prefix: extension for extension in EXTENSIONS}
 _REPLACING = tuple(
     each.prefix if len(each.options) > 1 else each.labels[0] for each in EXTENSIONS if each.replaces_tasks
 )
-_ON_NODES = {option.label: option for option in OPTIONS.values() if option.node_feature}
 _SPELLINGS = {
     spelling: option.label
     for option in OPTIONS.values()
@@ -86,18 +75,12 @@ def is_carried(label: str) -> bool:
     extension = extension_of(label)
     if extension is None or ((option := extension.find(label)) is not None and not option.carried):
         return False
-    return extension.carried or extension.replaces_tasks or label in _ON_NODES
+    return extension.carried or extension.replaces_tasks or (label in OPTIONS and OPTIONS[label].on_nodes)
 
 
 def container_settings(labels: Labels) -> dict[str, str]:
     """Return those of a service's labels whose change takes new containers."""
     return {key: value for key, value in (labels or {}).items() if key.startswith(_REPLACING)}
-
-
-def node_features(labels: Labels) -> dict[str, str]:
-    """Return the features that a node needs for a task with these labels, by the label that asks for each."""
-    used = sorted(_ON_NODES.keys() & labels.keys()) if labels else ()
-    return {label: _ON_NODES[label].node_feature for label in used if _ON_NODES[label].get(labels)}
 
 
 def faults(spec: ServiceSpec) -> Iterator[Fault]:

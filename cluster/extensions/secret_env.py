@@ -87,7 +87,7 @@ _OPTION = Option(
     "Environment variable with the value of one of the service's secrets: VARIABLE=SECRET",
     "DB_PASSWORD=db",
     form=Form.LIST,
-    node_feature="secret-env",
+    on_nodes=True,
 )
 SECRET_ENV = Extension(
     "Secrets as variables",

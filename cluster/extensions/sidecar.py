@@ -12,7 +12,6 @@ from cluster.extensions.depends_on import COMPLETED, HEALTHY, dependency, depend
 from cluster.extensions.http import is_routed
 from cluster.extensions.network_policy import policy
 from cluster.extensions.options import Extension, Labels, Option, Who
-from cluster.objects.formats import SIDECARS
 from cluster.spec import ContainerSpec, DNSConfig, ServiceSpec
 
 LABEL = "shoal.network-of"
@@ -75,7 +74,7 @@ _OWNER = Option(
     _parse,
     f"Run in the network of another service of the stack, as a sidecar: SERVICE or SERVICE:{HEALTHY}",
     "vpn",
-    node_feature=SIDECARS,
+    on_nodes=True,
 )
 SIDECAR = Extension(
     "Sidecar", "reference/sidecars.md", [_OWNER], who=Who.TEAM, build=_check, replaces_tasks=True

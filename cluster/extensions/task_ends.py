@@ -21,7 +21,7 @@ STAYS_UNREADY = Option(
     "What to do with an unhealthy task: replace (default), or unready, which keeps the task running "
     "but sends it no traffic until its health check passes",
     "unready",
-    node_feature="health-action",
+    on_nodes=True,
 )
 HEALTH = Extension(
     "Health action", "reference/services.md#health-checks", [STAYS_UNREADY], who=Who.TEAM, replaces_tasks=True
@@ -38,7 +38,7 @@ RESTARTS_LOST = Option(
     "When to replace a task after its node fails or reboots: policy (default), which follows the "
     "restart policy, or always",
     "always",
-    node_feature="lost-tasks",
+    on_nodes=True,
 )
 RESTART = Extension(
     "Lost tasks", "reference/services.md#restart-policy", [RESTARTS_LOST], who=Who.TEAM, modes=Modes.NO_JOBS
@@ -49,7 +49,7 @@ TIMEOUT = Option(
     time(zero=False, limit=365 * 86400 * SECOND),
     "Stop a job's task and mark it as failed if it runs longer than this",
     "30m",
-    node_feature="job-timeout",
+    on_nodes=True,
 )
 JOB_TIMEOUT = Extension(
     "Job timeout", "how-to/jobs.md#limit-its-time", [TIMEOUT], who=Who.TEAM, modes=Modes.JOBS

@@ -6,8 +6,6 @@ from cluster.errors import InvalidArgument
 from cluster.values.quantities import whole
 
 GW_PRIORITY = "shoal.gw-priority"
-GATEWAY_PRIORITIES = "gateway-priorities"
-"""A node announces this if it reads the option."""
 
 
 def gateway_priority(options: Mapping[str, str] | None) -> int:

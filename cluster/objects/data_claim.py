@@ -87,7 +87,7 @@ class DataClaim(StoreObject, frozen=True):
     served_by: str = ""
     """The last task listened there, with this image. A service that is created on the data succeeds it."""
     mark: DataMark | None = None
-    """The newest known copy has this mark. Claims of 0.3.0 and earlier have none."""
+    """The newest known copy has this mark; None until a node has reported one."""
     chosen_in: int = 0
     """The node was chosen in this `Cluster.generation`. In a later one, the claim may be out of date."""
     read_only: bool = False

@@ -2,9 +2,6 @@
 
 from cluster.objects.base import Record
 
-INGRESS_SETTINGS = "ingress_settings"
-"""A node that follows the cluster's settings has this among what it knows (`EngineDescription.knows`)."""
-
 
 class Edge(Record, frozen=True):
     """These settings hold for all requests, on each node that takes any.

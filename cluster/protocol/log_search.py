@@ -4,8 +4,6 @@ import msgspec
 
 from cluster.rbac import Stacks
 
-LOG_SEARCH = "log-search"
-"""A node that keeps the logs of removed tasks has this among what it knows (`EngineDescription.knows`)."""
 MAX_LINE = 4 << 20
 """A search returns so many bytes of a line, and marks a longer one as cut."""
 WINDOW = 256 << 10

@@ -13,10 +13,6 @@ import msgspec
 from cluster.rbac import Caller, UserRole
 from cluster.seams import SECOND
 
-ONE_OFFS = "one-offs"
-"""A node that runs one-offs has this among what it knows (`EngineDescription.knows`)."""
-SHARING_ONE_OFFS = "sharing-one-offs"
-"""Likewise a node that lets a one-off write a volume of `shoal.data.shared` beside other tasks."""
 RUN_TIMEOUT = 60 * SECOND
 """A one-off waits so long for a node and for its client, and stays so long after its end."""
 HIDDEN = "(hidden: another user's one-off)"

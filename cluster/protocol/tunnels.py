@@ -9,10 +9,6 @@ from typing import Literal
 
 import msgspec
 
-TUNNELS = "tunnels"
-"""A node that serves tunnels has this among what it knows (`EngineDescription.knows`)."""
-VOLUME_FILES = "volume-files"
-"""Likewise a node that lists files, and that copies them through a one-off which has not started."""
 MAX_LISTED = 2000
 MAX_LISTED_IN_FOLDER = 200
 """A listing has at most so many entries, and none from a folder with more than so many."""

@@ -195,7 +195,7 @@ class Holdings:
 
     @property
     def keeps_marks(self) -> bool:
-        """Return whether the node marks its data. Nodes of 0.3.0 and earlier don't."""
+        """Return whether the node has reported the marks of its data."""
         return self._report.data_marks is not None
 
     @property

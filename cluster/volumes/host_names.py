@@ -5,9 +5,6 @@ from msgspec.structs import replace
 from cluster.objects import Task, TaskStatus
 from cluster.volumes.task_data import data_of
 
-KEPT_HOST_NAMES = "kept-host-names"
-"""A node announces this if it gives `Task.host_name` to a container with data."""
-
 
 def mounts_data(task: Task) -> bool:
     """Return whether a task's spec has a writable volume of any driver, or a bound folder with data."""

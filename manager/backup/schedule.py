@@ -126,27 +126,14 @@ def claimed(view: View, backups: Backups, node_id: str, leads: bool, new_id: str
     return replace(backups, running=begun, asked=backups.asked[1:])
 
 
-def ended(
-    backups: Backups,
-    result: RunResult,
-    now: int,
-    *,
-    with_causes: bool = False,
-    with_dates: bool = False,
-    with_flaws: bool = False,
-) -> Backups:
-    """Return `backups` updated with the `result` of the running backup or check.
-
-    Each flag allows fields that older managers do not know, and so needs a minimum format of the cluster's
-    state: `with_causes` (the causes of failures) format 4, `with_dates` (the dates of recent backups) format
-    5, and `with_flaws` (why volumes were saved inconsistently) format 6.
-    """
+def ended(backups: Backups, result: RunResult, now: int) -> Backups:
+    """Return `backups` updated with the `result` of the running backup or check."""
     assert backups.running is not None
     if backups.running.stack:
         return _restore_point_ended(backups, backups.running, result, now)
     before = backups.last(backups.running.kind)
     again = (result.error or result.warnings) and not backups.running.cancelled
-    result = _with_bounded_flaws(result) if with_flaws else _without_flaws(result)
+    result = _with_bounded_flaws(result)
     run = replace(
         backups.running,
         progress=None,
@@ -157,14 +144,9 @@ def ended(
         failures=(before.failures if before else 0) + 1 if again else 0,
         damaged=result.damaged,
         quotes=_bounded(result.quotes[:MAX_LINES]),
-        causes=_bounded(tuple(filter(None, (result.error_type, *result.failed)))) if with_causes else (),
+        causes=_bounded(tuple(filter(None, (result.error_type, *result.failed)))),
     )
-    if (
-        with_causes
-        and was_stopped(run.error)
-        and before
-        and (before.failures or AFTER_FAILURE in before.causes)
-    ):
+    if was_stopped(run.error) and before and (before.failures or AFTER_FAILURE in before.causes):
         run = replace(run, causes=(AFTER_FAILURE,))
     if run.kind == CHECK:
         damage = run.error if result.damaged or not run.error else backups.damage
@@ -177,7 +159,7 @@ def ended(
     return replace(
         backups,
         stored_at=run.started_at,
-        dates=(*backups.dates, run.started_at)[-_DATES_KEPT:] if with_dates else (),
+        dates=(*backups.dates, run.started_at)[-_DATES_KEPT:],
         complete_at=run.started_at if result.complete else backups.complete_at,
         volumes=tuple(volumes.values())[:MAX_VOLUMES],
     )
@@ -198,16 +180,6 @@ def _with_bounded_flaws(result: RunResult) -> RunResult:
         for each in result.volumes
     )
     return replace(result, volumes=tuple(volumes))
-
-
-def _without_flaws(result: RunResult) -> RunResult:
-    """Return the result with the volumes' `inconsistent` texts moved to its warnings, and `near_limit` empty.
-
-    Before format 6, the cluster's state cannot store those two fields.
-    """
-    flawed = (f"{e.what} is inconsistent: {e.inconsistent}" for e in result.volumes if e.inconsistent)
-    volumes = tuple(replace(each, inconsistent="", near_limit="") for each in result.volumes)
-    return replace(result, warnings=(*result.warnings, *flawed), volumes=volumes)
 
 
 def _restore_point_ended(backups: Backups, run: BackupRun, result: RunResult, now: int) -> Backups:

@@ -237,7 +237,7 @@ def read_stored_labels(spec: ServiceSpec) -> None:
         option.get(spec.labels)
     for of_spec in (autoscaling.scaling, http.http_routes, registry.label_warnings):
         of_spec(spec)
-    for of_labels in (container.container_options, readiness.readiness, registry.node_features):
+    for of_labels in (container.container_options, readiness.readiness):
         of_labels(spec.labels)
     canary.release(spec.labels).canaries(3)
     min_running.min_running(spec.labels, 3)

@@ -20,8 +20,6 @@ def _section(extension: Extension) -> str:
         notes.append("To configure a single port, append `.8080` or `.8080/tcp` to the label or key.")
     if extension.grouped:
         notes.append(f"For a route named `api`, insert the name as in `{extension.prefix}api.path`.")
-    if any(option.node_feature for option in extension.options):
-        notes.append("Tasks that use this feature run only on nodes whose version of Shoal supports it.")
     head = "| label | flag | `x-shoal` key | meaning | example | role |\n|---|---|---|---|---|---|\n"
     rows = "".join(_row(extension, option) for option in extension.options)
     return f"## {extension.title}\n\n{' '.join(notes)}\n\n{head}{rows}"

@@ -2,10 +2,8 @@
 
 from random import Random
 
-from cluster.extensions.registry import NODE_FEATURES
 from cluster.objects import LATER_KINDS, SYNC_VOLUMES, VOLUME_LEASES, Deployment, Stack
 from cluster.objects.formats import KNOWS_NEWEST, SIDECARS
-from cluster.objects.task import RELIEF
 
 SHARES = {
     "jobs": 0.4,
@@ -39,6 +37,5 @@ def parts_of(seed: int) -> frozenset[str]:
 
 def features(parts: frozenset[str]) -> tuple[str, ...]:
     """Return what the nodes of a run with these parts announce."""
-    of_part = {"sync": (SYNC_VOLUMES,), "deployments": (*NODE_FEATURES, RELIEF)}
-    more = (each for part in sorted(parts) for each in of_part.get(part, ()))
+    more = (SYNC_VOLUMES,) if "sync" in parts else ()
     return (KNOWS_NEWEST, *LATER_KINDS, Deployment.kind, Stack.kind, SIDECARS, VOLUME_LEASES, *more)

@@ -11,7 +11,6 @@ from cluster.errors import InvalidArgument
 from cluster.extensions.options import Extension, Form, Option, Who
 from cluster.spec import ContainerSpec, ServiceSpec
 
-_FEATURE = "writable-configs"
 _BOUND_FILE = re.compile(r".*[._][0-9a-f]{8}")
 
 
@@ -39,7 +38,7 @@ SEED = Option(
     "missing or the config has changed",
     "/config/app.ini",
     form=Form.LIST,
-    node_feature=_FEATURE,
+    on_nodes=True,
 )
 PRIVATE = Option(
     "shoal.configs.private",
@@ -48,7 +47,7 @@ PRIVATE = Option(
     "container's files",
     "/etc/app.ini",
     form=Form.LIST,
-    node_feature=_FEATURE,
+    on_nodes=True,
 )
 
 

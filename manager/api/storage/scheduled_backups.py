@@ -203,7 +203,7 @@ async def end_run(request: web.Request) -> web.Response:
 
     def end(view: View, backups: Backups | None) -> Backups | None:
         if backups and backups.running and backups.running.id == request.match_info["id"]:
-            return ended(backups, result, now, with_causes=True, with_dates=True, with_flaws=True)
+            return ended(backups, result, now)
         return backups
 
     await _change(request, end)

@@ -124,7 +124,7 @@ def starting_state(
     ancestry = cluster.ancestry
     if record and record.running and record.running.id == backup.id:
         result = result_of(backup, damaged=bool(record.damage))
-        record = ended(record, result, backup.time, with_flaws=True)
+        record = ended(record, result, backup.time)
     if record and passphrase:
         store = replace(record.settings.store, passphrase=passphrase)
         record = replace(record, settings=replace(record.settings, store=store))

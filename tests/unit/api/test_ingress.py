@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import EngineDescription, NodeDescription, NodeStatus, Service
-from cluster.objects.ingress import INGRESS_SETTINGS, NodeIngress
+from cluster.objects.ingress import NodeIngress
 from cluster.protocol.diagnosis import NodeReport
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.spec import NodeSpec
@@ -15,7 +15,7 @@ from manager.explain.http import unreached
 from tests.unit.api.manager import Api, knowing, service_body
 
 UPDATE = "/shoal/ingress/update"
-NEW = NodeDescription(engine=EngineDescription(version="0.2.0", knows=(INGRESS_SETTINGS,)))
+NEW = NodeDescription(engine=EngineDescription(version="0.2.0"))
 OPEN = replace(NEW, http_port=80, https_port=443, ingress=NodeIngress(http_port=80, https_port=443))
 
 

@@ -15,7 +15,7 @@ def after(backups: Backups, time: int, *failed: str, error: str = "") -> Backups
     volumes = () if DB in failed else (VolumeBackup(name="db", node="n", time=time),)
     result = RunResult(error=error, warnings=failed, failed=failed, complete=not failed, volumes=volumes)
     running = replace(backups, running=BackupRun(started_at=time))
-    return ended(running, result, time, with_causes=True, with_dates=True)
+    return ended(running, result, time)
 
 
 def retries(backups: Backups, day: int, *failed: str) -> tuple[Backups, list[int]]:

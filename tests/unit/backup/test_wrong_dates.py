@@ -107,7 +107,7 @@ async def test_only_wrong_dates_are_doubtful():
     for day in (1, 365, -401, 2, -400, -399, 3):
         await repository.back_up(day)
         running = replace(record, running=BackupRun(started_at=on(day).time))
-        record = ended(running, RunResult(), on(day).time, with_dates=True)
+        record = ended(running, RunResult(), on(day).time)
         assert ("doubtful" in backup_age(await find_manifest(repository), now)) == (abs(day) > 3)
         assert is_doubtful(record.stored_at, record.dates, now) == (abs(day) > 3)
         assert is_last_date_doubtful(record, now) == (abs(day) > 3)

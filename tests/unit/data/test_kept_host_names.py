@@ -6,9 +6,8 @@ from collections.abc import AsyncIterator
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import Node, Task
+from cluster.objects import Task
 from cluster.objects.restore import Restore, RestoreStep, StepKind
-from cluster.volumes.host_names import KEPT_HOST_NAMES
 from manager.backup.holds import follow_host_names
 from manager.data.host_names import names_of, usual_name
 from tests.unit.deployments.live import Json, Live, live_cluster, remove, service
@@ -21,15 +20,6 @@ GLOBAL = {"Mode": {"Global": {}}}
 async def live() -> AsyncIterator[Live]:
     async with live_cluster() as cluster:
         yield cluster
-
-
-async def upgrade_nodes(live: Live) -> None:
-    await live.run(1)
-    for node in list(live.view.all(Node)):
-        engine = replace(node.description.engine, knows=(*node.description.engine.knows, KEPT_HOST_NAMES))
-        upgraded = replace(node, description=replace(node.description, engine=engine))
-        await live.store.batch([lambda tx, upgraded=upgraded: tx.update(upgraded)])
-    await live.run(1)
 
 
 def names(live: Live) -> list[str]:
@@ -47,7 +37,6 @@ def test_names_are_dns_labels_that_differ() -> None:
     ("spec", "expected"), [({}, ["shop-mq-1"]), (GLOBAL, ["shop-mq-host1", "shop-mq-host2"])]
 )
 async def test_new_replicas_need_no_record(live: Live, spec: Json, expected: list[str]) -> None:
-    await upgrade_nodes(live)
     for image in ("v1", "v2"):
         await live.deploy(service("mq", image, Container=DATA, Spec=spec))
         assert names(live) == expected
@@ -57,8 +46,12 @@ async def test_new_replicas_need_no_record(live: Live, spec: Json, expected: lis
 @pytest.mark.parametrize("spec", [{}, GLOBAL])
 async def test_an_existing_replica_keeps_its_name_even_through_down_and_up(live: Live, spec: Json) -> None:
     await live.deploy(service("mq", Container=DATA, Spec=spec))
+    await live.depose()
+    for task in list(live.view.all(Task)):  # it runs under its container's id
+        await live.store.update(lambda tx, task=task: tx.update(replace(task, host_name="")))
     before = names(live)
-    await upgrade_nodes(live)
+    await live.elect()
+    await live.run(1)
     assert live.starts["mq", "v1"] == len(before)
     await remove(live)
     for image in ("v1", "v2"):
@@ -67,7 +60,6 @@ async def test_an_existing_replica_keeps_its_name_even_through_down_and_up(live:
 
 
 async def test_a_plain_stack_keeps_names_only_once_it_is_safe(live: Live) -> None:
-    await upgrade_nodes(live)
     await live.deploy(service("mq", Container=DATA), Defaults="plain")
     before = names(live)
     assert before != ["shop-mq-1"]
@@ -92,7 +84,6 @@ async def test_a_volume_takes_its_name_to_another_cluster_and_node(live: Live, s
     )
     restore = Restore(subject="stack shop", backup="first", steps=(step,))
     async with live_cluster() as other:
-        await upgrade_nodes(other)
         await other.store.batch([lambda tx: follow_host_names(tx, None, restore)])
         await other.deploy(mq("host2"))
         assert names(other) == names(live)

@@ -14,7 +14,6 @@ from typing import Any
 from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
-from cluster.extensions.registry import NODE_FEATURES
 from cluster.objects import (
     LATER_KINDS,
     ContainerStatus,
@@ -33,7 +32,6 @@ from cluster.objects import (
 from cluster.objects.data_move import MovePhase
 from cluster.objects.formats import SIDECARS
 from cluster.objects.service import Served
-from cluster.objects.task import RELIEF
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import MILLISECOND, SECOND
 from cluster.states import NodeState, TaskReason, TaskState
@@ -297,15 +295,13 @@ async def live_cluster() -> AsyncIterator[Live]:
             StackRemoval.kind,
             Stack.kind,
             SIDECARS,
-            RELIEF,
-            *NODE_FEATURES,
         ),
         plugins=(("Volume", "local"), ("Volume", "shoal")),
     )
     for name in ("host1", "host2"):
         description = NodeDescription(hostname=name, engine=engine)
         await api.put(Node(id=name, description=description, status=NodeStatus(state=NodeState.READY)))
-    await knowing(api, RELIEF)
+    await knowing(api)
     live = Live(api, clock)
     await live.elect()
     try:

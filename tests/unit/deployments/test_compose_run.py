@@ -4,11 +4,9 @@ import shlex
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
-from cluster.objects import Node, Task
+from cluster.objects import Task
 from cluster.objects.deployment import DeploymentStatus
-from cluster.protocol.one_offs import ONE_OFFS
 from cluster.states import TaskState
 from manager.deployments.releases import history, services_of
 from shoal.client.engine.requests import Engine
@@ -40,11 +38,6 @@ UP, RUN = "compose up -d --pull never", "compose run -T --pull never"
 async def commands(live: Live, monkeypatch: pytest.MonkeyPatch) -> list[Task]:
     """Collect the one-offs, as they are once they have a node."""
     made: list[Task] = []
-    for node in [live.view.get(Node, id) for id in ("host1", "host2")]:
-        assert node is not None
-        engine = replace(node.description.engine, knows=(*node.description.engine.knows, ONE_OFFS))
-        able = replace(node, description=replace(node.description, engine=engine))
-        await live.store.update(lambda tx, able=able: tx.update(able))
 
     def run(engine: Engine, name: str, request: object, **_: bool) -> int:
         id = engine.post(f"/shoal/services/{name}/run", request)["ID"]

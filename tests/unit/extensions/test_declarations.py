@@ -15,7 +15,7 @@ DECLARATION = """
 from cluster.extensions.options import Extension, Option
 from cluster.extensions.parsers import number
 
-SIZE = Option("shoal.bubble.size", number(1, 9), "Size of the bubbles", "3", node_feature="bubbles")
+SIZE = Option("shoal.bubble.size", number(1, 9), "Size of the bubbles", "3", on_nodes=True)
 BUBBLES = Extension("Bubbles", "deploy.md", [SIZE])
 """
 QUESTIONS = """
@@ -39,7 +39,6 @@ print(json.dumps({
     "remove": answers.labels_of_flags(["--option-rm", "bubble.size"], {label: "4"}),
     "compose": answers.of_compose({"x-shoal": {"bubble": {"size": 4}}})["verdict"][label],
     "typo": registry.label_warnings(answers.spec_of({"shoal.buble.size": "4"})),
-    "nodes": [registry.node_features({label: "4"}), "bubbles" in registry.NODE_FEATURES],
     "help": " ".join(service.create.get_help(click.Context(service.create)).split()),
     "page": labels.rendered(),
 }))
@@ -64,7 +63,6 @@ def test_a_new_option_is_one_declaration(tmp_path: Path) -> None:
         "remove": {},
         "compose": "4",
         "typo": [f"label 'shoal.buble.size' is unknown and has no effect: did you mean {label}?"],
-        "nodes": [{label: "bubbles"}, True],
     }
 
 

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from cluster.extensions.registry import NODE_FEATURES
 from cluster.objects import VOLUME_LEASES
 from tests.unit.api.manager import Api, knowing, start
 from tests.unit.limits.loop_time import LoopTime
@@ -14,7 +13,7 @@ from tests.unit.limits.loop_time import LoopTime
 @pytest.fixture
 async def api() -> AsyncIterator[Api]:
     api = await start()
-    await knowing(api, VOLUME_LEASES, *NODE_FEATURES)
+    await knowing(api, VOLUME_LEASES)
     yield api
     await api.client.close()
 

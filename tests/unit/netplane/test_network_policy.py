@@ -5,9 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from cluster.errors import FailedPrecondition, InvalidArgument
+from cluster.errors import InvalidArgument
 from cluster.extensions import network_policy
-from cluster.extensions.network_policy import FEATURE, LABEL, Rule, called, policy, read
+from cluster.extensions.network_policy import LABEL, Rule, called, policy, read
 from cluster.objects import (
     Cluster,
     Deployment,
@@ -104,11 +104,6 @@ def test_names_in_a_stack_mean_its_own_services() -> None:
     assert called("a_api", "a", "") == ("*", "stack:a", "a_api")
 
 
-def able(id: str) -> Node:
-    plain = node(id)
-    return replace(plain, description=replace(plain.description, engine=EngineDescription(knows=(FEATURE,))))
-
-
 def state(*more: Node | Service) -> View:
     tx = Transaction(View.empty())
     tx.create(Cluster(id="c"))
@@ -121,7 +116,7 @@ def state(*more: Node | Service) -> View:
 
 
 def test_a_policy_is_refused_in_networks_where_nothing_filters() -> None:
-    view = state(able("new"))
+    view = state(node("new"))
     for networks in ((), ("host",), ("bridge",)):
         with pytest.raises(InvalidArgument, match="can't be enforced"):
             check_enforced(view, spec("80=api", *networks))
@@ -132,7 +127,7 @@ def test_a_policy_is_refused_in_networks_where_nothing_filters() -> None:
 
 
 def test_a_policy_that_an_earlier_release_stored_does_not_stop_other_changes() -> None:
-    view = state(able("new"))
+    view = state(node("new"))
     check_enforced(view, spec("80=api"), spec("80=api"))
     for stored in (spec("80=api", "app"), spec("81=api")):
         with pytest.raises(InvalidArgument, match="can't be enforced"):
@@ -180,13 +175,6 @@ def test_tasks_that_run_on_when_their_service_goes_to_a_team_are_told() -> None:
     (warning,) = wall_warnings(with_team(), after, before)
     assert "update --force" in warning
     assert not list(wall_warnings(with_team(), after, after))
-
-
-def test_older_nodes_stop_a_new_policy_and_get_no_task_that_has_one() -> None:
-    view = state(able("new"), node("old"))
-    with pytest.raises(FailedPrecondition, match="on node old knows no"):
-        check_enforced(view, spec("80=api", "app"))
-    check_enforced(view, spec("80=api", "app"), spec("80=api", "app"))
 
 
 @pytest.mark.parametrize(

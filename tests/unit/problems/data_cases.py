@@ -304,7 +304,7 @@ async def run(scene, kind=BACKUP, **result):
     """Record that a backup or a check has ended so."""
     backups = scene.cluster.backups or Backups(since=scene.now)
     running = replace(backups, running=BackupRun(kind=kind, node_id="founder", started_at=scene.now))
-    await scene.set(backups=ended(running, RunResult(**result), scene.now, with_causes=True, with_flaws=True))
+    await scene.set(backups=ended(running, RunResult(**result), scene.now))
 
 
 @case("backup-failed", "A backup has succeeded")

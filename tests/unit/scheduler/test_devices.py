@@ -2,19 +2,13 @@
 
 from msgspec.structs import replace
 
-from cluster.extensions.registry import NODE_FEATURES
-from cluster.objects import EngineDescription, Node
+from cluster.objects import Node
 from manager.scheduler import NodeTable, decide
 from tests.unit.scheduler.cluster_of import node, task
 
 
-def current(id: str) -> Node:
-    made, engine = node(id), EngineDescription(knows=NODE_FEATURES)
-    return replace(made, description=replace(made.description, engine=engine))
-
-
 def with_devices(id: str, *names: str) -> Node:
-    made = current(id)
+    made = node(id)
     return replace(made, description=replace(made.description, devices=names))
 
 
@@ -29,4 +23,4 @@ def test_a_task_goes_where_its_device_is() -> None:
 
 def test_a_node_that_tells_no_devices_may_have_all() -> None:
     wants = replace(task("t"), service_labels={"shoal.container.device": "vendor.com/class=x"})
-    assert decide(NodeTable((current("a"),), (), ()), [wants], 0).placements
+    assert decide(NodeTable((node("a"),), (), ()), [wants], 0).placements

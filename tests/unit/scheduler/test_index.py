@@ -6,7 +6,6 @@ from collections import Counter, defaultdict
 import pytest
 from msgspec.structs import replace
 
-from cluster.extensions.registry import NODE_FEATURES
 from cluster.objects import (
     EngineDescription,
     Network,
@@ -103,7 +102,6 @@ class Cluster:
             generic=pick((None, None, [gpu("one"), gpu("two"), some("ssd", 3)], [some("ssd", 1)])),
         )
         engine = EngineDescription(
-            knows=() if self.sometimes(0.2) else NODE_FEATURES,
             labels={"gpu": "yes"} if self.sometimes() else {},
             plugins=pick(((), (("Network", "overlay"),), (("Network", "overlay"), ("Network", "macvlan")))),
         )

@@ -10,7 +10,6 @@ from cluster.errors import FailedPrecondition, Forbidden, InvalidArgument, NotFo
 from cluster.extensions.container import label
 from cluster.objects import (
     AuditRecord,
-    EngineDescription,
     Node,
     NodeDescription,
     NodeStatus,
@@ -20,7 +19,7 @@ from cluster.objects import (
     Task,
     TaskStatus,
 )
-from cluster.protocol.tunnels import TUNNELS, VOLUME_FILES, Purpose, TunnelRequest
+from cluster.protocol.tunnels import Purpose, TunnelRequest
 from cluster.rbac import STACK, Caller, UserRole, rights_named
 from cluster.seams import SystemClock
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
@@ -35,7 +34,7 @@ ANN = Caller("ann", UserRole.DEPLOYER, ("shop",), allow=("exec",))
 EXEC = TunnelRequest("exec", "web")
 NODE = Node(
     id="n",
-    description=NodeDescription(hostname="one", engine=EngineDescription(knows=(TUNNELS,))),
+    description=NodeDescription(hostname="one"),
     status=NodeStatus(state=NodeState.READY),
 )
 WEB = Service(id="s", spec=ServiceSpec(name="web", labels={STACK: "shop"}))
@@ -166,20 +165,18 @@ def test_a_missing_right_or_permission_is_a_refusal() -> None:
 
 
 @pytest.mark.parametrize(
-    ("purpose", "one_off", "knows", "is_entered"),
+    ("purpose", "one_off", "is_entered"),
     [
-        ("upload", OneOff(), (TUNNELS, VOLUME_FILES), True),
-        ("list", OneOff(), (TUNNELS, VOLUME_FILES), True),
-        ("upload", OneOff(), (TUNNELS,), False),
-        ("exec", OneOff(), (TUNNELS, VOLUME_FILES), False),
-        ("upload", None, (TUNNELS, VOLUME_FILES), False),
+        ("upload", OneOff(), True),
+        ("list", OneOff(), True),
+        ("exec", OneOff(), False),
+        ("upload", None, False),
     ],
 )
 async def test_only_a_one_offs_files_are_reached_before_its_start(
-    purpose: Purpose, one_off: OneOff | None, knows: tuple[str, ...], is_entered: bool
+    purpose: Purpose, one_off: OneOff | None, is_entered: bool
 ) -> None:
-    node = replace(NODE, description=NodeDescription(engine=EngineDescription(knows=knows)))
     waiting = task(1, one_off=one_off, status=TaskStatus(state=TaskState.READY))
-    view = (await store_with(node, WEB)).view()
+    view = (await store_with(NODE, WEB)).view()
     with nullcontext() if is_entered else pytest.raises(FailedPrecondition):
         assert choose(view, [waiting], TunnelRequest(purpose, "t1"))[0] == waiting
