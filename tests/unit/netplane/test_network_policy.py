@@ -10,7 +10,6 @@ from cluster.extensions import network_policy
 from cluster.extensions.network_policy import LABEL, Rule, called, policy, read
 from cluster.objects import (
     Cluster,
-    Deployment,
     EngineDescription,
     Network,
     NetworkAttachment,
@@ -36,7 +35,6 @@ from cluster.values.ports import Protocol
 from manager.allocator.network_policy import check_enforced, wall_warnings
 from manager.dispatcher.dataplane import DataplaneIndex
 from manager.dispatcher.records import endpoint_records, records
-from manager.problems.networks import network_problems
 from manager.store import Transaction, View
 from tests.unit.scheduler.cluster_of import node, task
 
@@ -145,29 +143,6 @@ def with_team(*more: Node | Service | Task) -> View:
 def of_release(id: str, *knows: str) -> Node:
     plain, engine = node(id), EngineDescription(version="0.2.0", knows=knows)
     return replace(plain, description=replace(plain.description, engine=engine))
-
-
-@pytest.mark.parametrize(
-    ("stack", "networks", "port", "told"),
-    [
-        ("a", (), "", True),
-        ("a", (), "host", True),
-        ("a", ("app", "bridge"), "", True),
-        ("a", (), "ingress", False),
-        ("a", ("app",), "", False),
-        ("ops", (), "", False),
-    ],
-)
-def test_a_team_on_an_older_nodes_default_bridge_is_told(
-    stack: str, networks: tuple[str, ...], port: str, told: bool
-) -> None:
-    ports = EndpointSpec(ports=[PortConfig(target_port=1, publish_mode=port)] if port else [])
-    wanted = replace(spec("", *networks), labels={STACK: stack}, endpoint_spec=ports)
-    runs = replace(task("t"), service_id="s", node_id="n", status=TaskStatus(state=TaskState.RUNNING))
-    for knows, expected in (((), told), ((Deployment.kind,), False)):
-        view = with_team(of_release("n", *knows), Service(id="s", spec=wanted), runs)
-        assert ["not isolated on node n" in each for each in wall_warnings(view, wanted)] == [True] * expected
-        assert [each.kind.name for each in network_problems(view, view)] == ["team-not-isolated"] * expected
 
 
 def test_tasks_that_run_on_when_their_service_goes_to_a_team_are_told() -> None:

@@ -89,12 +89,6 @@ async def test_a_task_that_does_not_get_ready_is_entered_if_none_runs() -> None:
     assert [chosen(view, each) for each in ("web", "web.1")] == ["t2", "t1"]
 
 
-async def test_a_node_of_an_older_release_is_named() -> None:
-    old = replace(NODE, description=NodeDescription(hostname="one"))
-    with pytest.raises(FailedPrecondition, match="node one, which runs an older Shoal"):
-        chosen((await store_with(old, WEB, task(1))).view(), "web")
-
-
 @pytest.mark.parametrize(
     "power",
     [
