@@ -35,7 +35,7 @@ RUNNING := required playground
 # For replicated volumes, backups and the HTTP ingress. An installation goes on without one that the distribution lacks.
 RECOMMENDED := rsync btrfs haproxy restic
 # These packages of shoal also run on macOS and Windows.
-CLIENT := cli client commands compose deploy earlier stack tools.migrate tools.provision tools.upgrade
+CLIENT := cli client commands compose deploy stack tools.migrate tools.provision tools.upgrade
 UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground and not realtime" $(UNIT_TESTS)
 UNIT_TESTS = tests/unit tests/stored/test_state.py
 # These depend most on the version of Python: asyncio, TLS, processes, imports, archives and the command line.

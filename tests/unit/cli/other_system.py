@@ -32,7 +32,6 @@ CLIENT = (
     "commands",
     "compose",
     "deploy",
-    "earlier",
     "stack",
     "tools.migrate",
     "tools.provision",

@@ -100,3 +100,10 @@ def test_a_mistake_in_a_deployment_s_command_has_its_object(run: Run, words: str
     result = json.loads(done.out)
     assert (done.status, result["Status"]) == (2, "failed")
     assert result["Error"]
+
+
+def test_an_odd_name_is_not_blamed_on_the_engine(engine: FakeEngine, run: Run) -> None:
+    engine.missing = (404, "page not found")
+    assert "Docker" in run("service", "explain", "a/b").err
+    engine.on("GET", "/shoal/cluster/format", {})
+    assert "nothing can have such a name" in run("service", "explain", "a/b").err

@@ -207,7 +207,7 @@ ROOT = Path(shoal.__file__).parent
 PRINTING = [
     f"{folder}/**/*.py"
     for folder in (
-        *("cli", "client", "commands", "compose", "deploy", "earlier", "stack"),
+        *("cli", "client", "commands", "compose", "deploy", "stack"),
         *("tools/migrate", "tools/upgrade", "tools/install", "tools/doctor", "tools/provision"),
     )
 ]

@@ -8,7 +8,7 @@ from tests.unit.words.message_reading import readings
 
 ROOT = Path(__file__).parents[3]
 PACKAGES = ("cluster", "netplane", "worker", "manager", "shoal")
-FOR_EARLIER_RELEASES = ("cluster/earlier_messages.py", "shoal/earlier/")
+FOR_EARLIER_RELEASES = ("cluster/earlier_messages.py",)
 
 NOT_OURS = {
     "manager/acme/session.py:_refusal": "Let's Encrypt's",
