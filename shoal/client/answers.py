@@ -15,8 +15,7 @@ _Job = TypedDict("_Job", {"MaxConcurrent": int, "TotalCompletions": int}, total=
 RestartsJson = TypedDict("RestartsJson", {"Condition": str, "MaxAttempts": int}, total=False)
 _Placement = TypedDict("_Placement", {"Platforms": list[object]}, total=False)
 _Labelled = TypedDict("_Labelled", {"Labels": dict[str, str]}, total=False)
-_Secret = TypedDict("_Secret", {"SecretID": str, "SecretName": str})
-_Config = TypedDict("_Config", {"ConfigID": str, "ConfigName": str})
+_Config = TypedDict("_Config", {"ConfigName": str})
 MountJson = TypedDict("MountJson", {"Target": str, "VolumeOptions": _Labelled})
 
 
@@ -31,7 +30,6 @@ class ContainerJson(TypedDict, total=False):
     Image: str
     TTY: bool
     Mounts: list[MountJson]
-    Secrets: list[_Secret]
     Configs: list[_Config]
 
 
@@ -45,7 +43,6 @@ class TemplateJson(TypedDict, total=False):
     ContainerSpec: ContainerJson
     RestartPolicy: RestartsJson | None
     Placement: _Placement
-    ForceUpdate: int
 
 
 class SpecJson(_Labelled, total=False):
@@ -67,16 +64,12 @@ class ObjectJson(TypedDict, total=False):
 _Update = TypedDict("_Update", {"State": str, "Message": str, "Cause": str}, total=False)
 _Counts = TypedDict("_Counts", {"RunningTasks": int, "DesiredTasks": int, "CompletedTasks": int}, total=False)
 _Rollout = TypedDict("_Rollout", {"LastGood": object, "Share": str}, total=False)
-_JobStatus = TypedDict("_JobStatus", {"LastExecution": str}, total=False)
-_Endpoint = TypedDict("_Endpoint", {"Ports": list[object]}, total=False)
 
 
 class ServiceJson(ObjectJson, total=False):
     PreviousSpec: SpecJson
-    Endpoint: _Endpoint
     UpdateStatus: _Update | None
     ServiceStatus: _Counts
-    JobStatus: _JobStatus
     Rollout: _Rollout
     Stopped: bool
 
@@ -123,14 +116,12 @@ class TaskJson(TypedDict, total=False):
     Spec: TemplateJson
     Status: StatusJson
     DesiredState: str
-    JobIteration: _Index
 
 
 _NodeSpec = TypedDict("_NodeSpec", {"Availability": str}, total=False)
 _Host = TypedDict("_Host", {"Hostname": str}, total=False)
 _State = TypedDict("_State", {"State": str})
 NodeJson = TypedDict("NodeJson", {"ID": str, "Spec": _NodeSpec, "Description": _Host, "Status": _State})
-InfoJson = TypedDict("InfoJson", {"SystemTime": str}, total=False)
 NetworkJson = TypedDict("NetworkJson", {"Id": str, "Name": str, "Scope": str})
 _Volume = TypedDict("_Volume", {"Name": str})
 VolumesJson = TypedDict("VolumesJson", {"Volumes": list[_Volume]}, total=False)
@@ -175,16 +166,13 @@ AddressesJson = TypedDict(
 class ProposalJson(TypedDict, total=False):
     """The body of POST /shoal/plan."""
 
-    Networks: list[object]
-    Secrets: list[object]
-    Configs: list[object]
     Services: list[SpecJson]
     Remove: list[str]
 
 
 _Place = TypedDict("_Place", {"Slot": int})
 _Misfit = TypedDict("_Misfit", {"Slot": int, "Reason": str, "Instead": str, "Waits": bool})
-RefusalJson = TypedDict("RefusalJson", {"Kind": str, "Name": str, "Message": str, "Code": str, "Cause": str})
+RefusalJson = TypedDict("RefusalJson", {"Kind": str, "Name": str, "Message": str})
 LineJson = TypedDict("LineJson", {"Text": str, "Topic": str, "Service": str})
 
 
@@ -193,14 +181,10 @@ class PlannedJson(TypedDict, total=False):
 
     Name: str
     Action: str
-    Changes: list[str]
-    Starts: list[_Place]
     Stops: list[_Place]
     Replaced: list[_Place]
     Moves: list[_Place]
-    Finishing: list[_Place]
     Unplaced: list[_Misfit]
-    Runs: bool
 
 
 class PlanJson(TypedDict, total=False):
@@ -209,7 +193,6 @@ class PlanJson(TypedDict, total=False):
     Services: list[PlannedJson]
     Objects: list[object]
     Complete: bool
-    Refusals: list[RefusalJson]
     EmptyVolumes: list[RefusalJson]
     UnreachedVolumes: list[RefusalJson]
     UnknownVolumes: list[str]

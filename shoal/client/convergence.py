@@ -75,8 +75,6 @@ class Convergence:
     """This says what a canary waits for and how to end that, or is empty."""
     unproven: bool = False
     """A task runs, but not yet for long enough to rule out a crash loop."""
-    abandoned: int = 0
-    """This many of the wanted tasks will not come, and are not waited for."""
     ready: bool | None = None
     """This is the managers' verdict, if they give one."""
     holds: tuple[HoldJson, ...] = ()
@@ -85,7 +83,7 @@ class Convergence:
     @property
     def done(self) -> bool:
         """Return true when everything wanted runs and no update is under way."""
-        enough = self.running + self.abandoned >= self.wanted if self.ready is None else self.ready
+        enough = self.running >= self.wanted if self.ready is None else self.ready
         return enough and not self.updating and not self.stopped and not self.stuck
 
 
@@ -106,7 +104,6 @@ def combined(states: Mapping[str, Convergence]) -> Convergence:
         stuck="; ".join(f"{name}: {state.stuck}" for name, state in states.items() if state.stuck),
         trial="; ".join(state.trial for state in states.values() if state.trial),
         unproven=any(state.unproven for state in states.values()),
-        abandoned=sum(state.abandoned for state in states.values()),
         ready=None if None in verdicts else all(verdicts),
         holds=tuple(hold for state in states.values() for hold in state.holds),
     )

@@ -5,7 +5,8 @@ from cluster.errors import ErrorCode, InvalidArgument
 from cluster.spec import ContainerSpec, Placement, Platform, TaskSpec
 from cluster.values.reference import Reference
 from shoal.client.answers import SpecJson
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine, Json
 from shoal.client.typed import changed, typed
 
 LOG_IN = "if the image is private, log in to its registry with `docker login`, and deploy again"

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from urllib.parse import parse_qsl
 
 from cluster.errors import NotFound, ShoalError
-from shoal.client.engine.requests import Engine, Json, Unreachable, lines, log_frames, segment
+from shoal.client.engine.errors import Unreachable
+from shoal.client.engine.requests import Engine, Json, lines, log_frames, segment
 from shoal.client.objects import LogLine
 
 if TYPE_CHECKING:

@@ -14,8 +14,7 @@ FAILED = ("failed", "rejected")
 ENDED = ("complete", "shutdown", *FAILED, "orphaned")
 CRASHES = 5
 """A replica that has failed so often in one deployment or restore is not waited for any longer."""
-PAUSED_UPDATES = ("paused", "rollback_paused")
-STOPPED_UPDATES = (*PAUSED_UPDATES, "rollback_completed")
+STOPPED_UPDATES = ("paused", "rollback_paused", "rollback_completed")
 
 
 def mode_of(service: ServiceJson) -> ModeJson:

@@ -22,7 +22,8 @@ from shoal.cli.forms import flag, one, options, value
 from shoal.cli.output import eprint, print_warnings
 from shoal.cli.session import Session
 from shoal.cli.text import plain
-from shoal.client.engine.requests import EngineError, Json, OlderEngine, json_batches, log_frames
+from shoal.client.engine.errors import EngineError, OlderEngine
+from shoal.client.engine.requests import Json, json_batches, log_frames
 from shoal.client.streams import TASK_LABEL, log_source, split_details
 from shoal.commands.listing.tasks import task_name
 from shoal.commands.service_names import meant_by, resolved, warn_of_other

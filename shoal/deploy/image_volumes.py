@@ -6,7 +6,8 @@ from cluster.extensions.storage.data import gets_guard, is_guarded
 from cluster.values.cluster_images import is_cluster_image
 from cluster.volumes.image_volumes import inner_volume_warning, mount_above
 from shoal.client.answers import LocalImageJson, SpecJson
-from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine
 from shoal.client.observing import list_services, list_tasks
 from shoal.client.stacks.namespace import Namespace
 from shoal.compose.sections.services import Service

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from shoal.client.answers import AddressesJson, ImageConfigJson, LocalImageJson
 from shoal.client.engine.credentials import Credentials
-from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine
 from shoal.client.observing import list_services
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.typed import spec_of

@@ -8,7 +8,8 @@ from cluster.volumes.empty_volumes import FLAG
 from shoal.cli.obstacles import Obstacles
 from shoal.cli.typed_command import shoal_line
 from shoal.client.answers import PlanJson, PlannedJson
-from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine
 from shoal.compose.syntax.node import ComposeError, Node
 from shoal.stack.refusals import has_volume
 

@@ -9,7 +9,8 @@ from cluster.values.cluster_images import is_cluster_image
 from shoal.cli.output import activity
 from shoal.client.answers import SpecJson, TemplateJson
 from shoal.client.engine.credentials import Credentials
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine, Json
 from shoal.client.observing import list_tasks
 from shoal.client.pinning import LOG_IN, is_denied, manifest_of, warn_unpinned, whole_name, with_manifest
 

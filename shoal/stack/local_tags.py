@@ -7,7 +7,8 @@ from collections.abc import Sequence
 
 from shoal.cli.typed_command import shoal_line
 from shoal.client.answers import ListedContainerJson, ServiceJson
-from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine
 from shoal.client.stacks.state import name_of
 from shoal.compose.sections.services import Service
 

@@ -14,9 +14,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from cluster.errors import ShoalError
-from shoal.client.engine.errors import NotAManager
+from shoal.client.engine.errors import EngineError, NotAManager, Unreachable
 from shoal.client.engine.known_clusters import KnownClusters
-from shoal.client.engine.requests import Engine, EngineError, Json, Unreachable
+from shoal.client.engine.requests import Engine, Json
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cluster.errors import InvalidArgument
 from shoal.client.engine.credentials import Credentials
-from shoal.client.engine.requests import DEFAULT_HOST, Engine
+from shoal.client.engine.requests import Engine
+from shoal.client.engine.transport import DEFAULT_HOST
 
 if TYPE_CHECKING:
     from shoal.client.engine.tls import TLSFiles

@@ -29,7 +29,7 @@ from shoal.client.engine.errors import (
 )
 from shoal.client.engine.keepalive import UPLOAD_TIMEOUT_SECONDS, keep_alive
 from shoal.client.engine.plain_http import SWITCHING_PROTOCOLS, Answer
-from shoal.client.engine.transport import DEFAULT_HOST, Transport, default_host
+from shoal.client.engine.transport import Transport
 from shoal.client.engine.waits import WAITS, Reason
 
 if TYPE_CHECKING:
@@ -37,18 +37,6 @@ if TYPE_CHECKING:
 
     from shoal.client.engine.tls import TLSFiles
 
-__all__ = [
-    "DEFAULT_HOST",
-    "Engine",
-    "EngineError",
-    "Json",
-    "OlderEngine",
-    "Unreachable",
-    "default_host",
-    "json_body",
-    "json_lines",
-    "log_frames",
-]
 
 _OWN_ROUTE = re.compile(r"/v[0-9.]+(/shoal/[^?]*)")
 _FOLLOWS = r"[?&]follow=(true|1)"

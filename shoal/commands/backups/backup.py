@@ -16,7 +16,8 @@ from shoal.cli.formats import Columns, format_option, show_list
 from shoal.cli.forms import Group, flag, one, value
 from shoal.cli.output import ago, binary_size, eprint, parse_time, print_json, print_line, size
 from shoal.cli.session import Session, pass_session
-from shoal.client.engine.requests import EngineError, Json
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Json
 from shoal.commands.backups.backup_flaws import has_several_lines, legend, line_of, status_words, volume_flaws
 from shoal.commands.backups.backup_load import load
 from shoal.commands.backups.backup_store import (

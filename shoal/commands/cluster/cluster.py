@@ -16,7 +16,8 @@ from shoal.cli.forms import flag
 from shoal.cli.output import eprint, print_advice, print_json, print_line, size, table
 from shoal.cli.problem_mark import with_details
 from shoal.cli.session import ID_WIDTH, Session, format_option, pass_session
-from shoal.client.engine.requests import EngineError, Json
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Json
 from shoal.commands.address_options import address_options
 from shoal.commands.backups.backup_store import passphrase_option, read_as_written, read_passphrase
 from shoal.commands.cluster.notify import PAUSED_BY_RESTORE

@@ -13,7 +13,8 @@ from shoal.cli.inspecting import show_objects
 from shoal.cli.output import eprint, print_line, print_warnings
 from shoal.cli.removing import remove_each
 from shoal.cli.session import Session, pass_session
-from shoal.client.engine.requests import EngineError, Json
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Json
 from shoal.client.typed import changed, typed
 from shoal.commands.listing import lists
 

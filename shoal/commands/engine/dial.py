@@ -15,7 +15,9 @@ from shoal.cli.forms import one
 from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session, pass_session
 from shoal.cli.systems import refusal
-from shoal.client.engine.requests import Engine, Unreachable, default_host
+from shoal.client.engine.errors import Unreachable
+from shoal.client.engine.requests import Engine
+from shoal.client.engine.transport import default_host
 
 _CHUNK = 256 * 1024
 

@@ -23,7 +23,8 @@ from shoal.cli.session import Session, empty_volumes_option, environment_option,
 from shoal.client.answers import SpecJson
 from shoal.client.api import scaled, write_service
 from shoal.client.engine.credentials import Credentials
-from shoal.client.engine.requests import EngineError, Json
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Json
 from shoal.client.objects import Service
 from shoal.client.pinning import is_denied, manifest_of, pinned, whole_name
 from shoal.client.typed import changed, typed

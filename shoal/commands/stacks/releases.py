@@ -16,7 +16,8 @@ from shoal.cli.output import eprint, print_json, print_line, print_warnings, tab
 from shoal.cli.session import Session, pass_session
 from shoal.cli.typed_command import shoal_line
 from shoal.client.answers import PlanJson
-from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine
 from shoal.client.stacks import deployments
 from shoal.client.stacks.namespace import Namespace
 from shoal.client.stacks.problems import node_warnings

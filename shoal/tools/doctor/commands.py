@@ -13,7 +13,8 @@ from shoal.cli import systems
 from shoal.cli.forms import flag
 from shoal.cli.output import activity, print_json, print_line, print_marked, table
 from shoal.cli.session import Session, format_option, pass_session
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine, Json
 from shoal.tools.doctor import cluster
 from shoal.tools.doctor.findings import Finding, Level, fit
 

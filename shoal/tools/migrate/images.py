@@ -2,7 +2,8 @@
 
 from collections.abc import Callable, Iterable, Iterator
 
-from shoal.client.engine.requests import Engine, EngineError
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine
 from shoal.tools.migrate.planning import Action, Step
 
 

@@ -1,7 +1,8 @@
 """Reads all objects of a cluster from a manager of Docker or Shoal."""
 
 from cluster.errors import InvalidArgument
-from shoal.client.engine.requests import Engine, EngineError, Json
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine, Json
 from shoal.tools.migrate.swarm import Answers
 
 

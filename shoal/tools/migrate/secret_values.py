@@ -7,7 +7,8 @@ from pathlib import Path
 from cluster.defaults import MAX_SECRET_SIZE
 from cluster.errors import InvalidArgument
 from cluster.values.pairs import pair
-from shoal.client.engine.requests import Engine, EngineError, Json, log_frames
+from shoal.client.engine.errors import EngineError
+from shoal.client.engine.requests import Engine, Json, log_frames
 from shoal.tools.migrate.swarm import Answers
 
 _FOLDER = "/run/secrets"

@@ -5,7 +5,8 @@ from collections.abc import Callable, Sequence
 
 from cluster.defaults import CLUSTER_PORT
 from cluster.errors import ShoalError, Unavailable
-from shoal.client.engine.requests import Engine, EngineError, Unreachable
+from shoal.client.engine.errors import EngineError, Unreachable
+from shoal.client.engine.requests import Engine
 from shoal.tools.playground.layout import Host
 
 READY_SECONDS = 300.0

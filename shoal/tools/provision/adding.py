@@ -16,8 +16,9 @@ from cluster.values.version import VERSION
 from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session
 from shoal.client.engine.endpoint import Source, choose, docker_folder, on_a_node
+from shoal.client.engine.errors import Unreachable
 from shoal.client.engine.known_clusters import KnownClusters
-from shoal.client.engine.requests import Engine, Unreachable
+from shoal.client.engine.requests import Engine
 from shoal.client.engine.ssh import Destination
 from shoal.tools.provision import decide, exposure, network, overlaps, wheel
 from shoal.tools.provision.decide import Survey

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from cluster.objects.claims import Claim
 from cluster.protocol.namesakes import RENAME, shared_text
-from shoal.client.engine.requests import DEFAULT_HOST, Json
+from shoal.client.engine.requests import Json
+from shoal.client.engine.transport import DEFAULT_HOST
 
 USUAL_SOCKET = DEFAULT_HOST.removeprefix("unix://")
 

@@ -12,7 +12,7 @@ from cluster.api.stacks.checkout import Verdict
 from cluster.errors import ErrorCode, InvalidArgument
 from cluster.objects import DeploymentStep, Node, Secret, Task
 from cluster.states import NodeState
-from shoal.client.engine.requests import EngineError
+from shoal.client.engine.errors import EngineError
 from shoal.deploy.building import other_environments
 from shoal.deploy.context import IGNORE, Listing, ignored_in
 from tests.support.advice import write_advised_yaml

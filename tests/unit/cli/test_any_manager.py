@@ -13,8 +13,9 @@ import pytest
 from shoal.cli.main import main
 from shoal.cli.output import eprint
 from shoal.client.engine.any_manager import AnyManager
+from shoal.client.engine.errors import EngineError, Unreachable
 from shoal.client.engine.known_clusters import KnownClusters
-from shoal.client.engine.requests import EngineError, Json, Unreachable
+from shoal.client.engine.requests import Json
 from shoal.daemon.manager.proxy import NOT_A_MANAGER, NOT_IN_SWARM
 
 

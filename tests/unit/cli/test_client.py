@@ -11,17 +11,10 @@ import pytest
 
 from cluster.errors import ErrorCode, InvalidArgument
 from shoal.client.engine.endpoint import Endpoint, connect
-from shoal.client.engine.errors import NotAManager, StaleVersion, engine_error
-from shoal.client.engine.requests import (
-    DEFAULT_HOST,
-    Engine,
-    EngineError,
-    Unreachable,
-    default_host,
-    json_lines,
-    log_frames,
-)
+from shoal.client.engine.errors import EngineError, NotAManager, StaleVersion, Unreachable, engine_error
+from shoal.client.engine.requests import Engine, json_lines, log_frames
 from shoal.client.engine.tls import TLSFiles
+from shoal.client.engine.transport import DEFAULT_HOST, default_host
 from tests.fakes.engine_api import FakeEngine
 from tests.support.cfssl import CertificateAuthority, pem
 

@@ -11,7 +11,7 @@ from cluster.errors import ShoalError
 from shoal.cli import progress
 from shoal.client import waiting
 from shoal.client.convergence import Convergence, Slot, combined, measure
-from shoal.client.engine.requests import EngineError, Unreachable
+from shoal.client.engine.errors import EngineError, Unreachable
 
 NODES = {
     "n1": {"ID": "n1", "Description": {"Hostname": "host1"}, "Status": {"State": "ready"}},

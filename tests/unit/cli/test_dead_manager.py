@@ -10,7 +10,8 @@ import pytest
 
 from cluster.errors import ShoalError
 from shoal.client.engine import keepalive, ssh
-from shoal.client.engine.requests import Engine, EngineError, Unreachable
+from shoal.client.engine.errors import EngineError, Unreachable
+from shoal.client.engine.requests import Engine
 from shoal.client.engine.tunnel import Lost
 from shoal.commands.tasks import run
 

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from cluster.errors import InvalidArgument
 from shoal.client.engine.endpoint import Source, certificates_folder, choose
 from shoal.client.engine.known_clusters import KnownClusters
-from shoal.client.engine.requests import DEFAULT_HOST
 from shoal.client.engine.ssh import Destination
+from shoal.client.engine.transport import DEFAULT_HOST
 
 CONTEXTS = {"prod": "ssh://prod", "test": "tcp://test:2376", "desktop": "unix:///home/ann/docker.sock"}
 

@@ -12,7 +12,8 @@ import pytest
 from click.testing import CliRunner
 
 from shoal.cli.main import main, shoal
-from shoal.client.engine.requests import Engine, Unreachable
+from shoal.client.engine.errors import Unreachable
+from shoal.client.engine.requests import Engine
 from shoal.daemon.main import main as shoald
 
 _OWN_WAYS = {"system", "completion", "demo", "doctor", "install", "playground", "support-bundle", "uninstall"}

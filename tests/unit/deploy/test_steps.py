@@ -11,7 +11,8 @@ import pytest
 from cluster.errors import Conflict, Forbidden
 from shoal.cli.seconds import SECONDS
 from shoal.client.convergence import measure
-from shoal.client.engine.requests import Engine, Json, Unreachable
+from shoal.client.engine.errors import Unreachable
+from shoal.client.engine.requests import Engine, Json
 from shoal.client.stacks import deployments
 from shoal.deploy.lease import Lease
 from shoal.deploy.reconnecting import TIMEOUT_SECONDS, Disconnected, reconnecting

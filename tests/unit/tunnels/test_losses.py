@@ -7,7 +7,7 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from cluster.errors import ShoalError
-from shoal.client.engine.requests import EngineError, Unreachable
+from shoal.client.engine.errors import EngineError, Unreachable
 from shoal.client.engine.tunnel import Lost
 from shoal.client.engine.tunnel_loss import cause
 from shoal.commands.tasks import run, terminal
