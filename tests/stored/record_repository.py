@@ -34,6 +34,7 @@ def record(release: str, scratch: Path) -> None:
         old.old_shoal("backup", "now")
         (STATE / release / "nodes").write_text("\n".join([*namesakes.node_ids(old), ""]))
     lower_key_cost(repository, namesakes.PASSPHRASE)
+    (repository / "shoal-reserve").unlink(missing_ok=True)  # it only holds disk space
     shutil.make_archive(str(STATE / release / "repository"), "gztar", repository)
 
 
