@@ -59,7 +59,6 @@ def simulated(story: Story, many: int = relays.MANY, entry: int = 0) -> Iterator
         (freezer, "_freeze", runtime.freeze),
         (freezer, "_frozen", runtime.frozen),
         (freezer, "thaw", runtime.thaw),
-        (volumes, "let_go", _nothing),
         (volumes, "spare", lambda root: 1 << 40),
         (point_in_time, "sync_file_system", _nothing),
         (snapshot, "possible", folders.has_reflinks),
