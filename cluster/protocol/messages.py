@@ -47,7 +47,7 @@ class Hello(Message, frozen=True, tag="hello"):
     address: str = ""  # advertised address; empty: the connection's source
     data_path_address: str = ""
     protocol: int = 1
-    trust_root: str = ""  # the root certificates that the node trusts (PEM); empty: an older version
+    trust_root: str = ""  # the root certificates that the node trusts (PEM)
     diagnosis: bool = False  # it answers DiagnosisRequest
     usage: bool = False  # it answers UsageRequest
     stays: bool = False  # it answers LeaderChanged
@@ -61,7 +61,7 @@ class Hello(Message, frozen=True, tag="hello"):
 class Heartbeat(Message, frozen=True, tag="heartbeat"):
     """The agent sends a heartbeat in every period that the Welcome names, to show that it is alive."""
 
-    time: int = 0  # by the node's clock (Unix time, ns); 0: an older version
+    time: int = 0  # by the node's clock (Unix time, ns); 0: not told
 
 
 class TaskStatusUpdate(msgspec.Struct, frozen=True):
@@ -212,13 +212,13 @@ class Assignments(Message, frozen=True, tag="assignments"):
     removed_configs: tuple[str, ...] = ()
     dataplane: DataplaneChanges = DataplaneChanges()
     http: HttpKeys | None = None  # None: as before
-    ingress: NodeIngress | None = None  # None: as before, also in a full one, as an older leader sends none
+    ingress: NodeIngress | None = None  # None: as before
 
 
 class HeartbeatAck(Message, frozen=True, tag="heartbeat_ack"):
     """The manager still leads: answers each heartbeat, so that an agent notices a silent leader.
 
-    `period`: the heartbeat period from now on, in ns; 0 from an older version, which never changes it.
+    `period`: the heartbeat period from now on, in ns; 0: as before.
     """
 
     period: int = 0
@@ -242,8 +242,8 @@ class LogRequest(Message, frozen=True, tag="log_request"):
     stdout: bool = True
     stderr: bool = True
     details: bool = False
-    search: LogSearch | None = None  # answered in order of time; an older node ignores it
-    window: int = 0  # asks for packed chunks, no more than this weight unread; an older node ignores it
+    search: LogSearch | None = None  # answered in order of time
+    window: int = 0  # asks for packed chunks, no more than this weight unread
 
 
 class LogRead(Message, frozen=True, tag="log_read"):
@@ -313,19 +313,17 @@ class VolumesChanged(Message, frozen=True, tag="volumes_changed"):
 class VolumeWanted(Message, frozen=True, tag="volume_wanted"):
     """Another node copies a volume of this one's: connect to the manager, and name the transfer.
 
-    `still`: freeze the containers that use it meanwhile, so that it is as at one moment. `peer`: the other
-    node's id, if it says itself what it wants.
+    `peer` is the other node's id.
     """
 
     transfer: str
     volume: str
-    still: bool = False
     peer: str = ""
 
 
 class TaskWanted(Message, frozen=True, tag="task_wanted"):
     """Another node takes over a task by live migration: freeze the task, connect to the manager, and name the
-    transfer. `connections`: the other node can take over the task's addresses and open connections."""
+    transfer. `connections` is always set, as a node of 0.5.0 leaves the open connections out without it."""
 
     transfer: str
     task_id: str

@@ -26,10 +26,11 @@ class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Listing(msgspec.Struct, frozen=True):
-    """A node lists its local volumes. Only one that says `detailed` can also remove them."""
+    """A node lists its local volumes."""
 
     volumes: tuple[NodeVolume, ...] = ()
-    detailed: bool = False
+    detailed: bool = True
+    """Only 0.5.0 reads this."""
 
 
 class Listings(msgspec.Struct, frozen=True):

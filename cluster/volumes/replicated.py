@@ -282,9 +282,9 @@ class Folder(msgspec.Struct, frozen=True):
 class Ask(msgspec.Struct, frozen=True):
     """A node asks at …/duties which volumes it is to copy or remove."""
 
-    folders: tuple[Folder, ...] = ()
-    names: tuple[str, ...] | None = None
-    """Of all its folders, also those that it can't open; None: its release tells none."""
+    folders: tuple[Folder, ...]
+    names: tuple[str, ...]
+    """Of all its folders, also those that it can't open."""
 
 
 class CopyAssignment(msgspec.Struct, frozen=True):

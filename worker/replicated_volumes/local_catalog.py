@@ -57,7 +57,7 @@ class LocalCatalog:
         folders = {each.name: each.path for each in volumes if not each.mount_options}
         sizes = await asyncio.to_thread(measure, folders, self._clock, order.measure_for or 0)
         described = (self.described(each, *sizes.get(each.name, (None, False))) for each in volumes)
-        await link.send_message(Listing(tuple(described), detailed=True))
+        await link.send_message(Listing(tuple(described)))
         return Done()
 
     def described(self, volume: Volume, size: int | None = None, partial: bool = False) -> NodeVolume:

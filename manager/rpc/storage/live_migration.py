@@ -5,7 +5,7 @@ from collections.abc import Callable
 from aiohttp import web
 from msgspec.structs import replace
 
-from cluster.api.request import body, flag
+from cluster.api.request import body
 from cluster.errors import Conflict, NotFound, Unavailable
 from cluster.extensions.live_migration import Pair, Standing, moves_live
 from cluster.objects import NetworkAttachment, Node, Task
@@ -123,8 +123,7 @@ async def take(request: web.Request) -> web.StreamResponse:
     if old is None or not standing(view, Pair(old.id, new.id)).open:
         raise Conflict(f"task {new.moves} does not give its memory to task {new.id}")
     with request.app[TRANSFERS].opened(old.node_id) as transfer:
-        connections = flag(request, "connections")
-        wanted = TaskWanted(transfer=transfer, task_id=old.id, successor=new.id, connections=connections)
+        wanted = TaskWanted(transfer=transfer, task_id=old.id, successor=new.id, connections=True)
         if not request.app[SESSIONS]().tell(old.node_id, wanted):
             raise Unavailable(f"node {old.node_id}, where task {old.id} runs, is not connected at present")
         socket = await connected(request)

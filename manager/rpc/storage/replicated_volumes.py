@@ -5,7 +5,6 @@ from functools import partial
 
 from aiohttp import web
 
-from cluster.api.request import flag
 from cluster.errors import Conflict, Forbidden, InvalidArgument, NotFound, Unavailable
 from cluster.objects import Node, ReplicatedVolume, Task
 from cluster.protocol.messages import VolumeWanted
@@ -133,7 +132,7 @@ async def assignments(access: Access, node_id: str, asked: Ask) -> CopyAssignmen
     lacking = [
         Folder(each.id, blank=True)
         for each in view.all(ReplicatedVolume)
-        if asked.names is not None and each.id not in asked.names and operations.lists_data(each, node_id)
+        if each.id not in asked.names and operations.lists_data(each, node_id)
     ]
     news = [each for each in (*asked.folders, *lacking) if _with_report(view, each, node_id, now) is not None]
     if news:
@@ -311,15 +310,14 @@ async def gone(access: Access, node_id: str, asked: Named) -> Recorded:
 
 
 async def copy(request: web.Request) -> web.StreamResponse:
-    """Open a WebSocket to the node that has a volume (GET …/copy?volume=NAME&from=NODE). With `orders`, the
-    asking node sends its own requests, and the other node checks with the managers whether it may."""
+    """Open a WebSocket to the node that has a volume (GET …/copy?volume=NAME&from=NODE). The asking node
+    sends its own requests, and the other node checks with the managers whether it may."""
     access, node_id = request.app[ACCESS], request.match_info["node_id"]
     name, source = request.query.get("volume", ""), request.query.get("from", "")
     if not access.leading():
         return not_done("this manager does not lead")
     view = await access.confirmed()
-    orders = flag(request, "orders")
-    if not (orders and (operations.is_manager(view, node_id) or moves.may_copy(view, name, source, node_id))):
+    if not (operations.is_manager(view, node_id) or moves.may_copy(view, name, source, node_id)):
         volume = view.get(ReplicatedVolume, name)
         if volume is None or volume.node_id != source:
             raise NotFound(f"volume {name} is not on node {source} any more")
@@ -328,8 +326,7 @@ async def copy(request: web.Request) -> web.StreamResponse:
         if node_id not in volume.folders:  # first: its copy may break off, or come when it is wanted no more
             await records.change(access, name, lambda _, known: decide.with_folder(known, node_id))
     with request.app[TRANSFERS].opened(source) as transfer:
-        still, peer = flag(request, "still"), node_id if orders else ""
-        wanted = VolumeWanted(transfer=transfer, volume=name, still=still, peer=peer)
+        wanted = VolumeWanted(transfer=transfer, volume=name, peer=node_id)
         if not request.app[SESSIONS]().tell(source, wanted):
             raise Unavailable(f"node {source}, which has volume {name}, is not connected at present")
         socket = await connected(request)

@@ -8,11 +8,10 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from cluster.files import text_or_empty
 from cluster.volumes.local_options import is_bind
 from shoal.tools.install.own_mounts import names_in, volume_folders
 from worker.replicated_volumes.storage import DATA
-from worker.runtime.mounts.mountinfo import parse
+from worker.runtime.mounts.mountinfo import FSTAB, in_fstab, parse
 from worker.volumes.places import LOST_AND_FOUND
 from worker.volumes.store import recorded_options
 
@@ -22,14 +21,14 @@ _OWN = (
     *_PARTS,
     *("csi", "docker", "docker-link", "run-output", ".ids", ".shoal-doctor-*", LOST_AND_FOUND),
     *("engine-id*", "database-runs.*", "replicated-volumes.*", "web-logins.*", "web-port.*"),
-    "memory-reserve-default*",
+    *("format", "format.new", "memory-reserve-default*"),
 )
 """Shoal makes these names in the data root. Any other is the administrator's, as on a shared disk."""
 _LOCAL = {"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "tmpfs", "ramfs", "overlay"}
 """Other kinds of file systems, such as NFS, may hold the data of other machines, too."""
 _DOCKERS_INDEX = "metadata.db"
 """dockerd keeps this file among its volumes."""
-_MOUNTS, _FSTAB = Path("/proc/self/mountinfo"), Path("/etc/fstab")
+_MOUNTS = Path("/proc/self/mountinfo")
 _SHOWN_FAILURES = 10
 
 
@@ -63,10 +62,10 @@ class Deletion:
         self._spare_devices(root)
         for path in _links(root):
             self._keep(path.resolve(), f"{path} was only a link to it")
-        for path in (each.resolve() for each in _in_fstab() if each not in self._mounted):
+        for path in (each.resolve() for each in in_fstab() if each not in self._mounted):
             if path.is_relative_to(root) and path not in self._mounted:
                 self.spare(path)
-                self._keep(path, f"{_FSTAB} has a disk for it, which is not mounted")
+                self._keep(path, f"{FSTAB} has a disk for it, which is not mounted")
         for name in names_in(root):
             if root / name not in self._spared and not any(fnmatchcase(name, each) for each in _OWN):
                 self._spared.add(root / name)
@@ -172,10 +171,3 @@ def _links(root: Path) -> Iterator[Path]:
     for path in (*(root / name for name in names_in(root)), *homes, *inner):
         if os.path.islink(path) and os.path.exists(path) and not path.resolve().is_relative_to(root):
             yield path
-
-
-def _in_fstab() -> Iterator[Path]:
-    """Yield the mount points of fstab(5)."""
-    for fields in map(str.split, text_or_empty(_FSTAB).splitlines()):
-        if len(fields) > 1 and not fields[0].startswith("#") and fields[1].startswith("/"):
-            yield Path(fields[1].replace("\\040", " "))

@@ -97,7 +97,7 @@ class Done(msgspec.Struct, frozen=True):
     set_aside: str = ""
     warnings: tuple[str, ...] = ()
     seeded: bool = False
-    """The data has the order's record."""
+    """The data has the order's record. Only 0.5.0 reads this."""
     unchanged: bool = False
     """`put-back` has found that the write did not happen."""
     removed: bool = False
