@@ -2,7 +2,7 @@
 
 A *source* is a volume's name or a bound folder's absolute path. A *holding* is all that one node reports of
 one source. A description spreads those facts over ten parallel fields (`FIELDS`), whose form is fixed by
-stored state and by older nodes. Only this module reads the fields.
+stored state and by the nodes of 0.5.0. Only this module reads the fields.
 
 A report may be late, cut off at `MAX_REPORTED`, or from a version that lacks a field. So a missing fact means
 "not reported". Only `Content.EMPTY`, `has_no_files` and `lacks_mark` are a node's own "no".
@@ -76,7 +76,7 @@ class Holding(msgspec.Struct, frozen=True, gc=False):
     """That finding is final: the last task has had its time, or has ended if the machine is shutting down."""
     mark: DataMark | None
     lacks_mark: bool
-    """The node keeps marks, and reports none here. False without a `mark`: the node is too old to tell."""
+    """The node keeps marks, and reports none here. False without a `mark`: the node has not told."""
     hours: int | None
     """Tasks could write to the marked copy for about so many hours. Only recently used data has a count."""
     runs: tuple[DatabaseRun, ...]

@@ -87,7 +87,7 @@ def world(*objects: Any) -> Transaction:
 
 
 def rows(view: View, stacks: tuple[str, ...] = (), **nodes: list[NodeVolume]) -> list[LocalVolume]:
-    listings = Listings({id: Listing(tuple(each), detailed=True) for id, each in nodes.items()}, {})
+    listings = Listings({id: Listing(tuple(each)) for id, each in nodes.items()}, {})
     return list(catalog(view, listings, stacks).volumes)
 
 
@@ -127,15 +127,14 @@ def test_a_node_lists_more_volumes_than_its_description_names() -> None:
     assert len(rows(world(node(1)), n1=[NodeVolume(name=f"v{each}") for each in range(300)])) == 300
 
 
-def test_an_older_or_silent_node_is_named() -> None:
+def test_a_silent_node_is_named() -> None:
     listings = Listings({"n1": Listing((NodeVolume(name="aa"),))}, {"n2": "it does not answer"})
     listed = catalog(world(node(1), node(2, "bb")), listings)
     assert [(each.name, each.unreached) for each in listed.volumes] == [
         ("aa", ""),
         ("bb", "it does not answer"),
     ]
-    assert "host1 runs an older version of Shoal" in listed.warnings[0]
-    assert "host2: it does not answer" in listed.warnings[1]
+    assert "host2: it does not answer" in listed.warnings[0]
 
 
 def test_a_team_sees_only_its_own_volumes_and_services() -> None:
@@ -244,7 +243,7 @@ async def test_changes_take_the_roles_that_replicated_volumes_take(
 
 async def test_a_listing_writes_nothing_and_is_cut_to_the_caller_s_stacks(api: Api) -> None:
     volumes = NodeVolume(name=NAME, stack="shop", size=9), NodeVolume(name="other")
-    listings = msgspec.to_builtins(Listings({"founder": Listing(volumes, detailed=True)}, {}))
+    listings = msgspec.to_builtins(Listings({"founder": Listing(volumes)}, {}))
     index, ann = api.index, {CALLER: Caller("ann", UserRole.VIEWER, ("shop",)).header()}
     listed = await api.ok("POST", "/shoal/local-volumes/catalog", listings, **ann)
     assert ([(each["Name"], each["Size"]) for each in listed["Volumes"]], api.index) == ([(NAME, 9)], index)

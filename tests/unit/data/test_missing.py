@@ -52,7 +52,7 @@ async def test_the_task_waits_on_its_node_until_the_data_is_given_up(world, sour
 @BOTH
 async def test_data_on_a_blank_disk_is_listed_as_missing(world, source):
     node = await lose_data(world, source)
-    listings = Listings({node: Listing((NodeVolume(name="data"),), detailed=True)}, {}, name=source)
+    listings = Listings({node: Listing((NodeVolume(name="data"),))}, {}, name=source)
     assert [row.status for row in catalog(world.live.view, listings).volumes] == [Standing.MISSING]
 
 
