@@ -32,6 +32,7 @@ def test_an_upgrade_needs_room_beside_containers(
         f"MemTotal: 999999 kB\nMemAvailable:  {available << 10} kB\nSwapFree:  {swap << 10} kB\n"
     )
     monkeypatch.setattr(memory, "_MEMINFO", meminfo)
+    monkeypatch.setattr(commands.upgrade_path, "check", lambda _: None)
     monkeypatch.setattr(commands.service, "check_docker", lambda _: None)
     monkeypatch.setattr(commands.remains, "running", lambda _: has_containers)
     monkeypatch.setattr(commands, "_install_packages", begin)

@@ -3,9 +3,11 @@
 import json
 import os
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
+import yaml
 from click.testing import CliRunner
 
 from cluster.errors import FailedPrecondition
@@ -128,6 +130,35 @@ def test_an_engine_without_a_shoald_is_not_asked(engine, flags, tmp_path) -> Non
     (tmp_path / "pid").unlink()
     upgrade_path.check(settings_of(flags))
     assert engine.calls == []
+
+
+def test_ansibles_check_exits_with_the_refusal(engine, flags, monkeypatch) -> None:  # noqa: F811
+    manage(engine, NEW, NEW, NEW)
+    monkeypatch.setattr(upgrade_path, "load", lambda *_: settings_of(flags))
+    upgrade_path.main(str(NEW))
+    with pytest.raises(SystemExit, match=FINALIZE):
+        upgrade_path.main(str(PREVIOUS))
+
+
+@pytest.mark.parametrize(
+    ("new", "current", "judge"), [(NEW, PREVIOUS, "new"), (PREVIOUS, NEW, "current"), (NEW, 0, "new")]
+)
+def test_ansible_asks_the_version_that_can_judge(tmp_path: Path, new: int, current: int, judge: str) -> None:
+    for name, format in {"new": new, "current": current}.items():
+        if format:
+            (python := tmp_path / name / "bin/python").parent.mkdir(parents=True)
+            cases = (
+                f'*NEWEST*) echo {format};; *import*) [ {format} = {NEW} ];; *) echo {name} "$4"; exit 1;;'
+            )
+            python.write_text(f'#!/bin/sh\ncase "$3" in {cases} esac\n')
+            python.chmod(0o755)
+    tasks = yaml.safe_load((Path(__file__).parents[3] / "ansible/roles/shoal/tasks/release.yml").read_text())
+    activation = next(index for index, task in enumerate(tasks) if "/current'" in str(task.values()))
+    script = tasks[activation - 1]["ansible.builtin.shell"]["cmd"]
+    for variable, value in {"shoal_release": tmp_path / "new", "shoal_prefix": tmp_path}.items():
+        script = script.replace(f"{{{{ {variable} | quote }}}}", str(value))
+    done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (1, f"{judge} {new}\n")
 
 
 @pytest.mark.parametrize("ran", [True, False])
