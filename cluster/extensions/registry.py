@@ -24,7 +24,7 @@ EXTENSIONS: tuple[Extension, ...] = tuple(
     )
 )
 OPTIONS = {option.label: option for extension in EXTENSIONS for option in extension.options}
-BOOKKEEPING = frozenset((SHARED, "shoal.migrate.replicas", "shoal.stack.depends-on"))
+BOOKKEEPING = frozenset((SHARED, "shoal.migrate.replicas"))
 """These labels of a service are no options: RBAC, `shoal migrate` and older stacks have them."""
 TO_THE_SERVICE = (
     "goes to the service, not to its containers: write --label, or put it below deploy in a Compose file"

@@ -189,6 +189,8 @@ class Problem(NamedTuple):
 
 def problem_of(row: Json) -> Problem:
     """Return the problem that the API describes so."""
+    if not isinstance(row, dict) or "Text" not in row:
+        raise ShoalError("the engine's answer can't be understood: a problem has no text")
     return Problem(
         row.get("Key", ""),
         row["Text"],

@@ -44,7 +44,10 @@ class Shop:
             for name in (each["ID"], each["Spec"]["Name"]):
                 engine.on("GET", f"/services/{name}", each)
         engine.on("GET", "/services", self._services)
-        engine.on("GET", "/configs", [])
+        for stack in ("shop", "other"):
+            engine.on("GET", f"/shoal/stacks/{stack}", {"Name": stack})
+            engine.on("GET", f"/shoal/stacks/{stack}/variables/values", {"Values": {}, "Marks": []})
+        engine.on("POST", "/shoal/stacks/shop/verdict", {"Settled": True})
         engine.on("GET", "/tasks", self._tasks)
         engine.on("GET", "/nodes", [{"ID": "n1", "Description": {"Hostname": "host1"}}])
 

@@ -3,7 +3,6 @@
 import json
 import re
 import shlex
-from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -100,16 +99,6 @@ def test_force_alone_reaches_no_other_node(engine: FakeEngine, run: Run) -> None
     assert deleted(engine)[-1] == (f"{PATH}/cache", "host2")
 
 
-@pytest.mark.parametrize("command", ["export", "import", "rm"])
-def test_an_older_manager_gets_no_node_that_it_would_pass_over(
-    engine: FakeEngine, run: Run, tmp_path: Path, command: str
-) -> None:
-    (file := tmp_path / "data.tar").write_bytes(b"tar")
-    done = run("volume", command, "data", str(file), "--node", "host2")
-    assert "this manager runs an older version of Shoal" in done.err
-    assert (done.status, [call.path for call in engine.calls]) == (1, [PATH])
-
-
 @pytest.fixture
 def shop(engine: FakeEngine) -> FakeEngine:
     db = ("shop_db",)
@@ -131,12 +120,6 @@ def shop(engine: FakeEngine) -> FakeEngine:
     own = {"ID": "s1", "Spec": {"Name": "shop_db", "Labels": {STACK: "shop"}}}
     other = {"ID": "s2", "Spec": {"Name": "bank_report"}}
     engine.on("GET", "/services", lambda call: [own] if call.query else [own, other])
-    engine.on("GET", "/nodes", [{"ID": "n3", "Status": {"State": "down"}}])
-    engine.on("GET", "/tasks", [{"ServiceID": "s1", "NodeID": "n3", "Status": {"State": "running"}}])
-    for path in ("/networks", "/secrets", "/configs"):
-        engine.on("GET", path, [])
-    for path in ("/services/s1", "/volumes/db"):
-        engine.on("DELETE", path, None)
     return engine
 
 
@@ -160,8 +143,12 @@ def test_copies_are_listed_and_outlast_their_stack_with_commands_that_delete_the
 
 
 def test_removing_a_stack_names_the_volumes_that_stay(shop: FakeEngine, run: Run) -> None:
+    doomed = {"Stack": "shop", "Objects": [{"Kind": "service", "Name": "shop_db", "Fate": "doomed"}]}
+    ended = {"Stack": "shop", "Ended": True}
+    shop.on("POST", "/shoal/stacks/shop/removal", lambda call: doomed if call.query else ended)
+    shop.on("GET", "/shoal/expiries", [])
     done = run("stack", "rm", "shop")
-    assert (done.out, deleted(shop)) == ("service shop_db: removed\n", [("/services/s1", "")])
+    assert (done.out, deleted(shop)) == ("service shop_db: removed\n", [])
     assert done.err.splitlines()[:-1] == [
         "volume shop_data on host2 stays",
         "volume shop_data-before-20260102-120000-0000 on host2 stays (it has data that was set aside)",

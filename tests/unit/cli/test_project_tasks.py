@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from shoal.commands.project import tasks
+from shoal.commands.project.preparing import Prepared
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.project_engine import Shop, service, task
@@ -19,6 +20,7 @@ def shop(engine: FakeEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
         engine.on("POST", path, (409, "enough"))
     Path(tmp_path, "vars").write_text("A='from file'\nB=2\n")
     monkeypatch.setattr(tasks, "has_terminal", lambda: True)
+    monkeypatch.setattr(tasks, "prepare_run", lambda *_: Prepared())
     return Shop(engine, tmp_path, monkeypatch)
 
 
@@ -92,9 +94,9 @@ def test_a_copy_goes_into_each_running_replica(shop: Shop, run: Run, monkeypatch
 
 
 def test_a_project_of_the_same_name_is_not_entered(shop: Shop, run: Run) -> None:
-    Path("compose.yaml").write_text("name: shop\nservices: {api: {image: b}, mail: {image: c}}\n")
+    shop.engine.on("POST", "/shoal/stacks/shop/verdict", {"Objections": ["<another project>"]})
     for line in ("exec web ls", "run web", "cp vars web:/"):
-        assert "seems to belong to another project" in run("compose", *line.split()).err
+        assert "<another project>" in run("compose", *line.split()).err
     assert run("compose", "-p", "shop", "exec", "web", "ls").err == "shoal: enough\n"
 
 

@@ -27,7 +27,7 @@ from shoal.client import (
     Unreachable,
     waiting,
 )
-from tests.fakes.engine_api import Call, FakeEngine, serve
+from tests.fakes.engine_api import FakeEngine, serve
 
 EVENT = b'{"Type":"service","Action":"create","Actor":{"ID":"s1"},"timeNano":1000000000}\n'
 
@@ -111,7 +111,7 @@ def test_a_refusal_has_its_class_also_in_another_process(engine, status, kind):
 @pytest.mark.parametrize("answer", [b"<html>", None, {"a": 1}, [{"ID": "s1"}], [None]])
 def test_an_odd_answer_is_an_error_of_ours(engine, answer):
     engine.on("GET", "/services", answer)
-    engine.on("GET", "/shoal/overview", answer)
+    engine.on("GET", "/shoal/problems", answer)
     for call in (Client().services, Client().problems):
         with pytest.raises(ShoalError, match="can't be understood"):
             call()
@@ -198,21 +198,20 @@ def test_a_wait_does_not_pass_a_stopped_update(engine, state):
 
 
 def test_a_wait_does_not_pass_a_crash_loop(engine):
-    failed = task("failed", "shutdown", Err="exit 3")
-    looks = iter([[failed, task("running", Timestamp=datetime.now(UTC).isoformat())]] * 2)
-
-    def tasks(_: Call) -> object:
-        return next(looks, [failed, task("ready")])
-
+    unproven = {"Ready": True, "Proven": False, "Wanted": 1, "Reached": 1, "Stuck": ""}
+    verdicts = iter([unproven] * 2)
+    tasks = [task("failed", "shutdown", Err="exit 3"), task("ready")]
+    engine.on("GET", "/shoal/services/s1/readiness", lambda _: next(verdicts, unproven | {"Ready": False}))
     engine.on("GET", "/nodes", [])
     engine.on("GET", "/tasks", tasks)
     with pytest.raises(TimedOut, match="exit 3"):
         Client().wait_for_service("web", timeout=0)
 
 
-def test_problems_of_an_earlier_release_have_no_keys(engine):
-    engine.on("GET", "/shoal/overview", {"Problems": ["Bad."]})
-    assert Client().problems() == [Problem("", "Bad.")]
+def test_a_worker_tells_its_own_problems(engine):
+    engine.on("GET", "/shoal/problems", (503, "This node is not a swarm manager."))
+    engine.on("GET", "/shoal/overview", {"ProblemDetails": [{"Key": "k", "Text": "Bad."}]})
+    assert Client().problems() == [Problem("k", "Bad.")]
 
 
 def test_problems_have_all_fields(engine):

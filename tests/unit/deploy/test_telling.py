@@ -46,7 +46,7 @@ def test_sigterm_ends_a_deployment_as_ctrl_c_does(capsys: pytest.CaptureFixture[
     before = signal.signal(signal.SIGTERM, signal.SIG_DFL)
     try:
         with click.Context(deploy):
-            assert command(session, (), None, (), (), True, resolve="never", timeout=1, **chosen) == 130
+            assert command(session, as_json=True, resolve="never", timeout=1, **chosen) == 130
     finally:
         signal.signal(signal.SIGTERM, before)
     result = json.loads(capsys.readouterr().out)

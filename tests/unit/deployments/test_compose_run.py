@@ -1,6 +1,5 @@
 """`shoal compose run` and `create` write services without starting them, on the real controllers."""
 
-import shlex
 from pathlib import Path
 
 import pytest
@@ -180,18 +179,6 @@ async def test_created_services_start_later(shoal: Shell, live: Live, create: st
     await ok(shoal, f"compose {create} --pull never", WEB="v2")
     assert live.images()["web"] == {"v1:1"}
     assert (await shoal(UP, WEB="crash")).code == 3
-
-
-async def test_a_cluster_that_cannot_create_says_the_way(
-    shoal: Shell, live: Live, commands: list[Task], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("manager.api.workloads.releases.allows", lambda view, feature: False)
-    assert (await shoal("compose create")).code == 1
-    await ok(shoal, UP)
-    line = (await shoal(f"{RUN} reset")).err.split("`")[1]
-    await ok(shoal, " ".join([*shlex.split(line)[1:], "--pull", "never"]))
-    await ok(shoal, f"{RUN} reset")
-    assert (own_tasks(live, "reset"), len(commands)) == ([], 1)
 
 
 async def test_a_command_before_the_first_deployment_creates_the_hosts_folder(

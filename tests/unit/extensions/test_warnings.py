@@ -75,7 +75,7 @@ def test_what_does_not_do_what_it_seems_to_is_told(labels: dict[str, str], words
 
 
 def test_other_labels_and_those_that_shoal_writes_get_no_warning() -> None:
-    own = {"shoal.shared": "true", "shoal.migrate.replicas": "3", "shoal.stack.depends-on": "db"}
+    own = {"shoal.shared": "true", "shoal.migrate.replicas": "3"}
     foreign = {"traefik.enable": "true", "shoal-team": "a", "salsa.move": "x", "solo.io/name": "a"}
     assert label_warnings(spec_of(own | foreign, inner=foreign)) == []
 

@@ -92,8 +92,8 @@ def test_a_bad_name_is_refused() -> None:
 def test_values_of_an_env_file_that_mean_another_thing_elsewhere_are_told(tmp_path: Path) -> None:
     (tmp_path / "a.env").write_text("A='a b'\nB=b # remark\nC=c \nD=it's #1\n")
     found = stack("services: {a: {image: i, env_file: a.env}}", folder=tmp_path)
-    assert found.warnings[0].endswith(": see A, B, C, D in a.env")
-    assert [words.split(": ")[2] for words in found.warnings[1:]] == ["A", "B", "C", "D"]
+    (warning,) = found.warnings
+    assert warning.endswith(": see A, B, C, D in a.env")
 
 
 def test_all_that_managers_would_refuse_is_told_at_once_with_its_place() -> None:
