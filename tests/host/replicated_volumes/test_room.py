@@ -120,14 +120,13 @@ async def test_a_volume_grows_by_itself_with_what_is_not_yet_synced(node, monkey
 
 
 @pytest.mark.parametrize("full", [False, True])
-async def test_an_image_of_an_earlier_release_is_cut_to_what_the_node_has(node, full):
+async def test_a_sparse_image_is_cut_to_what_the_node_has(node, full):
     a = node("a", size="2g")
     fill(data := await a.own(image=True))
     before, image, root = tree(data), data.with_name("disk.img"), data.with_name("disk")
     a.contents.close()
     os.truncate(image, 2048 * MIB)
     disk.mount(image, root)
-    subprocess.run(("mount", "-o", "remount,discard=async", root), check=True)
     disk.btrfs("filesystem", "resize", "max", root)
     subprocess.run(("fstrim", root), check=True)
     with (foreign := a.root / "foreign").open("wb") as file:
@@ -135,7 +134,6 @@ async def test_an_image_of_an_earlier_release_is_cut_to_what_the_node_has(node, 
     a.start()
     (await a.local.open(NAME)).fit()
     assert free(data) <= free(a.root)
-    assert "discard" not in subprocess.check_output(("findmnt", "-no", "OPTIONS", root), text=True)
     foreign.unlink()
     a.contents.fit()
     take_all(foreign)
