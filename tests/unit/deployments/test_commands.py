@@ -59,7 +59,7 @@ async def test_a_bad_release_takes_the_whole_stack_back(shoal: Shell, live: Live
 
 async def test_a_plain_stack_becomes_safe_unless_its_file_says_plain(shoal: Shell, live: Live) -> None:
     async def is_safe() -> bool:
-        labelled = {DEFAULTS in (each.spec.labels or {}) for each in live.view.all(Service)}
+        labelled = {DEFAULTS in live.service(name).spec.labels for name in ("web", "worker", "db")}
         safe = (await live.api.ok("GET", PATH))["Safe"]
         assert labelled == {safe}
         return bool(safe)
