@@ -266,7 +266,6 @@ ROUTES = (
     Route("POST", "/shoal/backup/restore/rehearsal", None, Where.LEADER, "storage.restore_checks:rehearse"),
     Route("POST", "/shoal/backup/restore/members", None, Where.LEADER, "storage.restore_checks:members"),
     Route("POST", "/shoal/backup/restore/advance", None, Where.LEADER, "storage.restore:advance"),
-    Route("POST", "/shoal/backup/restore/preview", None, Where.LOCAL, "storage.restore:preview"),
     Route("POST", "/shoal/backup/restore/heartbeat", None, Where.LEADER, "storage.restore:note_heartbeat"),
     Route("POST", "/shoal/backup/restore/claim", None, Where.LEADER, "storage.restore:claim"),
     Route("POST", "/shoal/backup/restore/upgrade", None, Where.LEADER, "storage.restore:note_upgrade"),

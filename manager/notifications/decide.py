@@ -102,6 +102,8 @@ def decide(
 def _follow(before: Told, problem: Problem, steady: Mapping[str, int]) -> tuple[str, Told]:
     """Return the news of a problem that was told, or "", and its record."""
     key, hold, quiet = problem.key, problem.kind.hold, end_hold(before.returns)
+    if not before.kind:  # only the present problem can say what a record with just a text has told of
+        before = replace(_told(problem, before.returns), severity=before.severity)
     causes = _causes(problem)
     kept = [each for each in before.causes if each in causes or steady.get(_level(key, each), 0) < quiet]
     fresh = [each for each in causes if each not in kept and steady.get(_level(key, each), 0) >= hold]

@@ -73,25 +73,15 @@ async def change(request: web.Request) -> web.Response:
 
 async def advance(request: web.Request) -> web.Response:
     """Store the runner's last attempt, and answer with its next order."""
-    before, order = await _decide(request)
-    await _store(request, before, order.restore)
-    return answer(order)
-
-
-async def preview(request: web.Request) -> web.Response:
-    """Answer as `advance` does, but store nothing."""
-    return answer((await _decide(request))[1])
-
-
-async def _decide(request: web.Request) -> tuple[Restore, progress.Order]:
     caller(request).require(UserRole.ADMIN)
     asked, access = await body(request, progress.Request), request.app[ACCESS]
     view = await access.confirmed()
     restore = _own(view, asked.run)
     if asked.attempt is not None and not progress.is_new(restore, asked.attempt):
         asked = replace(asked, attempt=None)  # the answer to this request was lost, and the runner repeats it
-    leader = access.node_id if access.leading() else access.known_leader()
-    return restore, progress.advance(view, restore, asked, leader)
+    order = progress.advance(view, restore, asked, access.node_id)
+    await _store(request, restore, order.restore)
+    return answer(order)
 
 
 async def note_heartbeat(request: web.Request) -> web.Response:

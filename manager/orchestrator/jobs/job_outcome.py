@@ -142,7 +142,7 @@ def _failure(slot: Slot) -> tuple[Task, str] | None:
             return task, status.error or status.message or status.state.word
         if task.not_replaced:
             return task, f"its task's node became unavailable, and the task was {task.stopped_because}"
-    # An older leader's reaper may have deleted the task that failed.
+    # The task that failed may have been deleted.
     return (slot.newest, slot.newest.created_because) if slot.newest.restarts.count else None
 
 

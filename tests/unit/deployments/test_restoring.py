@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from cluster.errors import ShoalError
 from cluster.objects import ClusterImage, Deployment, Network, Secret, Service
-from cluster.objects.formats import Format
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import TaskState
 from manager.store import View
@@ -80,8 +79,7 @@ async def test_a_service_on_a_predefined_network_is_restored(live: Live, network
     assert specs(live.view) == specs(backup)
 
 
-@pytest.mark.parametrize("format", [Format.THIRD, Format.FOURTH])
-async def test_a_removed_stack_comes_back_with_new_ids_and_its_own_texts(live: Live, format: Format) -> None:
+async def test_a_removed_stack_comes_back_with_new_ids_and_its_own_texts(live: Live) -> None:
     file = {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o444}
     web = service(
         "web",
@@ -97,7 +95,6 @@ async def test_a_removed_stack_comes_back_with_new_ids_and_its_own_texts(live: L
     await live.run(5)
     for path in ("/networks/shop_net", "/secrets/shop_key"):
         await live.api.ok("DELETE", path)
-    await live.store.update(lambda tx: tx.update(replace(tx.cluster(), format=format.value)))
 
     lines = await restore(live, backup)
 
@@ -106,7 +103,7 @@ async def test_a_removed_stack_comes_back_with_new_ids_and_its_own_texts(live: L
     assert spec.task_template.networks[0].target == live.view.by_name(Network, "shop_net").id != old_id
     assert spec.task_template.container_spec.secrets[0].secret_id == live.view.by_name(Secret, "shop_key").id
     assert spec.labels == specs(backup)["shop_web"].labels
-    assert live.view.count(Deployment) == (3 if format is Format.FOURTH else 2)
+    assert live.view.count(Deployment) == 3
 
 
 @pytest.mark.parametrize(("volumes", "anew"), [(True, False), (True, True), (False, False)])

@@ -3,6 +3,7 @@
 import logging
 
 import pytest
+from manager.stacks.migration import migrate
 from msgspec.structs import replace
 
 from cluster.objects import AuditRecord, Config, Deployment, Network, Service, Stack, StackExpiry, Variables
@@ -16,8 +17,7 @@ from manager.rbac.visible import Visible
 from manager.removals import nodes
 from manager.removals.stack_controller import PAUSE
 from manager.stacks.inputs import store_inputs
-from manager.stacks.migration import migrate
-from manager.stacks.records import all_stacks, read_expiry, read_stack, write_stack
+from manager.stacks.records import all_stacks, read_stack, write_stack
 from manager.store import View
 from manager.store.entry import MAX_CHANGES
 from manager.store.tables import KINDS
@@ -209,16 +209,3 @@ async def test_only_a_restore_carries_a_stack_and_only_a_whole_one(live: Live, b
     wanted = {"Services": [service("web")], "Remembered": "é", "Backup": backup}
     assert (await live.api("POST", PATH, wanted))[0] == 400
     assert not live.view.count(Deployment)
-
-
-async def test_no_boot_expires_volumes_early_before_finalizing(live: Live) -> None:
-    await set_format(live, Format.FOURTH)
-    await live.deploy(service("web"), Expires={"After": 600, "Volumes": True})
-    await live.depose()
-    live.clock.jump(600 * SECOND)
-    await live.elect()
-    await later(live, 500 * SECOND)
-    assert live.view.count(Service) == 1
-    assert read_expiry(live.view, "shop").counted == 0
-    await later(live, 120 * SECOND)
-    assert live.view.count(Service) == 0

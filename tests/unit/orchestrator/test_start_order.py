@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.depends_on import NEVER_HEALTHY
-from cluster.objects import ContainerStatus, Task, TaskStatus
+from cluster.objects import ContainerStatus, TaskStatus
 from cluster.spec import (
     ContainerSpec,
     GlobalMode,
@@ -217,7 +217,3 @@ def test_circles_are_refused_with_their_names() -> None:
         check_circle(cluster.view, spec("c", "other,a"))
     with pytest.raises(InvalidArgument, match="d → d"):
         check_circle(cluster.view, spec("d", "d"))
-
-
-def test_tasks_of_an_older_shoal_are_not_held() -> None:
-    assert Task(id="t").held is False

@@ -107,14 +107,3 @@ def test_metrics() -> None:
         'problems{kind="failover",stack="",volume="db"} 1.0',
         'problems{kind="copy-failing",stack="",volume="db"} 1.0',
     }
-
-
-def test_the_released_shape_has_its_values() -> None:
-    with pytest.warns(DeprecationWarning, match="is now"):
-        from manager.replicated_volumes.problems import problems  # type: ignore[attr-defined]
-
-    view = state(failovers=(FAILOVER,), errors={"n3": "full"})
-    assert [(e.volume, e.kind, e.which) for e in problems(view, view.all(ReplicatedVolume), NOW)] == [
-        ("db", "failover", str(FAILOVER.at)),
-        ("db", "copy-failing", ""),
-    ]

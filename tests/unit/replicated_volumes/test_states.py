@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import Conflict
-from cluster.objects import LeftBehind, Mirror, Node, ReplicatedVolume, VolumeCopy
+from cluster.objects import LeftBehind, Mirror, ReplicatedVolume, VolumeCopy
 from cluster.states import NodeState
 from cluster.volumes import calls
 from cluster.volumes.replicated import Replace
@@ -37,6 +37,7 @@ async def test_a_failover_goes_through_its_phases() -> None:
     leader = await Leader().begin()
 
     def states() -> tuple[Phase, ReplicaRole, ReplicaRole]:
+        volume = leader.volume
         return phase(volume), role(volume, "a"), role(volume, "b")
 
     assert states() == (Phase.SERVING, ReplicaRole.OWNER, ReplicaRole.COPY)
@@ -67,7 +68,7 @@ async def test_a_failover_goes_through_its_phases() -> None:
 def test_phase_and_role_follow_from_the_record(
     volume: ReplicatedVolume, expected: Phase, of_b: ReplicaRole
 ) -> None:
-    assert (phase(volume), role(NODES, volume, "b"), contradiction(volume)) == (expected, of_b, "")
+    assert (phase(volume), role(volume, "b"), contradiction(volume)) == (expected, of_b, "")
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cluster.errors import NotFound, Unavailable
+from cluster.errors import Unavailable
 from cluster.objects import Node
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import NodeState
@@ -29,21 +29,17 @@ async def set_state(live: Live, node_id: str, state: NodeState) -> None:
 
 
 class Runner:
-    """Each request takes a tick. The answers to `lost` never arrive, and the leader lacks `unknown`
-    routes."""
+    """Each request takes a tick. The answers to `lost` never arrive."""
 
     def __init__(self, live: Live) -> None:
         self.live, self._proxy = live, Proxy(live.api)
         self.taken: list[tuple[str, str]] = []
         self.lost: list[str] = []
-        self.unknown: tuple[str, ...] = ()
 
     async def call(self, method: str, path: str, body: Any = None) -> Any:
         await self.live.run(0)
-        if (route := path.rpartition("/")[2]) in self.unknown:
-            raise NotFound("page not found")
         answer = await self._proxy.call(method, path, body)
-        if route in self.lost:
+        if (route := path.rpartition("/")[2]) in self.lost:
             self.lost.remove(route)
             raise Unavailable("the leader has changed")
         return answer

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from cluster.errors import ShoalError, Unavailable
 from cluster.objects import Node
 from cluster.objects.backup import Backups, BackupSettings
-from cluster.objects.formats import Format
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.seams import SECOND
 from cluster.states import NodeState, Role
@@ -191,26 +190,3 @@ async def test_a_load_that_can_t_begin_anew_keeps_the_stack_waiting(live: Live, 
     assert "`shoal backup dump b shop_db FILE`" in stored(live).waits
     await runner.run(stored(live), "r", take)
     assert stored(live).held == {"web"}
-
-
-async def test_a_leader_of_an_earlier_version_only_keeps_the_record(live: Live, runner: Runner) -> None:
-    runner.unknown = ("advance", "end")
-    await runner.run(record(DATA, MORE))
-    await live.run(2)
-    assert (len(runner.taken), stored(live), live.images()) == (2, None, {"db": {"v1"}})
-
-
-async def test_a_manager_of_an_earlier_version_takes_the_steps_itself(live: Live, runner: Runner) -> None:
-    """These are the requests of shoald 0.4.0, which also restarts the dependents itself."""
-    await live.deploy(service("db"), service("web", Spec={"Labels": {"shoal.depends-on": "db"}}))
-    await change(live, replace(live.view.cluster(), format=Format.FIFTH.value))
-    await write_restore(runner, "", record(DATA))
-    while await write_restore(runner, "r", record(DATA)):
-        await live.run(1)
-    await write_restore(runner, "r", record(replace(DATA, done=True, node_id="host1")))
-    await write_restore(runner, "r", None)
-    await live.run(2)
-    asked = {"services": ["shop_db"], "probed": [], "watched_for": 0, "data_as_of": 0}
-    members = await runner.call("POST", f"{PRIVATE}/members", asked)
-    assert [each["service"] for each in members if each["needs_restart"]] == ["shop_web"]
-    assert live.images() == {"db": {"v1"}, "web": {"v1"}}
