@@ -3,6 +3,7 @@
 import json
 from pathlib import Path
 
+from cluster.system.state_files import read_or_report
 from netplane.kernel.forwarding import SWITCHES, Origin
 from worker.migrations.changes import Change, Write
 
@@ -10,9 +11,7 @@ from worker.migrations.changes import Change, Write
 def claim_forwarding_of_unknown_origin(exec_root: Path) -> list[Change]:
     """Where 0.5.0 could not tell who turned forwarding on, it counts as Shoal's."""
     path = exec_root / "network" / "sysctls.json"
-    try:
-        ledger = json.loads(path.read_bytes())
-    except (OSError, ValueError):  # the network plane presumes the same without a ledger
+    if (ledger := read_or_report(path, json.loads, "forwarding counts as Shoal's")) is None:
         return []
     unknown = [name for name, each in ledger["forwarding"].items() if each["origin"] == "unknown"]
     for family in unknown:

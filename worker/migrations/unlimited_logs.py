@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from cluster.protocol.codec import UNREADABLE
+from cluster.system.state_files import read_or_report
 from worker.docker_root import DockerRoot
 from worker.logs.files import KEPT_NUMBERS, log_files, rotating_files
 from worker.logs.rotation import DEFAULT_SIZE, unbounded
@@ -36,8 +36,6 @@ def _kept(newest: Path) -> list[Change]:
     return [Rename(file, name) for file, name in zip(files, names, strict=False)]
 
 
-def _lacks_limit(config: Path) -> bool:
-    try:
-        return unbounded(decode_config(config.read_bytes()).log)
-    except (OSError, *UNREADABLE):  # the runtime reports it
-        return False
+def _lacks_limit(path: Path) -> bool:
+    config = read_or_report(path, decode_config, "the container's log is left as it is")
+    return config is not None and unbounded(config.log)
