@@ -16,7 +16,7 @@ from pathlib import Path
 
 from bench.cluster import IMAGE, SHOAL, Options, create, playground, remove, running, sleepers, until
 from bench.report import Bar, seconds
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
 from shoal.client.engine.requests import Engine
 from tests.suite import stalls
 

@@ -5,7 +5,7 @@ import time
 
 from bench.cluster import SHOAL, Json, Options, create, playground, remove, running, sleepers
 from bench.report import Bar, seconds
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
 from shoal.client.engine.requests import Engine
 
 REPLICAS = 100_000

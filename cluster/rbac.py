@@ -11,7 +11,7 @@ import msgspec
 
 from cluster.errors import Forbidden, InvalidArgument
 from cluster.seams import Random
-from cluster.values.stack_label import STACK as STACK
+from cluster.values.stack_label import STACK
 
 CALLER = "X-Shoal-Caller"
 """With this header a node names the caller to its manager, and a manager to the leader."""

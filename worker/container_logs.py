@@ -2,8 +2,8 @@
 
 from collections.abc import AsyncGenerator
 
+from cluster.protocol.log_lines import LogEntry
 from worker.logs.attributes import attributes
-from worker.logs.format import LogEntry
 from worker.logs.reader import LogQuery
 from worker.runtime.oci import OCIRuntime
 

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.options import Extension, Form, Labels, Option, Who
-from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.values.booleans import yes_or_no
+from cluster.values.stack_label import STACK
 
 LABEL = "shoal.depends-on"
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"

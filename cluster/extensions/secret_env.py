@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 from cluster.errors import InvalidArgument
 from cluster.extensions.options import Extension, Form, Labels, Option, Who
-from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, SecretReference, ServiceSpec
+from cluster.values.stack_label import STACK
 
 LABEL = "shoal.secret-env"
 MAX_VARIABLE = (128 << 10) - 1

@@ -17,7 +17,7 @@ from cluster.template.evaluate import Evaluator
 from cluster.template.functions import BUILTINS, Function
 from cluster.template.lexer import TemplateError
 from cluster.template.parser import parse
-from cluster.template.values import Record
+from cluster.values.records import Record
 
 __all__ = [
     "PAYLOAD_FUNCTIONS",

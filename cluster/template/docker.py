@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from cluster.template.functions import Function
 from cluster.template.lexer import TemplateError
 from cluster.template.values import text_of
-from cluster.values.records import Sourced as Sourced
+from cluster.values.records import Sourced
 
 
 class Labels(dict[str, object]):

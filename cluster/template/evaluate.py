@@ -7,7 +7,8 @@ from typing import NoReturn
 from cluster.template.functions import BUILTINS, Function
 from cluster.template.lexer import TemplateError
 from cluster.template.parser import Block, Call, Jump, Node, Operand, Output, Pipeline, Value
-from cluster.template.values import Record, text_of, truth, type_name
+from cluster.template.values import text_of, truth, type_name
+from cluster.values.records import Record
 
 MAX_WORK = 8 << 20
 """Rendering may take this many characters and steps; a secret or config has under a million characters."""

@@ -4,7 +4,8 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 
 from cluster.template.lexer import TemplateError
-from cluster.template.values import Record, equal, less, text_of, truth, type_name
+from cluster.template.values import equal, less, text_of, truth, type_name
+from cluster.values.records import Record
 
 Function = Callable[..., object]
 MAX_PADDING = 100_000  # characters that the widths in one call of printf may add

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import cast
 
 from cluster.template.lexer import TemplateError
-from cluster.values.records import Record as Record
+from cluster.values.records import Record
 
 
 def type_name(value: object) -> str:

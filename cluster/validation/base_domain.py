@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from cluster.errors import InvalidArgument
 from cluster.extensions.http import ACME, HOST, HTTP, PREFIX, TLS, acme_secret, http_route
 from cluster.objects.ingress import Ingress
-from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
+from cluster.values.stack_label import STACK
 
 VARIABLE = "SHOAL_HTTP_HOST"
 """The containers of a service that was given its host name have it in this variable."""

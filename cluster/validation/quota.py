@@ -5,7 +5,7 @@ from cluster.extensions.priority import MAX_PRIORITY
 from cluster.objects import Quota
 from cluster.quotas.measures import ALL_MEASURES, bounds
 from cluster.validation.specs import check_amount
-from cluster.validation.stack_pattern import MAX_STACK as MAX_STACK
+from cluster.validation.stack_pattern import MAX_STACK
 
 MAX_QUOTAS = 1000
 _MAX_INT64 = (1 << 63) - 1

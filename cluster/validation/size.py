@@ -12,9 +12,9 @@ from cluster.errors import InvalidArgument
 from cluster.extensions.depends_on import LABEL as DEPENDS_ON
 from cluster.extensions.http import PATH
 from cluster.objects import Cluster, Config, Network, Node, Secret, StoreObject, Volume
-from cluster.rbac import STACK
 from cluster.spec import ConfigSpec, SecretSpec, ServiceMode, ServiceSpec
 from cluster.spec.stored_form import with_defaults
+from cluster.values.stack_label import STACK
 
 MAX_OF_LABEL = {PATH: 1 << 10, DEPENDS_ON: 16 << 10, STACK: 255}
 """The values of these labels may have so many bytes."""

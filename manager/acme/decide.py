@@ -10,9 +10,10 @@ from cluster.extensions.http import acme_secret, http_routes
 from cluster.objects import Cluster, Node, Secret, Service
 from cluster.objects.ingress import Ingress
 from cluster.pki.http_certificates import certificate_of
-from cluster.rbac import CERTIFICATE_OF, DIRECTORY, STACK
+from cluster.rbac import CERTIFICATE_OF, DIRECTORY
 from cluster.seams import SECOND
 from cluster.spec.payload import payload_bytes
+from cluster.values.stack_label import STACK
 from manager.certificate_status import Validity
 from manager.store import View
 

@@ -2,9 +2,10 @@
 
 from cluster.objects import Secret
 from cluster.objects.ingress import Ingress
-from cluster.rbac import CERTIFICATE_OF, STACK
+from cluster.rbac import CERTIFICATE_OF
 from cluster.seams import SECOND
 from cluster.validation.base_domain import web_host
+from cluster.values.stack_label import STACK
 from manager.controller.board import Board
 
 ASKED_FOR = 600 * SECOND

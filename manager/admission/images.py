@@ -6,9 +6,9 @@ from cluster.errors import Forbidden, InvalidArgument, NotFound
 from cluster.objects import ClusterImage
 from cluster.objects.cluster_image import images_of, names_in
 from cluster.objects.user import team_stacks
-from cluster.rbac import STACK
 from cluster.spec import Placement, ServiceSpec
 from cluster.values.cluster_images import DOMAIN, is_of_stack, pinned, short
+from cluster.values.stack_label import STACK
 from manager.images.needs import may_run
 from manager.store import View
 

@@ -8,8 +8,8 @@ from cluster.extensions.network_policy import NOT_ENFORCED, policy
 from cluster.networks.drivers import BRIDGE, HOST
 from cluster.objects import Network
 from cluster.objects.user import team_stacks
-from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
+from cluster.values.stack_label import STACK
 from manager.store import View
 
 

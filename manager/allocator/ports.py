@@ -8,8 +8,8 @@ from cluster.errors import InvalidArgument, Unavailable
 from cluster.networks.encryption import data_path_ports
 from cluster.objects import Node, ReplicatedVolume, Service
 from cluster.objects.user import is_kept_apart
-from cluster.rbac import STACK
 from cluster.spec import EndpointSpec, PortConfig
+from cluster.values.stack_label import STACK
 from cluster.volumes import tunnels
 from manager.constraint.ingress import ingress_of
 from manager.store import View

@@ -4,12 +4,12 @@ from cluster.errors import InvalidArgument
 from cluster.extensions.http import ACME, HOST, OFF, PASSWORD, PATH, TLS, HttpRoute, http_routes, routed_names
 from cluster.objects import Secret, Service
 from cluster.pki.http_certificates import certificate_of, covers
-from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.payload import payload_bytes
 from cluster.validation.base_domain import shared_certificate, web_host
 from cluster.values.booleans import yes_or_no
 from cluster.values.htpasswd import users_of
+from cluster.values.stack_label import STACK
 from manager.constraint.ingress import ingress_of
 from manager.store import View
 from manager.store.service_keys import route_key

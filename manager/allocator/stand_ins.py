@@ -7,8 +7,9 @@ from msgspec.structs import replace
 from cluster.extensions.http import HttpRoute, http_routes
 from cluster.objects import Secret, Service
 from cluster.objects.service import StandIn
-from cluster.rbac import CERTIFICATE_OF, SHARED, STACK
+from cluster.rbac import CERTIFICATE_OF, SHARED
 from cluster.spec import ServiceSpec
+from cluster.values.stack_label import STACK
 from manager.certificate_status import is_for_another, public_part, validity_of
 from manager.store import View
 from manager.store.tables import stack_of

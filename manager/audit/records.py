@@ -31,10 +31,11 @@ from cluster.objects import (
 )
 from cluster.objects.ingress import Edge, Ingress
 from cluster.quotas.measures import quota_text
-from cluster.rbac import SHOAL, STACK, Caller
+from cluster.rbac import SHOAL, Caller
 from cluster.seams import Random
 from cluster.spec.differences import Difference, differences
 from cluster.spec.stored_form import with_defaults
+from cluster.values.stack_label import STACK
 from manager.audit.backups import backup_changes
 from manager.audit.previous_specs import (
     SMALL,

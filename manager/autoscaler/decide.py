@@ -13,7 +13,8 @@ from typing import NamedTuple
 
 from cluster.extensions.autoscaling import DOWN_AFTER, MAX, MIN, UP_AFTER, Scaling
 from cluster.seams import SECOND
-from manager.explain.formatting import many, span
+from cluster.values.quantities import span
+from manager.explain.formatting import many
 
 TOLERANCE = 0.1
 """A load that is no farther from its target changes nothing."""

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 from cluster.ids import new_id
 from cluster.objects import DataMove, Service, Task, TaskStatus
-from cluster.rbac import STACK
 from cluster.seams import Random
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from manager.data.bundles import wanted_tasks
 from manager.data.writers import stack_in
 from manager.store import View

@@ -15,11 +15,11 @@ from cluster.extensions.sidecar import owner_of
 from cluster.objects import Config, DeploymentStep, ReplicatedVolume, Secret, Service
 from cluster.objects.deployment import Stage, StepAction, StepKind, StepState
 from cluster.objects.deployment_policy import Kind
-from cluster.rbac import STACK, Caller
+from cluster.rbac import Caller
 from cluster.spec import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec, ServiceSpec, VolumeSpec
 from cluster.validation.handover import claims
 from cluster.validation.specs import mode_word
-from cluster.values.stack_label import KEEPS_FILES
+from cluster.values.stack_label import KEEPS_FILES, STACK
 from cluster.volumes.task_data import mount_key
 from manager.admission.host_names import named
 from manager.admission.kept_settings import with_project_settings

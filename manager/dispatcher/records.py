@@ -25,13 +25,14 @@ from cluster.protocol.dataplane import (
     overhead,
     port_name,
 )
-from cluster.rbac import STACK, Teams
+from cluster.rbac import Teams
 from cluster.spec.payload import payload_bytes
 from cluster.states import NodeState, TaskReason, TaskState
 from cluster.validation.ipam import MIN_MTU, MIN_MTU6, MTU_OPTION
 from cluster.values.htpasswd import users_of
 from cluster.values.ports import Protocol
 from cluster.values.quantities import whole
+from cluster.values.stack_label import STACK
 from cluster.volumes.host_names import has_data
 from manager.allocator.shared_ports import as_routed
 from manager.allocator.stand_ins import former_certificates

@@ -3,9 +3,10 @@
 from collections.abc import Iterable
 
 from cluster.objects import Service
+from cluster.values.quantities import span
 from manager.certificate_status import CertificateStatus, statuses
 from manager.controller.board import CERTIFICATES, Board
-from manager.explain.formatting import many, span
+from manager.explain.formatting import many
 from manager.store import View
 
 MAX_TOLD = 5

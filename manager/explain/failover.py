@@ -7,6 +7,7 @@ from cluster.extensions.failover import AFTER, LABEL, NEVER
 from cluster.extensions.storage.data import is_guarded
 from cluster.objects import Node, ReplicatedVolume, Service, Task
 from cluster.states import NodeState
+from cluster.values.quantities import span
 from cluster.volumes.local_data import has_local_volumes
 from cluster.volumes.replicated import follows_task
 from manager.constraint.enforcer import available, unfit
@@ -17,7 +18,7 @@ from manager.data.placement import data_rule
 from manager.data.replacements import ABANDON
 from manager.data.writers import labels_of
 from manager.explain.data import DataFault, LeftData, diverged_data, two_servers, unguarded_faults
-from manager.explain.formatting import host, node_argument, place, span
+from manager.explain.formatting import host, node_argument, place
 from manager.failover.awaited import Waiting
 from manager.failover.data_node import LocalData, keeps_to_data
 from manager.failover.delay import pinned

@@ -1,7 +1,6 @@
 """These functions format times, sizes and names for sentences."""
 
 from cluster.objects import Node, Task
-from cluster.values.quantities import span as span
 from manager.data.node_names import argument_for
 from manager.store import View
 

@@ -10,11 +10,12 @@ from cluster.objects import AuditRecord, Node, Service, Task, UpdateStatus
 from cluster.spec import ServiceSpec, effective
 from cluster.states import NodeState, TaskState, UpdateState
 from cluster.validation.specs import mode_word
+from cluster.values.quantities import span
 from manager.controller.board import AUTOSCALER, WHOLE, Board
 from manager.data.moving import describe, moves_of
 from manager.explain.certificates import certificate_next, certificate_problems
 from manager.explain.failover import left_data
-from manager.explain.formatting import host, many, span
+from manager.explain.formatting import host, many
 from manager.explain.http import mistaken, unreached
 from manager.explain.jobs import job_advice, job_reasons
 from manager.explain.leaving import stays

@@ -12,13 +12,14 @@ from cluster.extensions.task_ends import STAYS_UNREADY
 from cluster.objects import Node, ReplicatedVolume, Service, Task, TaskStatus
 from cluster.spec import effective
 from cluster.states import NodeState, RestartCondition, TaskReason, TaskState
+from cluster.values.quantities import span
 from cluster.volumes.replicated import volumes_of
 from cluster.volumes.task_data import data_of
 from manager.data.hold import Hold
 from manager.data.remedies import remedies
 from manager.data.renamed_nodes import naming_back
 from manager.explain.failover import left_data_of, wait_for
-from manager.explain.formatting import host, many, place, span
+from manager.explain.formatting import host, many, place
 from manager.explain.runs import ended_before, failure_advice, how_it_ended, siblings
 from manager.explain.snapshot import NoChance, snapshot_of
 from manager.orchestrator.jobs.global_job import is_global_job

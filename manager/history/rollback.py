@@ -18,13 +18,13 @@ from cluster.extensions.http import named_secrets
 from cluster.extensions.keep_images import LABEL as KEEP_IMAGES
 from cluster.objects import ClusterImage, Config, Network, Node, Secret, Service, StoreObject
 from cluster.objects.cluster_image import images_of
-from cluster.rbac import STACK
 from cluster.seams import Random
 from cluster.spec import ConfigReference, NetworkAttachmentConfig, SecretReference, SecretSpec, ServiceSpec
 from cluster.spec.network import NetworkSpec
 from cluster.spec.settings import ConfigSpec
 from cluster.validation.specs import mode_word
 from cluster.values.cluster_images import short
+from cluster.values.stack_label import STACK
 from manager.images.problems import why_lost
 from manager.planning import Proposal, propose
 from manager.planning.proposal import Applied

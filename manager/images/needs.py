@@ -11,13 +11,13 @@ from cluster.objects import AuditRecord, ClusterImage, Node, Service, Task
 from cluster.objects.cluster_image import images_of
 from cluster.objects.user import team_stacks
 from cluster.protocol.images import Inventory, Orders
-from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec, TaskSpec
 from cluster.states import Role
 from cluster.system.wall_clock import AgeGuard
 from cluster.values.cluster_images import DOMAIN, is_cluster_image
 from cluster.values.reference import Reference
+from cluster.values.stack_label import STACK
 from manager.audit.previous_specs import specified
 from manager.images.holders import up
 from manager.store import View

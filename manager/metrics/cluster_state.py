@@ -11,10 +11,10 @@ from prometheus_client.metrics_core import Metric
 from cluster.objects import Config, Network, Node, Secret, Service, Task
 from cluster.objects.backup import BACKUP, CHECK
 from cluster.pki.root_ca import load
-from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState, UpdateState
 from cluster.telemetry.metrics import Values, alone, gauge
+from cluster.values.stack_label import STACK
 from manager.certificate_status import statuses
 from manager.orchestrator.jobs.job import is_job
 from manager.orchestrator.jobs.job_outcome import present_run, problems

@@ -21,7 +21,8 @@ from cluster.objects import Cluster
 from cluster.objects.notifications import Channel
 from cluster.seams import SECOND, Clock
 from cluster.system.state_files import json_of, read_or_report
-from manager.explain.formatting import host, span
+from cluster.values.quantities import span
+from manager.explain.formatting import host
 from manager.health import ClusterHealth
 from manager.store import Store
 

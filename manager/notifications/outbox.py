@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from cluster.objects.notifications import Channel
 from cluster.seams import SECOND, Clock
-from manager.explain.formatting import span
+from cluster.values.quantities import span
 from manager.notifications.formats import Message, format_of, minimal
 from manager.notifications.news import Delivery, News
 from manager.notifications.outcome import RETRY, Outcome

@@ -10,7 +10,6 @@ from manager.notifications.decide import Change
 from manager.notifications.formats import FORMATS, Message, format_of
 from manager.notifications.mail import read_account, submit
 from manager.notifications.news import News
-from manager.notifications.outcome import RETRY as RETRY
 from manager.notifications.outcome import Outcome
 from manager.notifications.post import post
 

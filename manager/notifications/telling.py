@@ -7,7 +7,7 @@ from cluster.objects import Node
 from cluster.objects.notifications import Channel, Told
 from cluster.states import NodeState
 from cluster.values.problem import Area, Problem
-from manager.explain.formatting import span
+from cluster.values.quantities import span
 from manager.notifications.decide import FREE_RETURNS, MAX_TOLD, Change, end_hold, levels
 from manager.notifications.news import News
 from manager.problems.channels import channel_key

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 
 from cluster.objects import Cluster, Service, Task
 from cluster.objects.user import team_stacks
-from cluster.rbac import STACK
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from manager.controller.plan import Plan
 from manager.orchestrator.snapshot import ServiceSnapshot, Slot
 

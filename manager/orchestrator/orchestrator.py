@@ -4,10 +4,10 @@ import msgspec
 
 from cluster.objects import Cluster, ClusterImage, DataMove, Node, Service, Task
 from cluster.objects.user import team_stacks
-from cluster.rbac import STACK, Teams
+from cluster.rbac import Teams
 from cluster.seams import SECOND, Clock, Random
 from cluster.states import TaskState
-from cluster.values.stack_label import DEFAULTS
+from cluster.values.stack_label import DEFAULTS, STACK
 from manager.controller.base import Controller
 from manager.controller.events import node_matters
 from manager.controller.plan import Plan

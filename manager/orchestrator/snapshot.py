@@ -22,11 +22,10 @@ from cluster.objects import (
     quota_of,
 )
 from cluster.objects.task import Expectation
-from cluster.rbac import STACK
 from cluster.seams import Random
 from cluster.spec import DriverConfig, EndpointSpec, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState, UpdateState
-from cluster.values.stack_label import DEFAULTS
+from cluster.values.stack_label import DEFAULTS, STACK
 from cluster.volumes.finishing import makes_way
 from cluster.volumes.local_data import started
 from manager.constraint.enforcer import violation

@@ -6,11 +6,10 @@ import msgspec
 
 from cluster.extensions.registry import is_carried
 from cluster.objects import Config, Secret
-from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.payload import is_template, payload_bytes
 from cluster.template.labels import labels_read
-from cluster.values.stack_label import DEFAULTS, EXPOSE, KEEPS_FILES, OVERLAPS, SHARES
+from cluster.values.stack_label import DEFAULTS, EXPOSE, KEEPS_FILES, OVERLAPS, SHARES, STACK
 from manager.store import View
 
 SPARE = 2048

@@ -7,10 +7,11 @@ from cluster.extensions.http import routed_names
 from cluster.objects import Network, Node, Service, Task
 from cluster.protocol.usage import Rate
 from cluster.quotas.task_limits import task_limits
-from cluster.rbac import STACK, Caller, UserRole
+from cluster.rbac import Caller, UserRole
 from cluster.states import NodeState, TaskState
 from cluster.validation.specs import mode_word
 from cluster.values.problem import Problem
+from cluster.values.stack_label import STACK
 from cluster.values.task_output import with_quote
 from manager.controller.board import AUTOSCALER, Board
 from manager.dispatcher.queries.observed import Observed

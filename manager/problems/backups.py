@@ -11,8 +11,9 @@ from cluster.seams import SECOND
 from cluster.states import NodeState
 from cluster.system.wall_clock import is_doubtful
 from cluster.values.problem import AFTER_NODE_DOWN, Area, Kind, Level, Problem
+from cluster.values.quantities import span
 from manager.backup.schedule import AFTER_FAILURE, can_run, next_time
-from manager.explain.formatting import host, sentence, span
+from manager.explain.formatting import host, sentence
 from manager.problems.snapshot import Detector, Snapshot
 from manager.restores.origins import WRITES
 from manager.store import View

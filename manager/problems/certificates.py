@@ -4,9 +4,10 @@ from collections.abc import Iterator
 
 from cluster.objects.notifications import Told
 from cluster.values.problem import Area, Kind, Level, Problem
+from cluster.values.quantities import span
 from manager.certificate_status import statuses
 from manager.explain.certificates import bad_certificates
-from manager.explain.formatting import sentence, span
+from manager.explain.formatting import sentence
 from manager.problems.snapshot import Detector, Snapshot
 from manager.store.tables import stack_of
 

@@ -4,7 +4,8 @@ from cluster.objects import Network, Node, ReplicatedVolume, Service
 from cluster.objects.base import StoreObject
 from cluster.objects.notifications import Told
 from cluster.values.problem import OTHER, Problem
-from manager.explain.formatting import sentence, span
+from cluster.values.quantities import span
+from manager.explain.formatting import sentence
 from manager.problems.detectors import DETECTORS, KINDS
 from manager.problems.monitor import Look
 from manager.problems.shares import SUMMARY

@@ -6,9 +6,10 @@ from cluster.objects import Node
 from cluster.objects.notifications import Told
 from cluster.states import NodeState, Role
 from cluster.values.problem import Area, Kind, Level, Problem
+from cluster.values.quantities import span
 from manager import health
 from manager.dispatcher.queries.observed import Observed
-from manager.explain.formatting import host, span
+from manager.explain.formatting import host
 from manager.health import ClusterHealth, ManagerHealth
 from manager.problems.nodes import acting_role
 from manager.problems.snapshot import Detector, Snapshot

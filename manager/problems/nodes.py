@@ -15,11 +15,11 @@ from cluster.seams import SECOND
 from cluster.states import Availability, NodeState, Role, TaskState
 from cluster.system.wall_clock import is_recent
 from cluster.values.problem import Area, Kind, Level, Problem
-from cluster.values.quantities import amount
+from cluster.values.quantities import amount, span
 from manager.addresses import manager_addresses
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Used
-from manager.explain.formatting import host, node_argument, place, sentence, span
+from manager.explain.formatting import host, node_argument, place, sentence
 from manager.guidance import SET_CLOCK, skew_text
 from manager.orchestrator.give_up import joined_anew
 from manager.problems.published import Publishers

@@ -9,11 +9,12 @@ from cluster.errors import Conflict, FailedPrecondition, Forbidden, InvalidArgum
 from cluster.extensions.depends_on import depends_on, whole_name
 from cluster.extensions.http import ACME, is_acme_secret
 from cluster.objects import Config, Network, Secret, Service, StoreObject, Volume
-from cluster.rbac import STACK, WILDCARD, Caller, has_prefix
+from cluster.rbac import WILDCARD, Caller, has_prefix
 from cluster.spec import ServiceSpec
 from cluster.states import TaskState
 from cluster.validation.base_domain import is_of_stack, is_reserved, own_host
 from cluster.validation.ipam import check_subnets_free
+from cluster.values.stack_label import STACK
 from manager.allocator.ports import ports_of
 from manager.constraint.ingress import ingress_of
 from manager.rbac.owners import Owners, is_taken, routes_of

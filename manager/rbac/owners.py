@@ -12,10 +12,11 @@ from msgspec.structs import replace
 from cluster.extensions.http import http_routes
 from cluster.objects import Node, ReplicatedVolume, Service, Volume
 from cluster.objects.user import team_stacks
-from cluster.rbac import SHARED, STACK, matches, patterns_of, stack_by_pattern
+from cluster.rbac import SHARED, matches, patterns_of, stack_by_pattern
 from cluster.spec import Mount, ServiceSpec
 from cluster.states import UpdateState
 from cluster.values.booleans import yes_or_no
+from cluster.values.stack_label import STACK
 from cluster.volumes.holdings import holdings
 from cluster.volumes.task_data import mount_key
 from manager.allocator.ports import ports_of

@@ -42,7 +42,7 @@ from cluster.quotas.measures import (
 )
 from cluster.quotas.stored import OLD_VERSIONS
 from cluster.quotas.task_limits import limits_with
-from cluster.rbac import SHARED, STACK, Stacks, stack_by_pattern
+from cluster.rbac import SHARED, Stacks, stack_by_pattern
 from cluster.spec import (
     CapacityRange,
     EndpointSpec,
@@ -53,6 +53,7 @@ from cluster.spec import (
     ServiceSpec,
 )
 from cluster.values.booleans import yes_or_no
+from cluster.values.stack_label import STACK
 from manager.allocator.ports import ingress_ports
 from manager.constraint import expression
 from manager.failover.awaited import on_down_node

@@ -21,8 +21,9 @@ from cluster.objects import (
     Volume,
 )
 from cluster.objects.deployment import DeploymentStatus, Fate, RemovalPhase
-from cluster.rbac import STACK, Caller
+from cluster.rbac import Caller
 from cluster.seams import Random
+from cluster.values.stack_label import STACK
 from manager.admission.predecessors import remember_specs
 from manager.audit.records import record_removal
 from manager.deployments.images.logins import remember_images

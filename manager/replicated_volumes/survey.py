@@ -11,8 +11,8 @@ from cluster.databases.table import REDIS
 from cluster.extensions.backup import EXCLUDE, excludes
 from cluster.extensions.database import KIND, NONE
 from cluster.objects import DataClaim, Deployment, Node, ReplicatedVolume, Service, Task
-from cluster.rbac import STACK
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from cluster.volumes import replicated
 from cluster.volumes.backup import DATA_MISSING, NODE_DOWN, Host, Survey, VolumeSource
 from cluster.volumes.holdings import holdings

@@ -17,8 +17,8 @@ from cluster.objects.restore import (
     undo_command,
 )
 from cluster.states import NodeState
+from cluster.values.quantities import span
 from manager.deployments.restored.undoable import earlier_services, obstacles, releases_since, writes_of
-from manager.explain.formatting import span
 from manager.planning.comparison import listed
 from manager.restores.undoing import record_back_to, undoing, why_no_origin
 from manager.store import View

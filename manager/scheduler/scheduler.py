@@ -25,9 +25,9 @@ from cluster.objects import (
     Volume,
 )
 from cluster.objects.user import is_kept_apart
-from cluster.rbac import STACK
 from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from manager.controller.loop import AGAIN, ControlLoop, subject_of
 from manager.controller.retries import Write
 from manager.data.claims import assign

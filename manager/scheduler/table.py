@@ -13,9 +13,9 @@ from cluster.extensions.autoscaling import replicas
 from cluster.extensions.min_running import min_running
 from cluster.extensions.priority import priority
 from cluster.objects import Cluster, Network, Node, ReplicatedVolume, Service, StoreObject, Task, Volume
-from cluster.rbac import STACK
 from cluster.spec import Placement, TaskSpec
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from cluster.volumes.local_data import local_volumes
 from manager.constraint import expression
 from manager.controller.loop import Reading

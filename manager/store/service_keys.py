@@ -11,10 +11,10 @@ from cluster.extensions.http import http_routes
 from cluster.extensions.rebalance import may_move
 from cluster.extensions.sidecar import owner_of
 from cluster.objects import Service
-from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.image_names import repository_of
 from cluster.values.logins import registry_in
+from cluster.values.stack_label import STACK
 from cluster.volumes.file_servers import is_file_server
 from cluster.volumes.task_data import mount_key
 

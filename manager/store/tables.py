@@ -31,8 +31,8 @@ from cluster.objects.data_claim import slot_name
 from cluster.objects.deployment import is_final_check
 from cluster.quotas.measures import Measure
 from cluster.quotas.stored import VERSION_OF, WEIGHTLESS, same_weight, weight
-from cluster.rbac import STACK
 from cluster.spec import NetworkAttachmentConfig, TaskSpec
+from cluster.values.stack_label import STACK
 from cluster.volumes.holdings import holdings
 from cluster.volumes.task_data import mount_key
 from manager.store.node_keys import condition_keys

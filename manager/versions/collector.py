@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import cast
 
 from cluster.objects import Config, DeploymentStep, Secret, Service, Task
-from cluster.rbac import STACK
 from cluster.seams import SECOND, Clock
+from cluster.values.stack_label import STACK
 from manager.controller.base import Controller
 from manager.controller.plan import Change, Plan
 from manager.rbac import record_own

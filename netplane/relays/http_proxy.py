@@ -37,20 +37,9 @@ from netplane.relays.http_config import (
     certificate_list,
 )
 from netplane.relays.http_counts import Counts
-from netplane.relays.http_launch import MISSING, PROGRAM, USER, program
+from netplane.relays.http_launch import PROGRAM, program
 from netplane.relays.http_layout import OWNERS, ROUTES, STATE, lacks_spares, map_commands, map_text
 from netplane.relays.http_process import CERTIFICATES, Handle, Process
-
-__all__ = [
-    "MISSING",
-    "PROGRAM",
-    "USER",
-    "CertificateRefused",
-    "HttpProxy",
-    "OptionsRefused",
-    "PortTaken",
-    "program",
-]
 
 log = logging.getLogger("shoal.netplane")
 

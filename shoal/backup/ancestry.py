@@ -24,18 +24,9 @@ from cluster.objects.ancestry import Ancestry, Rival
 from cluster.objects.backup import MAX_LINES
 from cluster.objects.restore import Restore
 from cluster.seams import SECOND
+from manager.backup.manifest import Manifest, Origin
 from shoal.backup.catalog import Entry
-from shoal.backup.manifest import (
-    MANIFEST_TAG,
-    TAG,
-    Manifest,
-    Origin,
-    is_manifest,
-    order_of,
-    origin_of,
-    read_manifest,
-    tag_of,
-)
+from shoal.backup.manifest import MANIFEST_TAG, TAG, is_manifest, order_of, origin_of, read_manifest, tag_of
 from shoal.backup.node import ThisNode
 from shoal.backup.restic import Repository, Snapshot
 from shoal.backup.restic_process import ResticError

@@ -15,9 +15,8 @@ from cluster.volumes import calls
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.capture import Captured, Group, Groups, Rank, Step
 from cluster.volumes.replicated import DRIVER, Locate, Located
-from shoal.backup.manifest import Layers, VolumePart
+from manager.backup.manifest import Layers, Stored, VolumePart
 from shoal.backup.node import ThisNode
-from shoal.backup.restic import Stored
 from shoal.backup.restic_process import ResticError
 from shoal.backup.storing import Destination
 from shoal.backup.volumes import ordered, read_volume

@@ -11,20 +11,11 @@ import msgspec
 
 from cluster.system.state_files import json_of, read_or_report, write_durably
 from cluster.values.cluster_images import short
+from manager.backup.manifest import Manifest, Missing, Origin, Stored, VolumePart
 from shoal.backup.left_out import summarized
-from shoal.backup.manifest import (
-    Manifest,
-    Missing,
-    Origin,
-    VolumePart,
-    is_manifest,
-    order_of,
-    read_manifest,
-    skipped_before,
-    tag_of,
-)
+from shoal.backup.manifest import is_manifest, order_of, read_manifest, skipped_before, tag_of
 from shoal.backup.pins import pins
-from shoal.backup.restic import Repository, Snapshot, Stored
+from shoal.backup.restic import Repository, Snapshot
 
 
 class Part(msgspec.Struct, frozen=True):

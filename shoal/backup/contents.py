@@ -10,18 +10,18 @@ from cluster.api.request_body import converted
 from cluster.databases import dumps
 from cluster.engine_json import Json
 from cluster.objects.restore import Restore
-from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
+from cluster.values.stack_label import STACK
+from cluster.volumes.backup import VolumeSource
+from manager.backup.manifest import DumpPart, ImagePart, Missing, Stored, VolumePart
 from shoal.backup import redis
 from shoal.backup.capturing import captures_of
 from shoal.backup.coverage import mounts_left_out, others_left_out, volumes_of
 from shoal.backup.dumps import read_dump
 from shoal.backup.images import list_images
-from shoal.backup.manifest import DumpPart, ImagePart, Missing, VolumePart
 from shoal.backup.node import ThisNode
-from shoal.backup.restic import Stored
 from shoal.backup.storing import Inventory, Source
-from shoal.backup.volumes import VolumeSource, ask_nodes, read_volume
+from shoal.backup.volumes import ask_nodes, read_volume
 
 
 class ClusterContents:

@@ -12,11 +12,11 @@ from msgspec.structs import replace
 
 from cluster.engine_json import Json
 from cluster.extensions.storage.data import is_guarded
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
 from cluster.volumes.backup import DATA_MISSING, Held, OtherData, Survey, VolumeSource
 from cluster.volumes.replicated import DRIVER
+from manager.backup.manifest import Missing
 from manager.explain.formatting import many
-from shoal.backup.manifest import Missing
 
 UNUSED = "no service or container writes to it"
 _NAMED_ONLY = "backups include only named volumes"

@@ -8,9 +8,8 @@ from cluster.engine_json import Json
 from cluster.errors import ShoalError
 from cluster.objects import ClusterImage
 from cluster.values.cluster_images import is_cluster_image, pinned, reference_of, short
-from shoal.backup.manifest import ImagePart, Missing
+from manager.backup.manifest import ImagePart, Missing, Stored
 from shoal.backup.node import ThisNode
-from shoal.backup.restic import Stored
 from shoal.backup.storing import Inventory, Source
 
 _LOST = "no available node has this image. Start a node that has it, or run `shoal deploy` to rebuild it"

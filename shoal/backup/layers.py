@@ -9,8 +9,9 @@ import contextlib
 import logging
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
+from manager.backup.manifest import Manifest, Origin, VolumePart
 from shoal.backup.catalog import list_backups
-from shoal.backup.manifest import TAG, Manifest, Origin, VolumePart, is_manifest, read_manifest, tag_of
+from shoal.backup.manifest import TAG, is_manifest, read_manifest, tag_of
 from shoal.backup.restic import Repository
 from shoal.backup.restic_process import Damaged, ResticError
 from shoal.backup.settings import Opened

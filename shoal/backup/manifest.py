@@ -13,18 +13,14 @@ import msgspec
 from cluster.errors import NotFound
 from cluster.seams import SECOND
 from cluster.system.wall_clock import MAX_GAP, dates_after, is_future
-from manager.backup.manifest import LAYERED_VERSION as LAYERED_VERSION
-from manager.backup.manifest import VERSION as VERSION
-from manager.backup.manifest import DumpPart as DumpPart
-from manager.backup.manifest import ImagePart as ImagePart
-from manager.backup.manifest import Layers as Layers
-from manager.backup.manifest import Manifest as Manifest
-from manager.backup.manifest import Missing as Missing
-from manager.backup.manifest import Origin as Origin
-from manager.backup.manifest import VolumePart as VolumePart
-from manager.backup.manifest import stand_in as stand_in
-from manager.backup.manifest import volume_key as volume_key
-from shoal.backup.restic import Repository, Snapshot, Stored
+from manager.backup.manifest import (
+    LAYERED_VERSION,
+    VERSION,
+    Manifest,
+    Origin,
+    Stored,
+)
+from shoal.backup.restic import Repository, Snapshot
 from shoal.backup.restic_process import ResticError
 
 TAG = "shoal"

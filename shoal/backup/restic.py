@@ -16,7 +16,7 @@ import msgspec
 
 from cluster.objects.backup import BackupStore
 from cluster.validation.backup import check_store
-from manager.backup.manifest import Stored as Stored
+from manager.backup.manifest import Stored
 from shoal.backup.restic_process import (
     OPEN_SECONDS,
     PIECE,

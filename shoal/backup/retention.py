@@ -11,8 +11,9 @@ from cluster.objects.backup import BACKUP, BackupSettings, Retention
 from cluster.seams import SECOND
 from cluster.system.wall_clock import GRACE, MAX_GAP
 from cluster.validation.backup import schedule_of
+from manager.backup.manifest import Missing, stand_in
 from shoal.backup.catalog import Entry
-from shoal.backup.manifest import Missing, is_manifest, stand_in, tag_of
+from shoal.backup.manifest import is_manifest, tag_of
 from shoal.backup.restic import Snapshot
 
 log = logging.getLogger("shoal.daemon.backup")

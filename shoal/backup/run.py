@@ -19,28 +19,18 @@ from cluster.objects.backup import (
     VolumeBackup,
 )
 from cluster.validation.backup import schedule_of
+from manager.backup.manifest import Manifest, Origin
 from shoal.backup.ancestry import Comparer, Lines
 from shoal.backup.catalog import list_backups
 from shoal.backup.left_out import summarized
-from shoal.backup.manifest import (
-    TAG,
-    Manifest,
-    Origin,
-    find_manifest,
-    is_manifest,
-    listing,
-    tag_of,
-    write_manifest,
-)
+from shoal.backup.manifest import TAG, find_manifest, is_manifest, listing, tag_of, write_manifest
 from shoal.backup.pins import pins
 from shoal.backup.restic import Snapshot
 from shoal.backup.restic_process import Damaged, Full, Locked, ResticError
 from shoal.backup.retention import expired, retained
 from shoal.backup.room import Stuck, delete, despite_full, with_room
 from shoal.backup.settings import Opened
-from shoal.backup.storing import SILENCE_SECONDS, UNSAVED, Contents, Control, Inventory, Source, Storing
-
-__all__ = ["SILENCE_SECONDS", "Contents", "Control", "Inventory", "Run", "Source", "result_of"]
+from shoal.backup.storing import UNSAVED, Contents, Control, Storing
 
 log = logging.getLogger("shoal.daemon.backup")
 

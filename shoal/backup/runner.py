@@ -20,8 +20,9 @@ from shoal.backup.ancestry import Comparer
 from shoal.backup.contents import ClusterContents
 from shoal.backup.node import Manager, ThisNode
 from shoal.backup.restic import STALE_LOCK_SECONDS, Repository
-from shoal.backup.run import Control, Run
+from shoal.backup.run import Run
 from shoal.backup.settings import open_store, read_record
+from shoal.backup.storing import Control
 
 log = logging.getLogger("shoal.daemon.backup")
 

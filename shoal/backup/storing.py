@@ -20,19 +20,19 @@ from cluster.objects.backup import (
 from cluster.seams import SECOND
 from cluster.values.quantities import duration_text
 from cluster.values.task_output import quote_of
-from shoal.backup.layers import EarlierParts
-from shoal.backup.manifest import (
+from manager.backup.manifest import (
     LAYERED_VERSION,
-    STATE_FILE,
     VERSION,
     DumpPart,
     ImagePart,
     Manifest,
     Missing,
+    Stored,
     VolumePart,
-    tags,
 )
-from shoal.backup.restic import Repository, Stored
+from shoal.backup.layers import EarlierParts
+from shoal.backup.manifest import STATE_FILE, tags
+from shoal.backup.restic import Repository
 from shoal.backup.restic_process import ResticError
 from shoal.backup.settings import Opened
 

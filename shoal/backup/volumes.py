@@ -29,19 +29,6 @@ from worker.api.caller import ASKS
 from worker.replicated_volumes.copying.link import HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.copying.pipes import PIECE
 
-__all__ = [
-    "VolumeSource",
-    "VolumeTarget",
-    "claimed_data",
-    "discard",
-    "held_volumes",
-    "list_volumes",
-    "put_back",
-    "read_volume",
-    "room_for",
-    "write_volume",
-]
-
 _NODES_AT_ONCE = 8
 _HELLO_SECONDS = 30.0
 _REPORT_SECONDS, _POLL_SECONDS = 60.0, 0.25

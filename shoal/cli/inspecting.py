@@ -10,8 +10,9 @@ from msgspec import inspect
 
 from cluster.spec.base import UNKNOWN_FIELDS
 from cluster.template import Record, render
-from cluster.template.docker import FUNCTIONS, Labels, Sourced
+from cluster.template.docker import FUNCTIONS, Labels
 from cluster.values.quantities import duration_text
+from cluster.values.records import Sourced
 from shoal.cli.output import print_data, print_json, print_line, to_terminal
 from shoal.cli.template_values import fill
 from shoal.client.engine.requests import Json

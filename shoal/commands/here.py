@@ -17,20 +17,6 @@ if TYPE_CHECKING:
     from shoal.compose.project.environments import Environment
     from shoal.compose.project.loading import Project
 
-__all__ = [
-    "check_owner",
-    "environment",
-    "environment_option",
-    "folder",
-    "load",
-    "name_source",
-    "own_name",
-    "project_options",
-    "stack_name",
-    "stack_option",
-    "with_services",
-]
-
 
 class NoEnvironment(InvalidArgument):
     """The project's files ask for an environment, and none is named."""

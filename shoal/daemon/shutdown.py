@@ -12,11 +12,11 @@ from pathlib import Path
 
 from cluster.seams import SECOND
 from cluster.spec.effective import stop_grace_period
+from cluster.values.container_ids import container_id
 from shoal.daemon.swarm.parts import SwarmParts
 from worker import syscalls
 from worker.agent.halt_order import longest_wait
 from worker.containers.containers import Containers
-from worker.model.task_ids import container_id
 
 log = logging.getLogger("shoal.daemon")
 

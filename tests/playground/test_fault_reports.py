@@ -9,7 +9,7 @@ from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver import Chrome
 from selenium.webdriver.common.by import By
 
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
 from tests.support.browser import at_loopback, browser, browser_program
 from tests.support.cfssl import CertificateAuthority, pem
 from tests.support.cluster import Cluster, eventually, playground

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
 from tests.support.cluster import Cluster, eventually
 from tests.support.network_trace import own, traced
 

@@ -9,6 +9,7 @@ from cluster.objects import ContainerStatus, Task
 from cluster.protocol.dataplane import DataplaneChanges
 from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.states import TaskReason
+from cluster.values.container_ids import container_id
 from cluster.values.stack_label import DEFAULTS
 from cluster.volumes.replicated import volumes_of
 from tests.simulator.loop import Process
@@ -30,7 +31,6 @@ from worker.agent.executor import (
     TaskRejected,
     ignore_obstacle,
 )
-from worker.model.task_ids import container_id
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 

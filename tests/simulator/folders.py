@@ -12,11 +12,11 @@ from msgspec.structs import replace
 
 from cluster.errors import Conflict, NotFound
 from cluster.objects import SetAside
+from cluster.values.container_ids import container_id
 from cluster.volumes.leases import Grant
 from cluster.volumes.replicated import DRIVER, FOLDER, IMAGE, CopyAssignment
 from tests.simulator.loop import PROCESS
 from tests.simulator.runtime import File
-from worker.model.task_ids import container_id
 from worker.replicated_volumes.copying.pipes import CopyFailed, Stream
 from worker.replicated_volumes.state import State
 from worker.runtime.mounts.copy_up import MIRROR

@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from cluster.errors import Conflict, NotFound
+from cluster.values.container_ids import container_id
 from netplane.model import Attachment, SandboxSpec
 from tests.simulator.hooks import run_command
 from tests.simulator.loop import PROCESS
 from worker.model.container import ContainerStatus, ExecResult
-from worker.model.task_ids import TASK_LABEL, container_id
+from worker.model.task_ids import TASK_LABEL
 from worker.runtime.checkpoint import CheckpointMetadata
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 
 from cluster.errors import Unavailable
-from netplane.relays import http_proxy
+from netplane.relays import http_launch
 from shoal.tools.demo.main import DEFAULT_CACHE
 from shoal.tools.demo.packages import download, unpack
 from shoal.tools.playground.boxes import base_environment, default_daemon
@@ -26,7 +26,7 @@ def _unpacked() -> Path:
     loader = next(root.rglob("ld-linux*.so.*"), None)
     if loader is None:
         raise Unavailable("the package of libc has no loader")
-    script = root / http_proxy.PROGRAM
+    script = root / http_launch.PROGRAM
     libraries = ":".join(sorted({str(each.parent) for each in root.rglob("*.so.*")}))
     script.write_text(f'#!/bin/sh\nexec {loader} --library-path {libraries} {root}/usr/sbin/haproxy "$@"\n')
     script.chmod(0o755)
@@ -36,7 +36,7 @@ def _unpacked() -> Path:
 @contextmanager
 def path_with_haproxy() -> Iterator[str]:
     """A PATH that has it. Raises Unavailable where it can't be had."""
-    found = http_proxy.program()
+    found = http_launch.program()
     yield f"{Path(found).parent if found else _unpacked()}:{base_environment()['PATH']}"
 
 

@@ -15,9 +15,9 @@ from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
 from cluster.protocol.usage import NO_ANSWER, NOT_SENT, Probe, ProbeResult
 from cluster.seams import Clock
+from cluster.values.container_ids import container_id
 from netplane.kernel import netns
 from netplane.plane import NetPlane
-from worker.model.task_ids import container_id
 
 _TIMEOUT_SECONDS = 15.0
 """This is long, so that a page on an overloaded machine is not taken for one that hangs."""

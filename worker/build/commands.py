@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait, whole
 from cluster.errors import InvalidArgument, ShoalError
-from cluster.rbac import STACK
 from cluster.system import oom_scores
 from cluster.values.quantities import amount
+from cluster.values.stack_label import STACK
 from worker.build.files import Tree
 from worker.build.mounting import SCRIPTS, MountProvider
 from worker.build.options import BuildOptions, CommandFailed, Report

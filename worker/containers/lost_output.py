@@ -12,8 +12,9 @@ from contextlib import aclosing
 from pathlib import Path
 
 from cluster.errors import ShoalError
+from cluster.protocol.log_lines import LogEntry
 from worker.containers.record import record_of
-from worker.logs.format import STDERR, STDOUT, LogEntry
+from worker.logs.format import STDERR, STDOUT
 from worker.logs.reader import LogQuery
 from worker.model.container import ContainerConfig
 from worker.model.task_ids import RUN_BY_LABEL

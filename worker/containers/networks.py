@@ -8,9 +8,9 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
-from cluster.rbac import STACK
 from cluster.values.addresses import is_ip
 from cluster.values.ports import Protocol, container_port, port_range
+from cluster.values.stack_label import STACK
 from netplane.errors import AddressUnavailable, PortUnavailable, PortUnusable
 from netplane.model import DNS, HostPort, Mode, Sandbox, SandboxSpec
 from worker.containers import links

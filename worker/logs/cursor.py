@@ -10,11 +10,12 @@ from typing import NamedTuple
 import msgspec
 
 from cluster.cancellation import race
+from cluster.protocol.log_lines import LogEntry
 from cluster.seams import Clock
 from cluster.system.turns import Pace
 from worker.inotify import IN_MODIFY, IN_MOVED_TO, Inotify
 from worker.logs.files import Tail, unpacking
-from worker.logs.format import Line, LogEntry, parse_line
+from worker.logs.format import Line, parse_line
 
 log = logging.getLogger("shoal.logs")
 

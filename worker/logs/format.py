@@ -11,7 +11,7 @@ from functools import lru_cache
 
 import msgspec
 
-from cluster.protocol.log_lines import LogEntry as LogEntry
+from cluster.protocol.log_lines import LogEntry
 from cluster.values.timestamps import rfc3339
 
 STDOUT, STDERR = 1, 2

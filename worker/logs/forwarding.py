@@ -21,8 +21,8 @@ from cluster.errors import Unavailable
 from cluster.log_drivers.driver import Target
 from cluster.log_drivers.fluentd import acknowledged, asynchronous
 from cluster.pki import tls_files
+from cluster.protocol.log_lines import LogEntry
 from cluster.seams import SECOND, Clock
-from worker.logs.format import LogEntry
 from worker.logs.reader import LogQuery
 from worker.logs.wire import confirmation, encoder
 from worker.model.container import ContainerConfig

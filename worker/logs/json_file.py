@@ -19,13 +19,14 @@ from pathlib import Path
 import msgspec
 
 from cluster.cancellation import whole
+from cluster.protocol.log_lines import LogEntry
 from cluster.seams import SECOND, Clock
 from cluster.system.state_files import json_of, read_or_report
 from cluster.values.timestamps import rfc3339
 from worker.logs.attributes import attributes
 from worker.logs.cursor import Cursor, Position, Source, Watch, store
 from worker.logs.files import log_files
-from worker.logs.format import STDERR, LogEntry
+from worker.logs.format import STDERR
 from worker.logs.rotation import RotationPolicy, compress, rotation_policy, shift
 from worker.model.container import ContainerConfig
 

@@ -21,12 +21,13 @@ import msgspec
 from cluster.log_drivers.driver import Options
 from cluster.log_drivers.loki import delivery, endpoint, external_labels
 from cluster.pki import tls_files
+from cluster.protocol.log_lines import LogEntry
 from cluster.protocol.urls import as_typed
 from cluster.seams import SECOND, Clock
 from cluster.system.state_files import json_of, read_or_report
 from worker.logs.attributes import attributes, expanded
 from worker.logs.cursor import Cursor, Position, Source, Watch, store, wait_for
-from worker.logs.format import STDERR, LogEntry
+from worker.logs.format import STDERR
 from worker.logs.forwarding import why
 from worker.model.container import ContainerConfig
 

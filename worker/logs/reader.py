@@ -8,12 +8,12 @@ from pathlib import Path
 
 import msgspec
 
-from cluster.protocol.log_lines import GAP
+from cluster.protocol.log_lines import GAP, LogEntry
 from cluster.protocol.log_search import MAX_LINE, LogSearch
 from cluster.system.turns import Pace
 from worker.inotify import IN_MODIFY, IN_MOVED_TO, Inotify
 from worker.logs.files import End, Tail, find_end, log_files, unpacking
-from worker.logs.format import STDERR, STDOUT, Joiner, LogEntry
+from worker.logs.format import STDERR, STDOUT, Joiner
 
 
 class LogQuery(msgspec.Struct, frozen=True, kw_only=True):

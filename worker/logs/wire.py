@@ -18,10 +18,11 @@ import msgspec
 from cluster.log_drivers.fluentd import acknowledged
 from cluster.log_drivers.gelf import GELF
 from cluster.log_drivers.syslog import SYSLOG, facility
+from cluster.protocol.log_lines import LogEntry
 from cluster.seams import SECOND
 from cluster.values.booleans import truth
 from worker.logs.attributes import attributes, tag_or_id
-from worker.logs.format import STDERR, LogEntry
+from worker.logs.format import STDERR
 from worker.model.container import ContainerConfig
 
 Encoder = Callable[[LogEntry], Sequence[bytes]]

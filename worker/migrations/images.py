@@ -6,9 +6,9 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, NotFound
-from cluster.rbac import STACK
 from cluster.values.cluster_images import is_cluster_image
 from cluster.values.reference import is_digest
+from cluster.values.stack_label import STACK
 from worker.agent.state import AgentState
 from worker.images.catalog import Catalog
 from worker.migrations.changes import Change, Write

@@ -3,8 +3,6 @@
 from cluster.values.container_ids import container_id
 from worker.model.container import ContainerConfig
 
-__all__ = ["RUN_BY_LABEL", "SERVICE_LABEL", "TASK_LABEL", "container_id", "task_id_of"]
-
 TASK_LABEL = "com.docker.swarm.task.id"
 SERVICE_LABEL = "com.docker.swarm.service.id"
 RUN_BY_LABEL = "shoal.run.user"

@@ -26,13 +26,14 @@ from cluster.objects import Task
 from cluster.protocol.messages import TaskWanted
 from cluster.seams import SECOND, Clock
 from cluster.system.state_files import json_of, read_or_report
+from cluster.values.container_ids import container_id
 from cluster.volumes import calls
 from worker import syscalls
 from worker.model.container import ContainerConfig, ContainerStatus, MountKind
-from worker.model.task_ids import container_id
 from worker.node import memory
 from worker.replicated_volumes.connections import Connections, Network
-from worker.replicated_volumes.copying.rsync import CopyFailed, Stream, give, take
+from worker.replicated_volumes.copying.pipes import CopyFailed, Stream
+from worker.replicated_volumes.copying.rsync import give, take
 from worker.runtime import restore
 from worker.runtime.checkpoint import metadata_of
 from worker.runtime.oci import OCIRuntime

@@ -11,9 +11,9 @@ from cluster.errors import Conflict, Forbidden, ShoalError, Unavailable
 from cluster.objects import Task
 from cluster.objects.data_claim import DatabaseRun
 from cluster.seams import SECOND, Clock
+from cluster.values.container_ids import container_id
 from cluster.volumes import calls
 from cluster.volumes.replicated import DRIVER, Answer, Named, Peer, Use, Wanted, volumes_of
-from worker.model.task_ids import container_id
 from worker.replicated_volumes.assignments import RETRY, AssignedCopies
 from worker.replicated_volumes.copying.link import HELLO, Done, Link, Order, linked
 from worker.replicated_volumes.copying.pipes import CopyFailed, Stream

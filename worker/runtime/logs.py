@@ -9,13 +9,13 @@ from pathlib import Path
 from cluster import log_drivers
 from cluster.errors import NotImplementedHere
 from cluster.log_drivers.loki import LOKI
+from cluster.protocol.log_lines import LogEntry
 from cluster.seams import Clock
 from worker.inotify import Inotify
 from worker.logs import journald, loki
 from worker.logs.attributes import attributes
 from worker.logs.copies import JsonLogs, LogCopies
 from worker.logs.cursor import Source
-from worker.logs.format import LogEntry
 from worker.logs.forwarding import LogForwarders
 from worker.logs.reader import LogQuery, read_batches, read_log
 from worker.logs.rotation import LogRotator, RotationPolicy, rotation_policy

@@ -17,11 +17,11 @@ import msgspec
 
 from cluster.cancellation import whole
 from cluster.errors import Conflict, InvalidArgument, NotImplementedHere, Unavailable
+from cluster.protocol.log_lines import LogEntry
 from cluster.protocol.usage import OomKill
 from cluster.seams import Clock
 from cluster.values.quantities import amount
 from worker.inotify import Inotify
-from worker.logs.format import LogEntry
 from worker.logs.reader import LogQuery
 from worker.model.container import (
     ContainerConfig,

@@ -4,7 +4,7 @@ import os
 import signal
 from pathlib import Path
 
-from cluster.system.boot import boot_id as boot_id
+from cluster.system.boot import boot_id
 from worker.model.container import ProcessIdentity
 
 

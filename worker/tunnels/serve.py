@@ -11,8 +11,8 @@ from cluster.errors import FailedPrecondition, Forbidden, ShoalError
 from cluster.objects import Task
 from cluster.protocol.frames import Kind
 from cluster.protocol.messages import TunnelWanted
+from cluster.values.container_ids import container_id
 from worker.containers.one_offs import OneOffs
-from worker.model.task_ids import container_id
 from worker.runtime.oci import OCIRuntime
 from worker.tunnels import commands, copies, listing
 from worker.tunnels.channels import Channel, Channels, Wire

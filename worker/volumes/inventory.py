@@ -4,10 +4,11 @@ import os
 from collections.abc import Container, Iterable, Mapping
 from pathlib import Path
 
-from cluster.rbac import SHARED, STACK
+from cluster.rbac import SHARED
 from cluster.values.booleans import yes_or_no
+from cluster.values.stack_label import STACK
 from cluster.volumes.file_servers import is_file_server
-from cluster.volumes.holdings import MAX_REPORTED as MAX_REPORTED
+from cluster.volumes.holdings import MAX_REPORTED
 from worker.volumes.store import Volume
 
 VOLUMES_INTERVAL_SECONDS = 2.0

@@ -21,8 +21,9 @@ from cluster.objects import (
 )
 from cluster.objects.deployment import Fate
 from cluster.objects.replicated_volume import Failover
-from cluster.rbac import STACK, caller_in
+from cluster.rbac import caller_in
 from cluster.seams import SECOND, Clock
+from cluster.values.stack_label import STACK
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.replicated import DRIVER
 from manager.audit.volumes import missing, new_failovers, newly_acknowledged, taken_over

@@ -16,8 +16,8 @@ from cluster.api.filters import Filters
 from cluster.api.request import moment, parse_filters
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.objects import Node
-from cluster.rbac import STACK
 from cluster.seams import SECOND
+from cluster.values.stack_label import STACK
 from manager.api.access import ACCESS, Access
 from manager.api.caller import caller
 from manager.api.monitoring.event_log import EventLog

@@ -11,8 +11,7 @@ from msgspec.structs import replace
 
 from cluster.errors import ShoalError, Unavailable
 from cluster.objects import Node, Service, Task
-from cluster.protocol.log_lines import GAP as GAP
-from cluster.protocol.log_lines import LogEntry, entries_of, packed
+from cluster.protocol.log_lines import GAP, LogEntry, entries_of, packed
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.rbac import SHOAL, Caller
 from cluster.seams import SECOND

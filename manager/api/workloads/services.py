@@ -20,12 +20,11 @@ from cluster.errors import InvalidArgument, NotFound
 from cluster.ids import new_id
 from cluster.objects import Network, Node, Service, Task
 from cluster.protocol.diagnosis import DataPath
-from cluster.rbac import STACK
 from cluster.spec import ServiceSpec
 from cluster.spec.sent_objects import sent_objects
 from cluster.states import TaskState
 from cluster.validation.specs import mode_word
-from cluster.values.stack_label import IMAGE
+from cluster.values.stack_label import IMAGE, STACK
 from cluster.volumes.empty_volumes import ALLOW, HEADER, REFUSE
 from manager.admission.consent import add_docker_advice, consent_to, split_consent
 from manager.admission.data_loss import DataLoss

@@ -10,8 +10,8 @@ from cluster.api.request import parse_filters
 from cluster.engine_json import task_json
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Network, Node, Service, Task
-from cluster.rbac import STACK
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from manager.admission.lookup import find_node, find_service, find_task
 from manager.api.answer import answer, encoded_answer
 from manager.api.caller import caller

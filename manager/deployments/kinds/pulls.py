@@ -15,11 +15,11 @@ from cluster.api.deployments import Progress
 from cluster.ids import new_id
 from cluster.objects import Deployment, DeploymentStep, Node, Service, Task, TaskStatus
 from cluster.objects.deployment import Stage, StepAction, StepKind, StepState
-from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, Placement, ServiceSpec, TaskSpec
 from cluster.states import Availability, NodeState, TaskState
 from cluster.values.cluster_images import short
 from cluster.values.logins import bound
+from cluster.values.stack_label import STACK
 from cluster.volumes.local_data import started
 from manager.admission.revisions import with_credential
 from manager.constraint import expression

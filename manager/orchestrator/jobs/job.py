@@ -8,9 +8,9 @@ import msgspec
 
 from cluster.extensions.cron import LABEL, schedule
 from cluster.objects import JobStatus, Service, Task
-from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from manager.controller.plan import Plan
 from manager.orchestrator.plan import Desire
 from manager.orchestrator.restart import Verdict, replace, supervise

@@ -8,8 +8,9 @@ from cluster.objects import RootCA, User
 from cluster.pki.validity import ROOT_NOTICE, end_of, root_fault, utc
 from cluster.seams import SECOND
 from cluster.values.problem import Area, Kind, Level, Problem
+from cluster.values.quantities import span
 from manager.ca.root import signing
-from manager.explain.formatting import sentence, span
+from manager.explain.formatting import sentence
 from manager.problems.snapshot import Detector, Snapshot
 
 _DAY = 24 * 3600 * SECOND

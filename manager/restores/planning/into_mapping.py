@@ -14,8 +14,8 @@ from cluster.databases.table import RABBITMQ
 from cluster.extensions.backup import excludes
 from cluster.objects import Node
 from cluster.objects.restore import NO_FILES, Restore, RestoreStep, StepKind
-from cluster.rbac import STACK
 from cluster.states import Availability, NodeState
+from cluster.values.stack_label import STACK
 from cluster.volumes.replicated import DRIVER
 from cluster.volumes.task_data import DataKind
 from manager.backup.manifest import DumpPart, Manifest, Stored, VolumePart, dumps_of, volumes_of

@@ -9,9 +9,10 @@ from cluster.errors import ShoalError
 from cluster.objects import Node
 from cluster.objects.restore import CLUSTER, Restore, StepKind
 from cluster.states import Role
+from manager.backup.manifest import Manifest, VolumePart
 from manager.store import View
 from shoal.backup.ancestry import Lines
-from shoal.backup.manifest import Manifest, VolumePart, read_manifest
+from shoal.backup.manifest import read_manifest
 from shoal.backup.restoring.plan import backup_age
 from shoal.backup.restoring.rewound import copy_in, rewound_at
 from shoal.backup.restoring.source import Source

@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 from cluster.api.restore import IntoRequest
 from cluster.errors import together
 from cluster.objects.restore import Restore
+from manager.backup.manifest import Manifest
 from manager.restores.planning.proposal import Proposal, Saved
 from manager.restores.planning.questions import IntoRestore
-from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring.planner import ask
 from shoal.backup.restoring.run import PAUSE_SECONDS

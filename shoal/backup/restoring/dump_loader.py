@@ -17,12 +17,12 @@ from cluster.extensions.backup import LOAD
 from cluster.objects.restore import NO_FILES, RestoreStep, StepKind
 from cluster.spec import ServiceSpec
 from cluster.values.task_output import quote_of
+from manager.backup.manifest import Manifest, Stored
 from manager.restores.planning.dump_steps import NotLoaded, volumes_to_fill
 from shoal.backup.dumps import CommandFailed, write_dump
-from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.psql_errors import DatabaseNotEmpty
-from shoal.backup.restic import Repository, Stored
+from shoal.backup.restic import Repository
 from shoal.backup.restoring.awaited_server import AwaitedServer
 from shoal.backup.restoring.heartbeat import with_heartbeat
 from shoal.backup.restoring.run import PAUSE_SECONDS, read_restore

@@ -29,9 +29,9 @@ from cluster.system.wall_clock import is_doubtful, is_future
 from cluster.volumes.backup import NODE_DOWN, VolumeSource
 from cluster.volumes.local_data import local_volumes, time_of_move
 from cluster.volumes.task_data import DataKind, data_of_spec
+from manager.backup.manifest import VolumePart
 from manager.constraint.enforcer import unfit
 from manager.restores.destinations import check_apart, destination, destination_of, node_flags, with_choice
-from shoal.backup.manifest import VolumePart
 
 
 def with_node_names(volumes: Iterable[VolumeSource], names: Mapping[str, str]) -> list[VolumeSource]:

@@ -17,12 +17,12 @@ from cluster.objects.restore import NO_FILES, Earlier, RestoreStep
 from cluster.values.cluster_images import short
 from cluster.volumes.backup import VolumeTarget
 from cluster.volumes.replicated import DRIVER
+from manager.backup.manifest import Manifest, Stored, VolumePart
 from manager.store import View
 from shoal.backup.images import has_image, write_image
 from shoal.backup.layers import archive_of
-from shoal.backup.manifest import Manifest, VolumePart
 from shoal.backup.node import ThisNode
-from shoal.backup.restic import Repository, Stored
+from shoal.backup.restic import Repository
 from shoal.backup.restoring.heartbeat import with_heartbeat
 from shoal.backup.restoring.run import AbsentNode, Replaced
 from shoal.backup.volumes import write_volume

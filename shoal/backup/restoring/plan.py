@@ -16,23 +16,22 @@ from cluster.objects.data_claim import slot_name
 from cluster.objects.restore import CLUSTER, NO_FILES, Restore, RestoreStep, StepKind
 from cluster.system.wall_clock import is_doubtful, is_future
 from cluster.values.cluster_images import short
+from cluster.values.quantities import span
 from cluster.values.timestamps import rfc3339
 from cluster.volumes.backup import ClaimedData
 from cluster.volumes.task_data import DataKind, data_of_spec
 from manager.backup.holds import homes
-from manager.backup.manifest import SavedVolume, volumes_of
+from manager.backup.manifest import Manifest, Missing, SavedVolume, volumes_of
 from manager.data.claims import is_used
 from manager.data.copies import located_claims
 from manager.data.host_names import names_of
 from manager.data.replacements import dumping_stack
-from manager.explain.formatting import span
 from manager.replicated_volumes.users import services_naming, volume_names
 from manager.restores.origins import WRITES
 from manager.restores.planning.dump_steps import dump_steps
 from manager.restores.planning.stack_data import replica_names
 from manager.store import View
 from manager.store.tables import stack_of
-from shoal.backup.manifest import Manifest, Missing
 from shoal.backup.restoring.saved_nodes import called_by_id, saved_names
 
 

@@ -27,6 +27,7 @@ from cluster.ids import new_id
 from cluster.objects import Node
 from cluster.objects.restore import CLUSTER, NO_RESTORE, Restore, StepKind
 from cluster.seams import SECOND
+from manager.backup.manifest import Manifest, VolumePart
 from manager.data.writers import stack_in
 from manager.restores.destinations import check_apart, destination, destination_of, node_flags, with_ids
 from manager.restores.final_check import Ending
@@ -36,7 +37,6 @@ from manager.restores.planning.logins import login_lines
 from manager.restores.planning.proposal import Proposal, Saved
 from manager.restores.planning.questions import RepeatedLoads, StackRestore, VolumeRestore
 from manager.restores.progress import MAX_REASON, Phase
-from shoal.backup.manifest import Manifest, VolumePart
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import plan as restore_plan
 from shoal.backup.restoring import reversal

@@ -10,10 +10,11 @@ from cluster.objects import Node
 from cluster.seams import SECOND
 from cluster.system.wall_clock import is_recent
 from cluster.volumes.holdings import holdings
+from manager.backup.manifest import Manifest, Missing, VolumePart, stand_in
 from manager.problems.accidents.rewinds import REWIND_SHOWN
 from manager.store import View
 from shoal.backup.ancestry import Lines
-from shoal.backup.manifest import Manifest, Missing, VolumePart, order_of, read_manifest, stand_in
+from shoal.backup.manifest import order_of, read_manifest
 from shoal.backup.restic import Repository
 
 REWIND_TOLD = 7 * 24 * 3600 * SECOND

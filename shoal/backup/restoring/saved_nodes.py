@@ -7,10 +7,10 @@ from msgspec.structs import replace
 from cluster.objects import Node
 from cluster.states import NodeState, Role
 from cluster.volumes.holdings import holdings
+from manager.backup.manifest import Manifest, Missing, VolumePart, volume_key
 from manager.data.copies import Copies
 from manager.data.node_names import names_in
 from manager.store import View
-from shoal.backup.manifest import Manifest, Missing, VolumePart, volume_key
 
 
 def called_by_id(backup: Manifest, state: View, present: Mapping[str, str] = {}) -> set[str]:

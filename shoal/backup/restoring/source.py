@@ -17,6 +17,7 @@ from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.objects import Node
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.volumes.replicated import DRIVER
+from manager.backup.manifest import Manifest, Missing, VolumePart, stand_in
 from manager.deployments.releases import services_of
 from manager.restores.planning.dump_steps import saved_volumes
 from manager.restores.planning.project_files import with_record
@@ -27,15 +28,11 @@ from shoal.backup.ancestry import Lines, lines_by_cluster
 from shoal.backup.left_out import summarized
 from shoal.backup.manifest import (
     TAG,
-    Manifest,
-    Missing,
-    VolumePart,
     find_manifest,
     latest_restore_points,
     manifest_snapshots,
     origin_of,
     read_manifest,
-    stand_in,
     tag_of,
 )
 from shoal.backup.node import ThisNode

@@ -16,6 +16,7 @@ from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.holdings import holdings
 from manager.backup.file import Contents
+from manager.backup.manifest import Manifest
 from manager.backup.new_machines import on_new_machines
 from manager.backup.schedule import ended
 from manager.data.node_names import names_in
@@ -25,7 +26,6 @@ from manager.restores.planning.dump_volumes import propose_dumps
 from manager.restores.planning.logins import propose_logins
 from manager.restores.planning.proposal import Proposal
 from manager.store import Transaction, View
-from shoal.backup.manifest import Manifest
 from shoal.backup.node import ThisNode
 from shoal.backup.restoring import migrations
 from shoal.backup.restoring.nodes import check_used

@@ -11,7 +11,7 @@ from urllib.parse import unquote
 
 from cluster.errors import ShoalError, Unavailable
 from cluster.protocol.frames import MAX_CHANNELS, MAX_PAYLOAD, WINDOW, Frame, FrameParser, Kind
-from shoal.client.engine.errors import Closed as Closed
+from shoal.client.engine.errors import Closed
 from shoal.client.engine.requests import Engine, Json
 from shoal.client.engine.waits import WAITS
 

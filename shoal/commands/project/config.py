@@ -8,7 +8,7 @@ import click
 from cluster.errors import InvalidArgument
 from shoal.cli.forms import Command, flag, one, options
 from shoal.cli.output import print_data, print_line, print_warnings
-from shoal.cli.session import Session, pass_session
+from shoal.cli.session import Session, environment_option, pass_session
 from shoal.commands import here
 from shoal.commands.project.unsupported import no_dry_run, refused
 from shoal.compose.project.merged import images_of, merged_file, networks_of, profiles_of, with_dependencies
@@ -20,7 +20,7 @@ _STEPS = ("consistency", "env-resolution", "normalize", "path-resolution")
 
 @click.command(cls=Command)
 @click.argument("names", metavar="[SERVICE…]", nargs=-1)
-@here.environment_option
+@environment_option
 @one("--format form", "Output format", click.Choice(("yaml", "json")), default="yaml", show_default=True)
 @one("-o --output", "Write to this file", click.Path(dir_okay=False, path_type=Path))
 @flag("-q --quiet", "Print nothing, only check the files")

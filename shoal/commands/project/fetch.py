@@ -20,7 +20,7 @@ from cluster.errors import Conflict, InvalidArgument, NotFound, ShoalError
 from cluster.protocol.tunnels import ListedFile
 from shoal.cli.forms import Command, flag
 from shoal.cli.output import eprint
-from shoal.cli.session import Session, pass_session
+from shoal.cli.session import Session, environment_option, pass_session
 from shoal.client.engine.requests import Engine, Json
 from shoal.commands import here
 from shoal.commands.bound_files.merging import deployed_content, merged
@@ -51,7 +51,7 @@ _WAYS = {
 @flag("--force", "Overwrite files that were also changed in the project")
 @flag("--merge", "Merge the files that were also changed in the project, with Git")
 @flag("--dry-run", "Show what would be fetched, but write nothing")
-@here.environment_option
+@environment_option
 @pass_session
 def fetch(
     session: Session,

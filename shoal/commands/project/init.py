@@ -8,8 +8,8 @@ import click
 from cluster.errors import Conflict, InvalidArgument, ShoalError
 from shoal.cli.forms import Count, one
 from shoal.cli.output import eprint, print_line
-from shoal.cli.session import Session, pass_session
-from shoal.commands.here import environment_option, own_name, stack_option
+from shoal.cli.session import Session, environment_option, pass_session
+from shoal.commands.here import own_name, stack_option
 from shoal.compose.project.discovery import NAMES, discover, is_dockerfile
 from shoal.compose.project.dockerfile import UNSENT, compose_file, port_of
 from shoal.compose.syntax.node import Remarks

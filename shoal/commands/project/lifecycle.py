@@ -20,7 +20,7 @@ from shoal.cli.forms import Command, flag, options
 from shoal.cli.output import eprint, print_warnings
 from shoal.cli.progress import display, wait
 from shoal.cli.seconds import wait_option
-from shoal.cli.session import Session, empty_volumes_option, pass_session
+from shoal.cli.session import Session, empty_volumes_option, environment_option, pass_session
 from shoal.client.api import scaled
 from shoal.client.convergence import Convergence, combined
 from shoal.client.observing import get_service, list_tasks, log_tail, nodes_by_id, observe
@@ -42,7 +42,7 @@ _POLL_SECONDS = 0.2
 _MAX_CRASHES = 5
 """`start` waits for so many attempts, as a deployment does."""
 _services = click.argument("names", metavar="[SERVICE…]", nargs=-1)
-_usual = options(here.environment_option, no_dry_run)
+_usual = options(environment_option, no_dry_run)
 _wait_timeout = wait_option("--wait-timeout", "How long to wait until the services are ready", "10m")
 
 

@@ -6,8 +6,8 @@ from typing import Any
 import click
 
 from shoal.cli.forms import Command
-from shoal.cli.session import Session, pass_session
-from shoal.commands.here import environment_option, load, stack_name
+from shoal.cli.session import Session, environment_option, pass_session
+from shoal.commands.here import load, stack_name
 from shoal.commands.project.unsupported import no_dry_run
 from shoal.commands.stack_logs import Wanted, show_logs, stack_log_options
 

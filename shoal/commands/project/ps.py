@@ -11,7 +11,7 @@ from cluster.values.records import Record
 from shoal.cli.formats import Columns, format_option, quiet_option, show_list
 from shoal.cli.forms import Command, flag, many
 from shoal.cli.output import ago, parse_time, print_json, print_line
-from shoal.cli.session import ID_WIDTH, Session, pass_session
+from shoal.cli.session import ID_WIDTH, Session, environment_option, pass_session
 from shoal.client.engine.requests import Json
 from shoal.client.task_ends import ENDED, FAILED
 from shoal.commands import here
@@ -37,7 +37,7 @@ _COLUMNS = Columns.of(
 
 @click.command(cls=Command)
 @click.argument("names", metavar="[SERVICE…]", nargs=-1)
-@here.environment_option
+@environment_option
 @flag("-a --all everything", "Also show the replicas that have ended")
 @many("--status states", "Show only tasks in this state", click.Choice(_STATES))
 @many("--filter filters", "The same, as status=STATE")

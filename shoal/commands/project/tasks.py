@@ -13,10 +13,10 @@ from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.extensions.depends_on import COMPLETED, depends_on
 from shoal.cli.forms import Command, Count, flag, many, one, options
 from shoal.cli.output import eprint, print_warnings
-from shoal.cli.session import Session, pass_session
+from shoal.cli.session import Session, environment_option, pass_session
 from shoal.client.engine.requests import Json
 from shoal.commands.compose_advice import compose_line
-from shoal.commands.here import environment_option, load
+from shoal.commands.here import load
 from shoal.commands.project.deployed import Deployed
 from shoal.commands.project.fetch import tell_written
 from shoal.commands.project.preparing import PULLS, Asked, prepare_run, pull_option

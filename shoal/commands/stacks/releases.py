@@ -13,7 +13,7 @@ from shoal.cli.formats import Columns, format_option, json_option, show_list
 from shoal.cli.forms import Count, flag, one, options
 from shoal.cli.obstacles import Obstacles, no_terminal
 from shoal.cli.output import eprint, print_json, print_line, print_warnings, table
-from shoal.cli.session import Session, pass_session
+from shoal.cli.session import Session, environment_option, pass_session
 from shoal.cli.typed_command import shoal_line
 from shoal.client.answers import PlanJson
 from shoal.client.engine.errors import EngineError
@@ -31,7 +31,7 @@ _COMMIT_WIDTH, _SUBJECT_WIDTH = 7, 36
 
 stack_option = options(
     one("-p --stack --project-name stack", "The stack (default: that of the project in this folder)"),
-    here.environment_option,
+    environment_option,
 )
 
 

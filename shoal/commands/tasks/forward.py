@@ -15,9 +15,9 @@ from cluster.errors import InvalidArgument, ShoalError, Unavailable
 from cluster.protocol.frames import MAX_PAYLOAD, Kind
 from shoal.cli.output import eprint, print_line
 from shoal.cli.session import Session, pass_session
-from shoal.client.engine.errors import EngineError
+from shoal.client.engine.errors import Closed, EngineError
 from shoal.client.engine.requests import Engine
-from shoal.client.engine.tunnel import Channel, Closed, Lost, Tunnel
+from shoal.client.engine.tunnel import Channel, Lost, Tunnel
 from shoal.commands.service_names import resolved
 
 TIMEOUT_SECONDS = 30.0

@@ -16,10 +16,11 @@ from cluster.objects.replicated_volume import SYNC_VOLUMES
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.protocol.messages import IdentityTaken, ManagerAddress, TunnelWanted, UsageRequest
 from cluster.protocol.usage import NodeUsage
-from cluster.rbac import STACK
 from cluster.seams import Clock, Random
 from cluster.spec import ContainerSpec
 from cluster.states import Role, TaskState
+from cluster.values.container_ids import container_id
+from cluster.values.stack_label import STACK
 from netplane.plane import NetPlane
 from shoal.daemon.agent.diagnosis import NodeExaminer
 from shoal.daemon.agent.node_port import NodePort
@@ -39,7 +40,7 @@ from worker.containers.lost_output import LostOutput
 from worker.containers.one_offs import OneOffs
 from worker.engine import Engine
 from worker.logs.archive import KeptLog, LogArchive
-from worker.model.task_ids import container_id, task_id_of
+from worker.model.task_ids import task_id_of
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.moving.clone_volumes import bound_path_warnings, set_aside_copies
 from worker.replicated_volumes.volumes import ReplicatedVolumes

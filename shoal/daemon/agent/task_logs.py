@@ -7,16 +7,15 @@ from contextlib import aclosing
 from msgspec.structs import replace
 
 from cluster.errors import NotFound, ShoalError, Unavailable
-from cluster.protocol.log_lines import packed, packed_matches
+from cluster.protocol.log_lines import LogEntry, packed, packed_matches
 from cluster.protocol.log_merge import batched, merged
 from cluster.protocol.log_search import weight
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.system.turns import Pace
+from cluster.values.container_ids import container_id
 from worker.container_logs import ContainerLogs
 from worker.logs.archive import LogArchive
-from worker.logs.format import LogEntry
 from worker.logs.reader import LogQuery, found_lines, read_log
-from worker.model.task_ids import container_id
 
 _GAP = "lines may be missing: the log was rotated before they were read"
 

@@ -5,8 +5,9 @@ from collections.abc import Iterable
 from cluster.networks.drivers import PREDEFINED
 from cluster.objects import Task
 from cluster.protocol.dataplane import NetworkRecord
-from cluster.rbac import SHARED, STACK
+from cluster.rbac import SHARED
 from cluster.values.booleans import yes_or_no
+from cluster.values.stack_label import STACK
 from manager.store.tables import stack_of
 
 

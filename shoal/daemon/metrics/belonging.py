@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
 from worker.model.task_ids import TASK_LABEL
 
 _SERVICES = ("com.docker.swarm.service.name", "com.docker.compose.service")

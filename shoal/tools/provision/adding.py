@@ -20,6 +20,7 @@ from shoal.client.engine.errors import Unreachable
 from shoal.client.engine.known_clusters import KnownClusters
 from shoal.client.engine.requests import Engine
 from shoal.client.engine.ssh import Destination
+from shoal.tools.install.libraries import requirements
 from shoal.tools.provision import decide, exposure, network, overlaps, wheel
 from shoal.tools.provision.decide import Survey
 from shoal.tools.provision.machine import Machine
@@ -152,7 +153,7 @@ def _install(wanted: list[Machine], code: dict[str, bytes]) -> None:
     if not wanted:
         return
     eprint(f"Installing Shoal on {', '.join(machine.name for machine in wanted)}; this may take minutes")
-    packed = wheel.pack(code, wheel.requirements())
+    packed = wheel.pack(code, requirements())
     pool = ThreadPoolExecutor(_AT_ONCE)
     try:
         ends = [each.exception() for each in [pool.submit(machine.install, packed) for machine in wanted]]

@@ -12,8 +12,7 @@ from pathlib import Path
 
 from cluster.values.version import VERSION
 from shoal.tools.install.collisions import PACKAGES
-from shoal.tools.install.libraries import HOME as HOME
-from shoal.tools.install.libraries import requirements as requirements
+from shoal.tools.install.libraries import HOME
 
 NAME = f"shoal-{VERSION}-py3-none-any.whl"
 SUFFIXES = (".py", ".css", ".html", ".js", ".json", ".service", ".sh", ".txt", ".typed")

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from cluster.objects import Task, TaskStatus
-from cluster.rbac import STACK
 from cluster.seams import system_random
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.telemetry.tracing import Tracer
+from cluster.values.stack_label import STACK
 from tests.fakes.registry import FakeRegistry, FakeResponse
 from tests.host.images.archives import docker_archive
 from tests.support.instant_clock import InstantClock

@@ -13,11 +13,11 @@ import pytest
 
 from cluster.objects import Task
 from cluster.protocol.registries import RegistryQuestion
-from cluster.rbac import STACK
 from cluster.seams import SECOND, system_random
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.telemetry.tracing import Tracer
 from cluster.values.logins import chained
+from cluster.values.stack_label import STACK
 from tests.fakes.private_registry import login as login_of
 from tests.fakes.registry import FakeRegistry, FakeResponse, Registries
 from tests.host.images.archives import docker_archive

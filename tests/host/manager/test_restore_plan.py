@@ -7,8 +7,8 @@ import pytest
 
 from cluster.objects import Config, Service
 from cluster.objects.restore import Restore
-from cluster.rbac import STACK
 from cluster.spec import ConfigSpec, ContainerSpec, ServiceSpec, TaskSpec
+from cluster.values.stack_label import STACK
 from manager.api.app import MAX_BODY
 from manager.restores.planning.proposal import Proposal, Saved
 from manager.restores.planning.questions import StackDefinitions

@@ -21,10 +21,11 @@ from cluster.errors import NotFound
 from cluster.objects.backup import BackupSettings, Retention
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.capture import Rank
+from manager.backup.manifest import Stored, VolumePart
 from shoal.backup.capturing import GroupCapture
 from shoal.backup.layers import archive_of
-from shoal.backup.manifest import VolumePart, find_manifest
-from shoal.backup.restic import Repository, Stored
+from shoal.backup.manifest import find_manifest
+from shoal.backup.restic import Repository
 from shoal.backup.run import Run
 from shoal.backup.settings import open_store
 from shoal.backup.storing import Inventory, Source

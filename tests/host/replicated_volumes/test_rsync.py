@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.splicing import splicing_cat
-from worker.replicated_volumes.copying.rsync import CopyFailed, give, take
+from worker.replicated_volumes.copying.pipes import CopyFailed
+from worker.replicated_volumes.copying.rsync import give, take
 from worker.runtime.spawn import ENVIRONMENT, find
 from worker.syscalls import mount, unmount
 

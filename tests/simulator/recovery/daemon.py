@@ -11,8 +11,9 @@ from cluster.objects.backup import Backups, BackupSettings, BackupStore
 from cluster.volumes.catalog import Catalog
 from manager.api.app import OVERRIDES
 from manager.backup.file import Contents, read_backup, write_backup
+from manager.backup.manifest import Manifest
 from shoal.backup.contents import ClusterContents
-from shoal.backup.manifest import Manifest, write_manifest
+from shoal.backup.manifest import write_manifest
 from shoal.backup.settings import Opened
 from shoal.backup.storing import Control, Storing
 from shoal.daemon.api import volumes

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from cluster.objects import NodeDescription, Task
 from cluster.states import TaskReason
+from cluster.values.container_ids import container_id
 from shoal.daemon.agent.runner import _tell
 from tests.simulator.executor import SimExecutor
 from tests.simulator.machine import Container, Machine
@@ -19,7 +20,6 @@ from worker import node as real_node
 from worker.agent.execution.task_executor import TaskExecutor
 from worker.agent.executor import Ended, Started
 from worker.api import volumes as volumes_api
-from worker.model.task_ids import container_id
 from worker.volumes import claimed, inventory
 from worker.volumes.mark_reports import MarkReports
 from worker.volumes.mounts import resolve_mounts

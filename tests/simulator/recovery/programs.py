@@ -13,7 +13,8 @@ from typing import Any
 
 import msgspec
 
-from shoal.backup.restic import Repository, Snapshot, Stored
+from manager.backup.manifest import Stored
+from shoal.backup.restic import Repository, Snapshot
 from worker.replicated_volumes.capture import messages
 from worker.replicated_volumes.capture.members import END
 from worker.replicated_volumes.copying.link import Link

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from cluster.objects import Cluster, Secret, Service
 from cluster.objects.ingress import Ingress
 from cluster.objects.user import User
-from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, SecretReference, ServiceSpec, TaskSpec
+from cluster.values.stack_label import STACK
 from manager.acme.errors import Refused
 from manager.rbac.visible import may_see
 from manager.versions.payloads import kept_labels, used_by

@@ -21,10 +21,10 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cluster.errors import InvalidArgument
 from cluster.objects import Secret
 from cluster.objects.ingress import Ingress
-from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.spec import SecretSpec
 from cluster.values.acme import TsigKey, tsig_key
+from cluster.values.stack_label import STACK
 from manager.acme import Acme
 from manager.acme.decide import Candidate, RenewalInfo, by_dns, chosen, team_of
 from manager.acme.dns_command import DnsCommand

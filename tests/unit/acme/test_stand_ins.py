@@ -11,10 +11,10 @@ from cluster.extensions.http import HttpRoute, http_routes, stand_in_name
 from cluster.objects import Cluster, Endpoint, Node, NodeDescription, NodeStatus, Secret, Service, StoreObject
 from cluster.objects.ingress import Ingress
 from cluster.pki.http_certificates import certificate_of
-from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.spec import EndpointSpec, PortConfig, SecretSpec, ServiceSpec
 from cluster.states import NodeState
+from cluster.values.stack_label import STACK
 from manager.allocator.shared_ports import as_routed, handover_warnings
 from manager.allocator.stand_ins import with_stand_ins
 from manager.dispatcher.records import http_keys

@@ -5,12 +5,11 @@ from msgspec.structs import replace
 
 from cluster.api.restore import IntoRequest
 from cluster.errors import Conflict
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
+from manager.backup.manifest import DumpPart, Manifest, Stored, VolumePart
 from manager.restores.planning.into_checks import check_mapping
 from manager.restores.planning.into_mapping import DataMapping
 from manager.restores.planning.stack_data import StackData
-from shoal.backup.manifest import DumpPart, Manifest, VolumePart
-from shoal.backup.restic import Stored
 from tests.unit.advice.shop import DEPLOY, FILE, succeeds
 from tests.unit.deployments.command_line import Shell
 

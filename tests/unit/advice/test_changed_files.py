@@ -10,9 +10,8 @@ import pytest
 from cluster.files import closing_fd
 from cluster.protocol.tunnels import ListedFile
 from cluster.volumes.seed_record import decoded
+from manager.backup.manifest import Stored, VolumePart
 from manager.restores.planning.project_files import for_stack, overwrite_warnings, with_record
-from shoal.backup.manifest import VolumePart
-from shoal.backup.restic import Stored
 from shoal.commands.bound_files import changed_files
 from shoal.commands.project import fetch
 from tests.unit.deployments.command_line import Shell

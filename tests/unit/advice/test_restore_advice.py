@@ -19,9 +19,9 @@ from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import NodeState, TaskState
 from cluster.volumes.backup import NODE_DOWN, Room, VolumeSource
 from cluster.volumes.replicated import follows_task
+from manager.backup.manifest import DumpPart, ImagePart, Manifest, Missing, Stored, VolumePart
 from manager.data.copies import awaited_data
-from shoal.backup.manifest import DumpPart, ImagePart, Manifest, Missing, VolumePart, tags
-from shoal.backup.restic import Stored
+from shoal.backup.manifest import tags
 from shoal.backup.restore_work import RestoreWork
 from shoal.backup.restoring import copier, dump_loader, preflight, restorer, room, source, steps
 from shoal.backup.restoring.run import RECORD

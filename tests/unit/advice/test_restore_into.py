@@ -11,7 +11,7 @@ from cluster.api.restore import IntoRequest
 from cluster.errors import Conflict, NotFound, ShoalError
 from cluster.objects import Service, Task
 from cluster.objects.restore import NO_FILES, Restore, RestoreStep, StepKind
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
 from manager.api.storage.scheduled_backups import _awaits_restore
 from manager.backup.rehearsal import changed_settings
 from manager.data.host_names import names_of

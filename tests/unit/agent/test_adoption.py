@@ -11,13 +11,13 @@ from msgspec.structs import replace
 from cluster.cancellation import cancel_and_wait
 from cluster.objects import Task, TaskStatus
 from cluster.states import TaskReason, TaskState
+from cluster.values.container_ids import container_id
 from netplane.model import Mode, SandboxSpec
 from tests.fakes.clock import ManualClock
 from tests.fakes.engine import EngineRuntime, fake_engine
 from worker.agent.driver import TaskDriver
 from worker.agent.execution.task_executor import TaskExecutor
 from worker.model.container import ContainerConfig, InMemoryFile
-from worker.model.task_ids import container_id
 from worker.replicated_volumes.live_migration import LiveMigrations
 
 ID = container_id("t")

@@ -7,7 +7,7 @@ import pytest
 from cluster.objects import Task
 from cluster.spec import ContainerSpec, TaskSpec
 from cluster.values.reference import Reference
-from worker.agent.execution.task_executor import credential
+from worker.agent.execution.task_images import credential
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from cluster.objects import Endpoint, NetworkAttachment, Task
 from cluster.protocol.dataplane import EndpointRecord
 from cluster.seams import MILLISECOND, SECOND
 from cluster.spec import EndpointSpec, PortConfig
+from cluster.values.container_ids import container_id
 from cluster.values.stack_label import DEFAULTS
 from netplane.kernel.netlink.tcp_diag import Connection
 from netplane.model import Sandbox
@@ -23,7 +24,6 @@ from worker.agent.execution.draining import (
     is_unanswered,
     may_be_in_flight,
 )
-from worker.model.task_ids import container_id
 
 
 @pytest.mark.parametrize(

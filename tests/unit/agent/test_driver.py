@@ -12,11 +12,10 @@ from cluster.extensions.depends_on import NEVER_HEALTHY
 from cluster.extensions.storage.data import GUARD, SHARED
 from cluster.objects import ContainerStatus, OneOff, Task, TaskStatus
 from cluster.objects.task import MACHINE_STOPS, RestartHistory
-from cluster.rbac import STACK
 from cluster.seams import SECOND, SystemClock
 from cluster.spec import ContainerSpec, Mount, TaskSpec
 from cluster.states import TaskReason, TaskState
-from cluster.values.stack_label import OVERLAPS, SHARES
+from cluster.values.stack_label import OVERLAPS, SHARES, STACK
 from netplane.errors import PortUnavailable, PortUnusable
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.executor import FakeExecutor

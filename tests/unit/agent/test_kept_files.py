@@ -11,13 +11,14 @@ from msgspec.structs import replace
 from cluster.extensions.keep_files import KEEP_FILES
 from cluster.objects import ContainerStatus, OneOff, Task, TaskStatus
 from cluster.states import TaskState
+from cluster.values.container_ids import container_id
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.engine import EngineRuntime, fake_engine
 from worker.agent.execution import kept_files
 from worker.agent.execution.kept_files import KeptFiles, kept_id
 from worker.agent.executor import TaskFailed
 from worker.model.container import ContainerConfig, InMemoryFile
-from worker.model.task_ids import TASK_LABEL, container_id
+from worker.model.task_ids import TASK_LABEL
 from worker.runtime.directory import ContainerPaths, copy_private_files
 from worker.runtime.oci import OCIRuntime
 from worker.volumes.mounts import resolve_mounts

@@ -22,6 +22,7 @@ from cluster.objects.service import Served
 from cluster.objects.task import Expectation
 from cluster.seams import SECOND
 from cluster.spec import EndpointSpec, PortConfig
+from cluster.values.container_ids import container_id
 from cluster.values.stack_label import DEFAULTS, EXPOSE
 from cluster.values.task_output import quoted
 from netplane.kernel.listening import tcp_listeners
@@ -34,7 +35,6 @@ from worker.agent.execution.port_rules import LONG_TIMEOUT, PortRules, Sockets
 from worker.agent.execution.ports import WATCHED_FOR, Program, TaskPorts, accepts, why_closed
 from worker.agent.execution.servers import foreign_sockets, listens_below
 from worker.agent.executor import Listening
-from worker.model.task_ids import container_id
 
 
 @pytest.mark.parametrize(

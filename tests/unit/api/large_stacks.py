@@ -4,7 +4,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from cluster.objects import Service
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
+from cluster.values.stack_label import STACK
 from tests.unit.api.manager import Api
 
 Json = dict[str, Any]

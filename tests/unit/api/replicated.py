@@ -6,9 +6,9 @@ from msgspec.structs import replace
 
 from cluster.objects import EngineDescription, NodeDescription, NodeStatus, ReplicatedVolume
 from cluster.objects.replicated_volume import VOLUME_LEASES, Failover
-from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.states import NodeState
+from cluster.values.stack_label import STACK
 from manager.rbac import record_own
 from manager.store import Transaction
 from tests.unit.api.manager import Api, service_body

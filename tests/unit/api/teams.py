@@ -2,7 +2,8 @@
 
 from typing import Any
 
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
+from cluster.values.stack_label import STACK
 from tests.unit.api.manager import Api, knowing
 
 

@@ -10,10 +10,11 @@ from msgspec.structs import replace
 from cluster.objects import AuditRecord, Node, Secret, Service
 from cluster.objects.acme import AcmeState
 from cluster.objects.node import NodeDescription, NodeStatus
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import SECOND
 from cluster.spec import SecretSpec, ServiceSpec
 from cluster.states import NodeState
+from cluster.values.stack_label import STACK
 from manager.acme.errors import Refused
 from manager.acme.records import failed
 from manager.api.access import cluster_of

@@ -2,8 +2,9 @@
 
 from typing import Any
 
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.values.cluster_images import reference_of
+from cluster.values.stack_label import STACK
 from tests.unit.api.manager import Api, knowing, service_body
 
 DIGEST = f"sha256:{'1' * 64}"

@@ -6,10 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Node, NodeStatus, Service, Task, TaskStatus
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, Mount, PortConfig, ServiceSpec, TaskSpec
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from manager.controller.stack_leases import DURATION, GRACE, Lease, Leases
 from manager.explain.addresses import Address, open_at
 from tests.unit.api.manager import Api

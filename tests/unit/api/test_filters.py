@@ -21,7 +21,6 @@ from cluster.objects import (
     Task,
     TaskStatus,
 )
-from cluster.rbac import STACK
 from cluster.spec import (
     ConfigSpec,
     ContainerSpec,
@@ -37,6 +36,7 @@ from cluster.spec import (
     TaskSpec,
 )
 from cluster.states import NodeState, Role, TaskState
+from cluster.values.stack_label import STACK
 from manager.orchestrator.task_labels import SPARE
 from tests.unit.api.manager import Api, start
 

@@ -5,7 +5,7 @@ from base64 import b64encode
 import pytest
 
 from cluster.objects import Secret, Service
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
 from manager.acme.controller import CertificateController
 from manager.versions.payloads import used_by
 from tests.support.certificates import certificate

@@ -9,9 +9,10 @@ from msgspec.structs import replace
 
 from cluster.extensions.autoscaling import replicas, with_replicas
 from cluster.objects import AuditRecord, Config, JobProblem, Node, Service, Task, UpdateStatus
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import SECOND
 from cluster.states import NodeState, TaskState, UpdateState
+from cluster.values.stack_label import STACK
 from cluster.values.timestamps import rfc3339
 from manager.audit import previous_specs, records
 from manager.history.past import past

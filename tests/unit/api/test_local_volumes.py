@@ -21,9 +21,10 @@ from cluster.objects import (
 from cluster.objects.data_claim import DataMark, claim_id
 from cluster.objects.data_move import DataMove, MovePhase
 from cluster.objects.node import FilelessVolume
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.spec import ContainerSpec, DriverConfig, Mount, ServiceSpec, TaskSpec, VolumeOptions
 from cluster.states import Availability, NodeState, TaskState
+from cluster.values.stack_label import STACK
 from cluster.volumes.catalog import Listing, Listings, LocalChange, LocalVolume, NodeVolume
 from cluster.volumes.image_volumes import MARK
 from manager.data.location import locations

@@ -6,9 +6,9 @@ import pytest
 
 from cluster.errors import Unavailable
 from cluster.objects import Task
-from cluster.protocol.log_lines import entries_of, packed
+from cluster.protocol.log_lines import GAP, entries_of, packed
 from cluster.protocol.messages import LogChunk, LogRequest
-from manager.api.monitoring.log_follow import GAP, read_on
+from manager.api.monitoring.log_follow import read_on
 from tests.fakes.clock import ManualClock
 from tests.unit.api.manager import LoneManager
 

@@ -4,7 +4,8 @@ import pytest
 
 from cluster.objects import AuditRecord, Node
 from cluster.objects.node import NodeDescription
-from cluster.rbac import STACK, UserRole
+from cluster.rbac import UserRole
+from cluster.values.stack_label import STACK
 from manager.removals.lifetime import Presence, remembered
 from manager.stacks.records import read_stack
 from tests.unit.api.manager import Api, knowing, service_body

@@ -7,9 +7,10 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
 from cluster.objects import NodeDescription, Secret, Service, Task, TaskStatus, UpdateStatus
-from cluster.rbac import CERTIFICATE_OF, STACK, UserRole
+from cluster.rbac import CERTIFICATE_OF, UserRole
 from cluster.spec import ContainerSpec, DriverConfig, Mount, Resources, TaskSpec, VolumeOptions
 from cluster.states import TaskState, UpdateState
+from cluster.values.stack_label import STACK
 from cluster.volumes.replicated import volumes_of
 from manager.acme.controller import CertificateController
 from manager.allocator.ports import allocated

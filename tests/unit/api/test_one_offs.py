@@ -16,10 +16,11 @@ from cluster.objects import (
 )
 from cluster.objects.task import RestartHistory
 from cluster.protocol.one_offs import RUN_TIMEOUT
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.spec import NetworkSpec
 from cluster.states import TaskState
 from cluster.template import Fields, expand
+from cluster.values.stack_label import STACK
 from cluster.volumes.replicated import follows_task
 from manager.dispatcher.records import serving
 from manager.one_offs.controller import decide

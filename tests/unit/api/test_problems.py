@@ -7,8 +7,9 @@ from aiohttp import web
 
 from cluster.errors import Unavailable
 from cluster.objects import NodeStatus, Service, Task, TaskStatus
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.states import NodeState, TaskState
+from cluster.values.stack_label import STACK
 from manager.api.answer import answer
 from manager.health import ClusterHealth, ManagerHealth, judge
 from tests.unit.api.manager import Api

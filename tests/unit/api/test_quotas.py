@@ -11,9 +11,10 @@ from msgspec.structs import replace
 
 from cluster.objects import ReplicatedVolume, Service, UpdateStatus, Volume, VolumeInfo
 from cluster.quotas.task_limits import task_limits
-from cluster.rbac import CALLER, SHARED, STACK, Caller, UserRole
+from cluster.rbac import CALLER, SHARED, Caller, UserRole
 from cluster.spec import Limits, NodeSpec, VolumeSpec
 from cluster.states import UpdateState
+from cluster.values.stack_label import STACK
 from manager.orchestrator.snapshot import TaskFactory
 from manager.store import Transaction
 from manager.task_versions import dirty

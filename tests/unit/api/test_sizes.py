@@ -8,12 +8,12 @@ from msgspec.structs import replace
 from cluster.errors import InvalidArgument
 from cluster.extensions.http import HOST, PATH, PORT, http_route
 from cluster.objects import AuditRecord, Node, Service
-from cluster.rbac import STACK
 from cluster.spec import EndpointSpec, PortConfig, ServiceSpec
 from cluster.spec.stored_form import with_defaults
 from cluster.validation import size
 from cluster.validation.combinations import check_extensions
 from cluster.validation.size import MAX_LABEL, MAX_SPEC
+from cluster.values.stack_label import STACK
 from manager.audit import previous_specs
 from manager.store import Transaction
 from tests.unit.api.manager import Api, knowing, service_body

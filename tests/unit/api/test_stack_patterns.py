@@ -9,7 +9,8 @@ from msgspec.structs import replace
 from cluster.objects import Quota, Service, User, quota_of
 from cluster.objects.user import team_stacks
 from cluster.quotas.measures import TASKS
-from cluster.rbac import CALLER, STACK, Caller, UserRole, caller_in
+from cluster.rbac import CALLER, Caller, UserRole, caller_in
+from cluster.values.stack_label import STACK
 from manager.dispatcher.records import teams
 from manager.rbac import quotas as quota_checks
 from manager.rbac.stack_use import stack_use

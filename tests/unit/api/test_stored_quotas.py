@@ -9,7 +9,8 @@ from msgspec.structs import replace
 from cluster.objects import Config, Network, Quota, Service
 from cluster.quotas import stored
 from cluster.quotas.measures import STORED_SIZE
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
+from cluster.values.stack_label import STACK
 from manager.rbac import quotas
 from manager.rbac.stack_use import Use, object_use, stack_use, stored_use
 from manager.store import Transaction

@@ -10,7 +10,8 @@ from random import Random
 import pytest
 
 from cluster.objects import Config, Network, Secret, Service, Task
-from cluster.rbac import STACK, UserRole
+from cluster.rbac import UserRole
+from cluster.values.stack_label import STACK
 from manager.rbac.owners import routes_of
 from manager.rbac.visible import may_see, uses
 from manager.rbac.volume_names import mounts_of

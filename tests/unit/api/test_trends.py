@@ -2,8 +2,9 @@
 
 from cluster.objects import Node
 from cluster.protocol.usage import NodeUsage, RequestUsage, TaskUsage
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import SECOND
+from cluster.values.stack_label import STACK
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Usages
 from manager.trends.day import Sample

@@ -6,8 +6,9 @@ from msgspec.structs import replace
 
 from cluster.objects import Node, NodeDescription
 from cluster.objects.backup import Backups, VolumeBackup
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import SECOND
+from cluster.values.stack_label import STACK
 from manager.api.access import cluster_of
 from tests.unit.api.manager import Api
 from tests.unit.api.running_tasks import running

@@ -5,7 +5,8 @@ from msgspec.structs import replace
 
 from cluster.objects import ReplicatedVolume, VolumeCopy
 from cluster.objects.replicated_volume import SetAside
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
+from cluster.values.stack_label import STACK
 from manager.rbac import record_own
 from manager.store import Transaction
 from tests.unit.api.event_stream import opened

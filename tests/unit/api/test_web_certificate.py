@@ -5,8 +5,9 @@ from base64 import b64encode
 import pytest
 
 from cluster.objects import Secret
-from cluster.rbac import CERTIFICATE_OF, STACK
+from cluster.rbac import CERTIFICATE_OF
 from cluster.spec import SecretSpec
+from cluster.values.stack_label import STACK
 from tests.compatibility.routes import node_app, routes_of
 from tests.support.certificates import certificate
 from tests.unit.api.manager import Api, knowing

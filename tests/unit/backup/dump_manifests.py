@@ -1,7 +1,6 @@
 """Manifests of backups that hold only dumps."""
 
-from shoal.backup.manifest import DumpPart, Manifest
-from shoal.backup.restic import Stored
+from manager.backup.manifest import DumpPart, Manifest, Stored
 
 NOTHING = Stored("", 0, "")
 

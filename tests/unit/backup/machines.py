@@ -16,15 +16,17 @@ from cluster.objects.backup import BackupRun, Backups, BackupSettings, Retention
 from cluster.seams import SECOND
 from manager.api.access import cluster_of
 from manager.backup.ancestry import in_next_generation
+from manager.backup.manifest import Stored
 from manager.problems import backup_data, backups
 from shoal.backup.ancestry import Comparer, Lines, lines_by_cluster, note_listing
 from shoal.backup.manifest import is_manifest, tag_of
-from shoal.backup.restic import Snapshot, Stored
+from shoal.backup.restic import Snapshot
 from shoal.backup.restoring.cautions import cautions
 from shoal.backup.restoring.plan import volume_plan
 from shoal.backup.restoring.settling import settle
 from shoal.backup.restoring.source import Source
-from shoal.backup.run import Inventory, Run
+from shoal.backup.run import Run
+from shoal.backup.storing import Inventory
 from tests.unit.api.manager import Api, start
 from tests.unit.api.proxy import Proxy
 from tests.unit.backup.runs import DAY, HOUR, STORE, Contents, confirm

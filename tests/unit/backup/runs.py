@@ -8,12 +8,11 @@ from cluster.api.backup import RunResult
 from cluster.errors import Unavailable
 from cluster.objects.backup import BackupRun, BackupStore
 from cluster.seams import SECOND
+from manager.backup.manifest import Stored, VolumePart
 from manager.backup.schedule import ended
 from manager.problems.backups import backup_problems
-from shoal.backup.manifest import VolumePart
-from shoal.backup.restic import Stored
 from shoal.backup.restic_process import Locked
-from shoal.backup.run import Inventory, Source
+from shoal.backup.storing import Inventory, Source
 
 MINUTE, HOUR, DAY = 60 * SECOND, 3600 * SECOND, 86400 * SECOND
 STORE = BackupStore(repository="/backups", passphrase="a long passphrase")

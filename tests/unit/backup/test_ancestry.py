@@ -11,8 +11,9 @@ from cluster.errors import Unavailable
 from cluster.objects import Node, NodeDescription
 from cluster.objects.ancestry import KEPT_RUNS, Ancestry
 from cluster.states import Role
+from manager.backup.manifest import Layers
 from shoal.backup.layers import EarlierParts
-from shoal.backup.manifest import TAG, Layers, find_manifest
+from shoal.backup.manifest import TAG, find_manifest
 from shoal.backup.restoring.source import Source
 from tests.unit.backup.machines import Machine, Repository, Volumes, World
 from tests.unit.backup.runs import DAY

@@ -14,11 +14,12 @@ from cluster.objects import DataClaim, Node, Service
 from cluster.objects.backup import Backups, Retention, VolumeBackup
 from cluster.objects.replicated_volume import VOLUME_LEASES
 from cluster.objects.restore import Restore, RestoreStep, StepKind
-from cluster.rbac import STACK
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from cluster.volumes.backup import DATA_MISSING, Held, Host, Survey, VolumeSource
 from cluster.volumes.catalog import Listings
 from manager.backup.holds import follow_claims, restored_mark
+from manager.backup.manifest import Manifest, Missing, Stored
 from manager.data.copies import GIVEN_UP_COPY, SET_ASIDE_COPY
 from manager.local_volumes.catalog import catalog
 from manager.replicated_volumes.survey import survey
@@ -27,8 +28,7 @@ from manager.store import Transaction, View
 from shoal.backup.catalog import _summary
 from shoal.backup.contents import _part
 from shoal.backup.coverage import volumes_of
-from shoal.backup.manifest import Manifest, Missing, tags
-from shoal.backup.restic import Stored
+from shoal.backup.manifest import tags
 from shoal.backup.restoring.nodes import follow_moved_volumes, maybe_cut_off, unused_copies
 from shoal.backup.restoring.plan import stack_plan, unlisted_volumes, volume_plan
 from shoal.backup.restoring.source import Source

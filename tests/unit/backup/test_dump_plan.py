@@ -9,14 +9,14 @@ from msgspec.structs import replace
 from cluster.extensions.backup import AUTO_DUMP, EXCLUDE, LOAD
 from cluster.objects import Service
 from cluster.objects.restore import RestoreStep, StepKind
-from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
+from cluster.values.stack_label import STACK
+from manager.backup.manifest import Missing, VolumePart
 from manager.backup.rehearsal import may_be_login
 from manager.restores.ordering import too_early
 from manager.restores.planning.dump_steps import NotLoaded, dump_steps, volumes_to_fill
 from manager.store import Transaction, View
 from shoal.backup.dumps import CommandFailed
-from shoal.backup.manifest import Missing, VolumePart
 from shoal.backup.psql_errors import LoadErrors, StatementsFailed
 from shoal.backup.psql_staging import LOADED
 from shoal.backup.restoring.dump_loader import DumpLoader, _Empty, _load_command_advice

@@ -7,14 +7,13 @@ from msgspec.structs import replace
 from cluster.engine_json import Json
 from cluster.objects import ClusterImage, Service
 from cluster.objects.restore import StepKind
-from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
+from cluster.values.stack_label import STACK
+from manager.backup.manifest import ImagePart, Manifest, Missing, Stored
 from manager.store.transaction import Transaction
 from shoal.backup.images import inventory_of
-from shoal.backup.manifest import ImagePart, Manifest, Missing
-from shoal.backup.restic import Stored
 from shoal.backup.restoring.plan import cluster_plan, stack_plan
-from shoal.backup.run import Inventory
+from shoal.backup.storing import Inventory
 from tests.unit.backup.samples import state
 
 NEW, OLD, MOUNTED, UNUSED = (f"shoal.internal/shop/web@sha256:{digit * 64}" for digit in "1234")

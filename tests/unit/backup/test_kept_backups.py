@@ -7,8 +7,9 @@ from msgspec.structs import replace
 
 from cluster.errors import NotFound
 from cluster.objects.backup import BackupSettings, Retention
+from manager.backup.manifest import Missing
 from shoal.backup.catalog import Entry, Part
-from shoal.backup.manifest import Missing, tag_of, tags
+from shoal.backup.manifest import tag_of, tags
 from shoal.backup.pins import set_pinned
 from shoal.backup.restic import Snapshot
 from shoal.backup.retention import expired, retained

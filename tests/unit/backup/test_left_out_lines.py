@@ -1,8 +1,7 @@
 """Set-aside copies don't bury the other parts that a backup has left out."""
 
+from manager.backup.manifest import Manifest, Missing, Stored
 from manager.data.copies import SET_ASIDE_COPY
-from shoal.backup.manifest import Manifest, Missing
-from shoal.backup.restic import Stored
 from shoal.backup.run import result_of
 
 

@@ -7,9 +7,9 @@ import pytest
 
 from cluster.errors import Conflict
 from cluster.objects.backup import CANCELLED, GAVE_WAY, BackupSettings, PartLimits, ended_by
-from shoal.backup.manifest import DumpPart
-from shoal.backup.restic import Stored
-from shoal.backup.run import Run, Source
+from manager.backup.manifest import DumpPart, Stored
+from shoal.backup.run import Run
+from shoal.backup.storing import Source
 from tests.unit.backup.runs import HOUR, Contents, Sink, confirm
 
 

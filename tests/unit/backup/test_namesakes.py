@@ -13,16 +13,15 @@ from cluster.objects import Node
 from cluster.objects.backup import Backups, Retention, VolumeBackup
 from cluster.objects.replicated_volume import VOLUME_LEASES
 from cluster.objects.restore import Restore, RestoreStep, StepKind
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
 from cluster.volumes.backup import VolumeSource
+from manager.backup.manifest import Manifest, Missing, Stored
 from manager.data.copies import last_backup_of
 from manager.replicated_volumes.survey import survey
 from manager.restores.destinations import with_successors
 from manager.store import View
 from shoal.backup.catalog import _summary
 from shoal.backup.contents import _part
-from shoal.backup.manifest import Manifest, Missing
-from shoal.backup.restic import Stored
 from shoal.backup.restoring.plan import stack_plan, volume_plan
 from shoal.backup.restoring.present_nodes import name_of, ready_by_name
 from shoal.backup.restoring.saved_nodes import called_by_id, with_node_ids

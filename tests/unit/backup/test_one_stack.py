@@ -10,19 +10,13 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.objects.backup import BackupSettings, Retention
+from manager.backup.manifest import Manifest, Missing, Stored, VolumePart
 from shoal.backup.catalog import Entry
-from shoal.backup.manifest import (
-    MANIFEST_TAG,
-    RESTORE_POINT_TAG,
-    Manifest,
-    Missing,
-    VolumePart,
-    latest_restore_points,
-)
-from shoal.backup.restic import Stored
+from shoal.backup.manifest import MANIFEST_TAG, RESTORE_POINT_TAG, latest_restore_points
 from shoal.backup.restoring.plan import can_replace, cluster_plan, stack_plan
 from shoal.backup.retention import kept
-from shoal.backup.run import Inventory, Run
+from shoal.backup.run import Run
+from shoal.backup.storing import Inventory
 from tests.unit.backup.runs import DAY, Contents, Sink, confirm
 from tests.unit.backup.samples import state
 from worker.replicated_volumes.copying.link import Link

@@ -15,14 +15,13 @@ from cluster.seams import SECOND, SystemClock
 from cluster.spec import NodeSpec
 from cluster.states import Role
 from manager.backup.file import Contents, read_backup
+from manager.backup.manifest import Manifest, Stored, VolumePart
 from manager.backup.restore import ManagerAddresses, restore
 from manager.backup.schedule import last_backed_up
 from manager.raft import Raft, TlsMaterial
 from manager.raft.storage.disk import SystemDisk
 from manager.store import Store
 from manager.store.transaction import Transaction
-from shoal.backup.manifest import Manifest, VolumePart
-from shoal.backup.restic import Stored
 from shoal.backup.restoring.whole_cluster import starting_state
 from tests.unit.backup.samples import PASSPHRASE, backup, state
 from worker.replicated_volumes.disk import check_room

@@ -7,13 +7,13 @@ from msgspec.structs import replace
 
 from cluster.errors import Conflict, InvalidArgument, NotFound
 from cluster.objects.restore import Restore, RestoreStep, StepKind
-from cluster.rbac import STACK
 from cluster.seams import SECOND
+from cluster.values.stack_label import STACK
 from cluster.volumes.backup import CopyMarks, VolumeSource
 from cluster.volumes.replicated import Located
+from manager.backup.manifest import Manifest, Missing, Stored, VolumePart
 from manager.restores.planning.proposal import with_users
-from shoal.backup.manifest import Manifest, Missing, VolumePart
-from shoal.backup.restic import Repository, Stored
+from shoal.backup.restic import Repository
 from shoal.backup.restoring import parts
 from shoal.backup.restoring.plan import age_line, volume_plan, without
 from shoal.backup.volumes import _for_local_copy

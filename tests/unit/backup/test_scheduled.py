@@ -13,9 +13,10 @@ from cluster.errors import InvalidArgument, Unavailable
 from cluster.objects.backup import BACKUP, BackupRun, Backups, BackupSettings, Retention
 from cluster.validation.backup import check_store
 from manager.audit.backups import backup_changes
+from manager.backup.manifest import Missing
 from manager.backup.schedule import BROKEN_OFF, after_restore, claimed, due, ended, next_time
 from shoal.backup.catalog import Entry, Part, list_backups
-from shoal.backup.manifest import Missing, tag_of
+from shoal.backup.manifest import tag_of
 from shoal.backup.restic import Repository
 from shoal.backup.restic_process import NoRepository, WrongPassphrase
 from shoal.backup.retention import kept

@@ -13,19 +13,12 @@ from cluster.seams import SECOND
 from cluster.system.wall_clock import is_doubtful
 from cluster.volumes.backup import VolumeSource
 from cluster.volumes.replicated import Folder
+from manager.backup.manifest import Manifest, Stored, VolumePart
 from manager.backup.schedule import ended, is_last_date_doubtful
 from manager.replicated_volumes.operations import _with_set_aside
 from shoal.backup.catalog import Entry, list_backups
-from shoal.backup.manifest import (
-    MANIFEST_TAG,
-    Manifest,
-    VolumePart,
-    find_manifest,
-    manifest_snapshots,
-    tag_of,
-    write_manifest,
-)
-from shoal.backup.restic import Snapshot, Stored
+from shoal.backup.manifest import MANIFEST_TAG, find_manifest, manifest_snapshots, tag_of, write_manifest
+from shoal.backup.restic import Snapshot
 from shoal.backup.restoring.nodes import further_lost_volumes
 from shoal.backup.restoring.plan import backup_age
 from shoal.backup.retention import retained

@@ -2,9 +2,9 @@
 
 import pytest
 
+from manager.backup.manifest import Origin
 from shoal.backup.ancestry import Lines
 from shoal.backup.catalog import Entry, Part
-from shoal.backup.manifest import Origin
 from shoal.daemon.api.backup import _shown
 from tests.fakes.engine_api import FakeEngine
 from tests.unit.cli.conftest import Run

@@ -13,6 +13,7 @@ import pytest
 
 from cluster.errors import ShoalError
 from shoal.client.engine.ssh import Destination
+from shoal.tools.install.libraries import HOME, requirements
 from shoal.tools.provision import decide, machine, wheel
 from shoal.tools.provision.decide import Survey
 
@@ -58,16 +59,14 @@ def test_the_first_three_are_managers_unless_the_user_says_otherwise() -> None:
 
 def test_pip_installs_the_wheel_as_this_very_code(tmp_path: Path) -> None:
     code = wheel.code()
-    (tmp_path / wheel.NAME).write_bytes(wheel.pack(code, wheel.requirements()))
+    (tmp_path / wheel.NAME).write_bytes(wheel.pack(code, requirements()))
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-index", "--no-compile"]
     subprocess.run(
         [*pip, "--target", tmp_path / "there", tmp_path / wheel.NAME], check=True, capture_output=True
     )
     assert wheel.digest(wheel.code(tmp_path / "there")) == wheel.digest(code)
     assert {path.name for path in (tmp_path / "there/bin").iterdir()} == {"shoal", "shoald"}
-    data = tomllib.loads((wheel.HOME / "pyproject.toml").read_text())["tool"]["setuptools"]["package-data"][
-        "*"
-    ]
+    data = tomllib.loads((HOME / "pyproject.toml").read_text())["tool"]["setuptools"]["package-data"]["*"]
     assert {*wheel.SUFFIXES} == {".py", *(pattern.removeprefix("*") for pattern in data)}
 
 
@@ -152,9 +151,7 @@ def test_a_release_that_cannot_start_is_found(python: str, broken: list[str], tm
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/python").symlink_to(python)
     script = (
-        (wheel.HOME / "shoal/tools/provision/survey.sh")
-        .read_text()
-        .replace("/opt/shoal/current", str(tmp_path))
+        (HOME / "shoal/tools/provision/survey.sh").read_text().replace("/opt/shoal/current", str(tmp_path))
     )
     said = subprocess.check_output(["sh", "-c", script, "sh", str(tmp_path / "e.sock"), ""], text=True)
     assert [line for line in said.splitlines() if line.startswith("broken")] == broken
@@ -180,7 +177,7 @@ def test_a_socket_counts_as_another_engines_only_while_that_listens(tmp_path: Pa
         (programs / name).symlink_to(str(shutil.which(name)))
 
     def found() -> list[str]:
-        command = ["/bin/sh", str(wheel.HOME / "shoal/tools/provision/survey.sh"), str(path), ""]
+        command = ["/bin/sh", str(HOME / "shoal/tools/provision/survey.sh"), str(path), ""]
         return subprocess.check_output(command, env={"PATH": str(programs)}, text=True).split()
 
     with socket.socket(socket.AF_UNIX) as listener:

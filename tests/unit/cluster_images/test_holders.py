@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from cluster.objects import AuditRecord, Cluster, ClusterImage, Node, Service, User
 from cluster.protocol import codec
 from cluster.protocol.images import Inventory, Orders
-from cluster.rbac import STACK
 from cluster.spec import UpdateConfig
 from cluster.values.cluster_images import is_of_stack, pinned, reference_of
+from cluster.values.stack_label import STACK
 from manager.images.holders import REPLACE_AFTER, pending, reported, settled
 from manager.images.needs import FRESH, may_have, orders, outstanding, unneeded
 from manager.images.problems import image_problems, loss, unavailable

@@ -10,7 +10,8 @@ from aiohttp.test_utils import make_mocked_request
 from cluster.errors import NotFound
 from cluster.objects import Task
 from cluster.protocol.dataplane import EndpointRecord, NetworkRecord, ServiceRecord
-from cluster.rbac import SHARED, STACK, UserRole
+from cluster.rbac import SHARED, UserRole
+from cluster.values.stack_label import STACK
 from netplane.errors import NetworkNotFound
 from shoal.daemon.api.networks import NetworksAPI
 from tests.fakes.clock import ManualClock

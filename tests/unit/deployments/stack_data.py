@@ -5,8 +5,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from cluster.objects import Node
-from cluster.rbac import STACK
 from cluster.states import NodeState
+from cluster.values.stack_label import STACK
 from cluster.volumes.catalog import NodeVolume
 from manager.store import Transaction, View
 from shoal.backup.restoring.stack import restore_stack

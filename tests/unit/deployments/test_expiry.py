@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
 from cluster.objects import AuditRecord, Service, StackRemoval
-from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.values.quantities import lifetime, lifetime_text
+from cluster.values.stack_label import STACK
 from cluster.volumes.catalog import NodeVolume
 from manager.controller.board import Board
 from manager.controller.stack_leases import Lease

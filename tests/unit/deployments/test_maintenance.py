@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cluster.objects import Node, Stack
-from cluster.rbac import STACK
+from cluster.values.stack_label import STACK
 from tests.unit.api.manager import service_body
 from tests.unit.api.upgrades import FOURTH
 from tests.unit.deployments.live import Live

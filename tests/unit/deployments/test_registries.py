@@ -6,10 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Task, TaskStatus
-from cluster.rbac import STACK
 from cluster.spec.image_names import digest_in
 from cluster.values.logins import account_of, chained, unchained
-from cluster.values.stack_label import IMAGE
+from cluster.values.stack_label import IMAGE, STACK
 from manager.admission.logins import MAX_LOGINS
 from tests.fakes.private_registry import PrivateRegistry, login, tried_by_node
 from tests.unit.deployments.command_line import Shell

@@ -16,8 +16,9 @@ from cluster.objects import (
     StackRemoval,
     Task,
 )
-from cluster.rbac import CALLER, STACK, Caller, UserRole
+from cluster.rbac import CALLER, Caller, UserRole
 from cluster.states import NodeState
+from cluster.values.stack_label import STACK
 from cluster.volumes.catalog import Leftovers, Listing, Listings, NodeVolume
 from manager.api.monitoring.events import EVENT_LOG
 from manager.data.hold import HoldKind

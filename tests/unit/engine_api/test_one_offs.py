@@ -6,12 +6,12 @@ import pytest
 
 from cluster.objects import OneOff, Task
 from cluster.rbac import Caller, UserRole
+from cluster.values.container_ids import container_id
 from tests.unit.engine_api.conftest import Api
 from worker.agent.execution.container import task_labels
 from worker.api.container import one_offs
 from worker.api.http import RULES
 from worker.model.container import ContainerConfig
-from worker.model.task_ids import container_id
 
 MARK = "s3cr3t"
 REFUSED = {"GET /containers/{}/logs", "GET /containers/{}/top"}

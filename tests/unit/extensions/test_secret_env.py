@@ -5,9 +5,9 @@ import pytest
 from cluster.errors import InvalidArgument
 from cluster.extensions.registry import label_warnings
 from cluster.extensions.secret_env import LABEL, MAX_VARIABLE, secret_variables, variable
-from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, FileTarget, SecretReference, ServiceSpec, TaskSpec
 from cluster.validation.combinations import check_extensions
+from cluster.values.stack_label import STACK
 
 KEY = SecretReference(secret_name="shop_db", file=FileTarget(name="password"))
 CONTAINER = ContainerSpec(image="a", secrets=[KEY], env=["PLAIN=1"])

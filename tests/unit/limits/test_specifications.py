@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from cluster.errors import InvalidArgument
 from cluster.extensions.http import HOST, PATH, PORT, http_route
 from cluster.objects import Service
-from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.spec import ServiceSpec
 from cluster.values.htpasswd import users_of
+from cluster.values.stack_label import STACK
 from manager.acme.decide import Candidate, chosen
 from manager.api import caller
 from manager.store import Transaction

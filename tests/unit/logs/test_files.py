@@ -7,10 +7,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument
+from cluster.protocol.log_lines import LogEntry
 from tests.fakes.clock import ManualClock
 from worker.logs.cursor import Cursor, Position
 from worker.logs.files import Tail, find_end, log_files
-from worker.logs.format import Joiner, LogEntry, parse_line, parse_timestamp
+from worker.logs.format import Joiner, parse_line, parse_timestamp
 from worker.logs.reader import LogQuery, read_log
 from worker.logs.rotation import LogRotator, RotationPolicy, compress, rotate, rotation_policy
 from worker.model.container import LogConfig

@@ -12,13 +12,14 @@ from typing import Any
 
 import pytest
 
+from cluster.protocol.log_lines import LogEntry
 from cluster.seams import SystemClock
 from tests.support.instant_clock import InstantClock
 from tests.unit.logs.written import ID, TIME, Written, container, until, written
 from worker.logs import json_file
 from worker.logs.copies import LogCopies
 from worker.logs.files import log_files
-from worker.logs.format import STDOUT, LogEntry
+from worker.logs.format import STDOUT
 from worker.logs.rotation import compress, shift
 
 

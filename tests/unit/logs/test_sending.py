@@ -15,10 +15,11 @@ import pytest
 from cluster.errors import InvalidArgument, Unavailable
 from cluster.log_drivers import DRIVERS
 from cluster.log_drivers.driver import Target
+from cluster.protocol.log_lines import LogEntry
 from cluster.seams import SystemClock
 from tests.support.instant_clock import InstantClock
 from tests.unit.daemon.listening import CertificateAuthority
-from worker.logs.format import STDERR, STDOUT, LogEntry
+from worker.logs.format import STDERR, STDOUT
 from worker.logs.forwarding import LogForwarders, Read
 from worker.logs.reader import LogQuery
 from worker.logs.wire import encoder

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from cluster.extensions.discovery import LABEL
 from cluster.objects import Endpoint, Network, NetworkAttachment, Service, Task, TaskStatus, VirtualIP
 from cluster.protocol.dataplane import DataplaneChanges
-from cluster.rbac import STACK
 from cluster.spec import (
     ContainerSpec,
     NetworkAttachmentConfig,
@@ -18,6 +17,7 @@ from cluster.spec import (
     TaskSpec,
 )
 from cluster.states import TaskReason, TaskState
+from cluster.values.stack_label import STACK
 from manager.dispatcher.dataplane import DataplaneIndex
 from netplane.balancing.balanced import BackendTable
 from netplane.model import Interface, Sandbox, SandboxRecord, SandboxSpec

@@ -11,12 +11,12 @@ from cluster.objects import ContainerAttachment, Node, TaskStatus
 from cluster.objects.task import OneOff
 from cluster.protocol.dataplane import DataplaneChanges, PeerRecord
 from cluster.states import NodeState, TaskState
+from cluster.values.container_ids import container_id
 from manager.dispatcher.records import container_records
 from netplane.names.dns.zone import Zone
 from netplane.names.zones import Names
 from netplane.networks.records import ClusterRecords
 from tests.unit.netplane.stack import PULLING, READY, STARTING, UNHEALTHY, VIP, Stack
-from worker.model.task_ids import container_id
 
 MEMBER = "db-{{.Task.Slot}}"
 

@@ -19,7 +19,6 @@ from cluster.objects import (
     TaskStatus,
 )
 from cluster.objects.user import User
-from cluster.rbac import STACK
 from cluster.spec import (
     ContainerSpec,
     EndpointSpec,
@@ -32,6 +31,7 @@ from cluster.spec import (
 from cluster.states import TaskState
 from cluster.validation.specs import check_service
 from cluster.values.ports import Protocol
+from cluster.values.stack_label import STACK
 from manager.allocator.network_policy import check_enforced, wall_warnings
 from manager.dispatcher.dataplane import DataplaneIndex
 from manager.dispatcher.records import endpoint_records, records

@@ -8,7 +8,6 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Cluster, Node, Service, StoreObject, Task, User
-from cluster.rbac import STACK
 from cluster.seams import MILLISECOND
 from cluster.spec import (
     EndpointSpec,
@@ -22,6 +21,7 @@ from cluster.spec import (
     UpdateConfig,
 )
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from manager.allocator import Allocator
 from manager.explain.service import explain_service
 from manager.orchestrator.backlog import MIN_BACKLOG

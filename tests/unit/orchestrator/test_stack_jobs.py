@@ -5,8 +5,8 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.objects import JobStatus
-from cluster.rbac import STACK
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from manager.orchestrator.jobs.job import remove_earlier
 
 

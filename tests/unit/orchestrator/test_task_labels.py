@@ -7,7 +7,6 @@ import msgspec
 import pytest
 
 from cluster.objects import Config, Node, Secret, Service, StoreObject, Task
-from cluster.rbac import STACK
 from cluster.spec import (
     ConfigReference,
     ConfigSpec,
@@ -20,6 +19,7 @@ from cluster.spec import (
     TaskSpec,
 )
 from cluster.template import Fields, expand
+from cluster.values.stack_label import STACK
 from manager.orchestrator.orchestrator import Orchestrator
 from manager.orchestrator.snapshot import TaskFactory
 from manager.orchestrator.task_labels import SPARE

@@ -5,9 +5,9 @@ from msgspec.structs import replace
 
 from cluster.objects import ClosedPorts, DataClaim, Endpoint, ReplicatedVolume, Service, Task
 from cluster.protocol.usage import NodeUsage
-from cluster.rbac import STACK
 from cluster.spec import Mount, PortConfig
 from cluster.states import Availability, Role, TaskState
+from cluster.values.stack_label import STACK
 from manager.dispatcher.queries.usages import Used
 from shoal.client.stacks.problems import of_stack
 from tests.unit.api.users import ANN

@@ -6,7 +6,6 @@ from msgspec.structs import replace
 from cluster.errors import Conflict, FailedPrecondition, Forbidden, InvalidArgument
 from cluster.objects import Cluster, Quota, Service
 from cluster.objects.formats import Format
-from cluster.rbac import STACK
 from cluster.seams import SECOND
 from cluster.spec import (
     ContainerSpec,
@@ -20,6 +19,7 @@ from cluster.spec import (
     VolumeOptions,
 )
 from cluster.states import NodeState
+from cluster.values.stack_label import STACK
 from cluster.volumes.replicated import options, options_of
 from manager.allocator.ports import check_conflicts, check_ingress_ports
 from manager.rbac.quotas import _check_sync_sizes

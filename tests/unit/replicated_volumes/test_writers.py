@@ -15,7 +15,7 @@ from tests.fakes.clock import ManualClock
 from worker.model.container import ContainerState, ContainerStatus
 from worker.replicated_volumes import point_in_time
 from worker.replicated_volumes.assignments import next_copy
-from worker.replicated_volumes.copying.rsync import CopyFailed
+from worker.replicated_volumes.copying.pipes import CopyFailed
 from worker.replicated_volumes.freezer import Freezer
 from worker.replicated_volumes.leases import VolumeLeases
 from worker.replicated_volumes.local import LocalVolumes

@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Node, Service, Task
-from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, Mount, ServiceSpec
 from cluster.states import Availability, NodeState, TaskState
+from cluster.values.stack_label import STACK
 from manager.scheduler import NodeTable, decide
 from shoal.compose.project.loading import load_project
 from tests.unit.scheduler.cluster_of import node, task

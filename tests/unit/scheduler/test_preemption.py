@@ -9,10 +9,10 @@ from cluster.extensions.min_running import LABEL as MIN_RUNNING
 from cluster.extensions.priority import LABEL, PRIORITY, priority
 from cluster.objects import Cluster, Service, Task, TaskStatus
 from cluster.objects.user import User
-from cluster.rbac import STACK
 from cluster.seams import MILLISECOND, SECOND
 from cluster.spec import ReplicatedMode, ServiceMode, ServiceSpec
 from cluster.states import TaskState
+from cluster.values.stack_label import STACK
 from manager.scheduler import NodeTable
 from manager.scheduler.preemption import victims
 from manager.scheduler.queue import TaskQueue

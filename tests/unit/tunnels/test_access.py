@@ -20,10 +20,11 @@ from cluster.objects import (
     TaskStatus,
 )
 from cluster.protocol.tunnels import Purpose, TunnelRequest
-from cluster.rbac import STACK, Caller, UserRole, rights_named
+from cluster.rbac import Caller, UserRole, rights_named
 from cluster.seams import SystemClock
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
 from cluster.states import NodeState, TaskState
+from cluster.values.stack_label import STACK
 from manager.audit import uses
 from manager.rbac.task_access import check_entry, choose, tasks_meant
 from manager.store import Store, View

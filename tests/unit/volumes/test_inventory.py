@@ -3,9 +3,10 @@
 import random
 from pathlib import Path
 
+from cluster.volumes.holdings import MAX_REPORTED
 from tests.fakes.clock import ManualClock
 from worker.volumes.fileless import may_have_files
-from worker.volumes.inventory import MAX_REPORTED, last_uses, with_content
+from worker.volumes.inventory import last_uses, with_content
 from worker.volumes.store import Volume, VolumeStore
 
 

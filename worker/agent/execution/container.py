@@ -13,6 +13,7 @@ from cluster.rbac import owner_label
 from cluster.spec import ContainerSpec, Mount, Privileges, VolumeOptions
 from cluster.spec.effective import stop_grace_period
 from cluster.spec.generic_resources import environment as resource_variables
+from cluster.values.container_ids import container_id
 from cluster.values.linux import MAX_HOSTNAME
 from worker.agent.execution.node_access import Access
 from worker.agent.execution.template import Template
@@ -31,7 +32,7 @@ from worker.model.container import (
     Rlimit,
     SeccompMode,
 )
-from worker.model.task_ids import RUN_BY_LABEL, TASK_LABEL, container_id
+from worker.model.task_ids import RUN_BY_LABEL, TASK_LABEL
 from worker.runtime.security.apparmor import UNCONFINED
 
 

@@ -6,6 +6,7 @@ from cluster.errors import NotFound
 from cluster.extensions.keep_files import is_keeping
 from cluster.objects import Task
 from cluster.seams import SECOND, Clock
+from cluster.values.container_ids import container_id
 from cluster.volumes.databases import (
     EMBEDDED,
     LOOSE,
@@ -16,7 +17,6 @@ from cluster.volumes.databases import (
     with_databases,
 )
 from worker.model.container import ContainerStatus
-from worker.model.task_ids import container_id
 from worker.runtime.oci import OCIRuntime
 from worker.volumes.databases import databases_of
 from worker.volumes.foreign import probed

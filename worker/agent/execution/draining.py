@@ -18,6 +18,7 @@ from cluster.objects import Task
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.spec import ServiceSpec
+from cluster.values.container_ids import container_id
 from cluster.values.quantities import duration_text
 from cluster.values.stack_label import DEFAULTS
 from netplane.kernel import netns
@@ -25,7 +26,6 @@ from netplane.kernel.listening import tcp_listeners
 from netplane.kernel.netlink.tcp_diag import Connection, connections
 from netplane.networks.records import bare
 from netplane.plane import NetPlane
-from worker.model.task_ids import container_id
 
 log = logging.getLogger("shoal.agent")
 

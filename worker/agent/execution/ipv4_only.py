@@ -13,10 +13,10 @@ from cluster.errors import ShoalError
 from cluster.objects import Task
 from cluster.protocol.dataplane import port_name
 from cluster.seams import SECOND, Clock
+from cluster.values.container_ids import container_id
 from netplane.kernel import netns
 from netplane.kernel.listening import tcp_listeners, udp_listeners
 from netplane.plane import NetPlane
-from worker.model.task_ids import container_id
 
 log = logging.getLogger("shoal.agent")
 

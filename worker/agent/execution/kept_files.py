@@ -20,10 +20,11 @@ from cluster.extensions.keep_files import files_id, is_keeping
 from cluster.files import closing_fd
 from cluster.objects import Task, TaskStatus
 from cluster.states import TaskState
+from cluster.values.container_ids import container_id
 from worker import syscalls
 from worker.agent.executor import TaskFailed
 from worker.model.container import ContainerConfig
-from worker.model.task_ids import container_id, task_id_of
+from worker.model.task_ids import task_id_of
 from worker.runtime.oci import OCIRuntime
 from worker.volumes.store import VolumeStore
 

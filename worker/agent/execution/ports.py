@@ -17,6 +17,7 @@ from cluster.objects.service import Served
 from cluster.protocol.dataplane import NetworkRecord
 from cluster.seams import MILLISECOND, SECOND, Clock
 from cluster.states import TaskReason
+from cluster.values.container_ids import container_id
 from netplane.kernel import netns
 from netplane.kernel.listening import Bound, tcp_listeners
 from netplane.model import Sandbox
@@ -33,7 +34,6 @@ from worker.agent.execution.port_rules import (
 )
 from worker.agent.execution.servers import foreign_sockets, listens_below
 from worker.agent.executor import Listening, Obstacle, ObstacleSink
-from worker.model.task_ids import container_id
 
 log = logging.getLogger("shoal.agent")
 

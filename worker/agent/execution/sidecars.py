@@ -15,13 +15,13 @@ from msgspec.structs import replace
 from cluster.errors import NotFound
 from cluster.extensions.sidecar import owner_of
 from cluster.objects import Task
-from cluster.rbac import STACK
 from cluster.seams import MILLISECOND, SECOND, Clock
+from cluster.values.container_ids import container_id
+from cluster.values.stack_label import STACK
 from netplane.plane import NetPlane
 from worker.agent.execution.container_health import ContainerHealth
 from worker.agent.executor import OwnerGone
 from worker.model.container import ContainerConfig, HealthStatus
-from worker.model.task_ids import container_id
 from worker.runtime.runtime import Runtime
 
 TUNNEL_TIME = 5 * SECOND

@@ -23,6 +23,7 @@ from cluster.seams import Clock
 from cluster.spec import ContainerSpec, PortConfig
 from cluster.states import TaskReason, TaskState
 from cluster.telemetry.tracing import Tracer, of_task
+from cluster.values.container_ids import container_id
 from cluster.volumes.host_names import mounts_data
 from cluster.volumes.replicated import volumes_of
 from cluster.volumes.task_data import DataKind, data_of
@@ -50,7 +51,7 @@ from worker.agent.execution.port_rules import PortRules, Sockets, is_observed
 from worker.agent.execution.ports import Program, TaskPorts
 from worker.agent.execution.readiness import readiness_of
 from worker.agent.execution.sidecars import Sidecars
-from worker.agent.execution.task_images import TaskImages, credential
+from worker.agent.execution.task_images import TaskImages
 from worker.agent.execution.task_sandbox import drivers_of, host_mode_ports, sandbox_spec
 from worker.agent.execution.template import Template
 from worker.agent.executor import (
@@ -73,7 +74,7 @@ from worker.logs.rotation import bounded, with_default_driver
 from worker.model.container import ContainerState, MountPoint
 from worker.model.container import ContainerStatus as RuntimeStatus
 from worker.model.id_map import HOST_NETWORK
-from worker.model.task_ids import container_id, task_id_of
+from worker.model.task_ids import task_id_of
 from worker.replicated_volumes.live_migration import LiveMigrations
 from worker.replicated_volumes.volumes import ReplicatedVolumes
 from worker.runtime.oci import OCIRuntime
@@ -85,8 +86,6 @@ from worker.volumes.mark_reports import renew_marks
 from worker.volumes.mounts import anonymous_targets, resolve_mounts
 from worker.volumes.slot_volumes import slot_volume_names, with_folders, with_slot_volumes
 from worker.volumes.store import VolumeStore
-
-__all__ = ["TaskExecutor", "credential"]
 
 _KILLED = 128 + 9
 _NO_NETWORK_YET = Path(os.devnull)  # no container can start in this namespace; None would mean the host's

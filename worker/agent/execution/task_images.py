@@ -6,11 +6,11 @@ from typing import NamedTuple
 
 from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.objects import Task
-from cluster.rbac import STACK
 from cluster.telemetry.tracing import Tracer, of_task
 from cluster.values.cluster_images import pinned, short
 from cluster.values.logins import bound, login_for, unchained
 from cluster.values.reference import Reference
+from cluster.values.stack_label import STACK
 from worker.agent.executor import NoImage, TaskRejected
 from worker.images.background import SharedWork
 from worker.images.distribution.auth import RegistryAuth

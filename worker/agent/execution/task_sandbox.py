@@ -9,16 +9,15 @@ from cluster.extensions.publish import places
 from cluster.networks.drivers import BRIDGE, HOST, NONE
 from cluster.objects import Task
 from cluster.protocol.dataplane import NetworkRecord
-from cluster.rbac import STACK
 from cluster.spec import ContainerSpec, PortConfig
+from cluster.values.container_ids import container_id
 from cluster.values.ports import Protocol
-from cluster.values.stack_label import DEFAULTS
+from cluster.values.stack_label import DEFAULTS, STACK
 from netplane.model import DNS, Attachment, HostPort, Mode, SandboxSpec
 from netplane.sandbox.resolv import servers_behind_stub
 from worker.agent.execution.container import extra_hosts
 from worker.interface_options import interface_options
 from worker.model.container import may_change_routes
-from worker.model.task_ids import container_id
 
 Networks = Mapping[str, NetworkRecord]
 

@@ -23,9 +23,9 @@ from cluster.errors import InvalidArgument
 from cluster.files import closing_fd
 from cluster.protocol.codec import UNREADABLE
 from cluster.seams import SECOND, Clock
+from cluster.system.boot import boot_id
 from worker.build.sources.file_dates import Dated, Dates, redated
 from worker.build.workspace import remove_unused
-from worker.runtime.process import boot_id
 from worker.runtime.rootfs import private_directory, remove_tree
 
 log = logging.getLogger("shoal.build")

@@ -17,8 +17,6 @@ from worker.replicated_volumes.copying import sparse
 from worker.replicated_volumes.copying.pipes import CopyFailed, Stream, run, speak
 from worker.runtime.spawn import find_program
 
-__all__ = ["CopyFailed", "Stream", "give", "mirror", "take", "update", "update_listed", "write_list"]
-
 _VANISHED = 24
 """rsync's exit code when files were deleted while they were read."""
 _PARTIAL = 23
