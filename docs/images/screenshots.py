@@ -134,7 +134,10 @@ def take_application(cluster: Cluster) -> None:
 
 def main() -> None:
     """Start a playground, send requests to its stack, and take the screenshots."""
-    with daemon_with_haproxy() as daemon, playground(daemon=daemon, daemon_args=("--web-page",)) as cluster:
+    with (
+        daemon_with_haproxy() as daemon,
+        playground(managers=3, daemon=daemon, daemon_args=("--web-page",)) as cluster,
+    ):
         load_images(cluster)
         start_canary(cluster)
         urls = [f"http://{cluster.address('host1')}:{port}/" for port in (8080, 8081)]

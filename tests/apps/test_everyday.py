@@ -7,10 +7,13 @@ import pytest
 from shoal.tools.demo.base_images import POSTGRES
 from tests.apps.events import await_down, cut_off, drain, exposed, powered_off
 from tests.apps.failover import copied_amid_writes, get_back, set_delay, told_losses
+from tests.apps.sites import ON_WORKERS, Site
 from tests.apps.stack import Shop, soon
 from tests.apps.stores import DB, STORES
 
 pytestmark = [pytest.mark.playground, pytest.mark.timeout(600)]
+
+SITE = Site(managers=1, changes=ON_WORKERS)
 
 
 @pytest.mark.long

@@ -22,7 +22,7 @@ def renewal() -> None:
 def database() -> Iterator[Database]:
     """Three managers have a replica of each service, and a fourth host has none."""
     archive = PATRONI.archive()
-    with playground(hosts=4) as cluster:
+    with playground(hosts=4, managers=3) as cluster:
         cluster.load(archive)
         database = Database(cluster)
         cluster.docker("node", "update", "--availability", "pause", "host4")

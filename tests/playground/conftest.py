@@ -8,7 +8,7 @@ import pytest
 from tests.support.cluster import Cluster, docker_cli, playground
 from tests.support.images import build_image
 from tests.support.registries import LOCKED, OPEN, push_web, start
-from tests.support.shapes import THREE_CALM_MANAGERS, THREE_HOSTS, THREE_MANAGERS
+from tests.support.shapes import THREE_HOSTS, THREE_MANAGERS
 from tests.support.shared_clusters import SharedClusters, left_whole, shared_clusters
 from tests.support.story import earlier_steps
 
@@ -49,13 +49,13 @@ def archive(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="session")
 def session_cluster(shared_clusters: SharedClusters) -> Iterator[Cluster]:
-    """Three hosts, all managers, with the image loaded."""
+    """Three hosts with the image loaded. host1 is the only manager."""
     registries = (OPEN, LOCKED)
     devices = [f"--node-generic-resource={each}" for each in ("gpu=one", "gpu=two", "ssd=3")]
     labels = ("--label", "tier=gold", "--web-page", "--image-port=7946")
     arguments = (*labels, *devices, METRICS)
     with shared_clusters.borrow(
-        **THREE_CALM_MANAGERS, daemon_args=arguments, insecure_registries=registries
+        **THREE_HOSTS, daemon_args=arguments, insecure_registries=registries
     ) as cluster:
         yield cluster
 
@@ -86,7 +86,7 @@ def mended(shared_clusters: SharedClusters) -> Iterator[Cluster]:
 
 @pytest.fixture
 def healthy(mended: Cluster) -> Iterator[Cluster]:
-    """For power loss and partitions: whole before and after each test, and nothing left in it."""
+    """For lost leaders and requests through followers: whole before and after each test, and empty."""
     with left_whole(mended):
         yield mended
 

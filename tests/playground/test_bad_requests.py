@@ -16,6 +16,12 @@ IMAGE: Any = {"ContainerSpec": {"Image": "busybox"}}
 CREATE = "/services/create"
 
 
+@pytest.fixture
+def cluster(healthy: Cluster) -> Cluster:
+    """Three managers: followers must answer as the leader does."""
+    return healthy
+
+
 def service(**fields: Any) -> Any:
     """A service that would be good but for the fields given."""
     return {"Name": "x", "TaskTemplate": IMAGE, **fields}

@@ -34,7 +34,7 @@ def test_an_interrupted_deployment_goes_on_and_keeps_others_out(cluster: Cluster
     migrate = {"command": "sh -c 'until [ -e /go ]; do sleep 0.1; done'"}
     after = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}, "ports": ["8080:80"]}
     file = write(tmp_path / "one", migrate=migrate, web=after)
-    host = cluster.playground.host("host2").docker_host
+    host = cluster.playground.host("host1").docker_host
     command = [sys.executable, "-m", "shoal", "-H", host, "deploy", "-f", file, *OPTIONS]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as first:
         try:

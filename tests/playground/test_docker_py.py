@@ -11,13 +11,13 @@ pytestmark = pytest.mark.playground
 
 
 def test_swarm_and_nodes(cluster: Cluster) -> None:
-    client = cluster.client("host2")
+    client = cluster.client()
     assert client.ping()
     assert client.version()["ApiVersion"] == "1.55"
     client.swarm.reload()
     assert client.swarm.attrs["JoinTokens"]["Worker"].startswith("SWMTKN-1-")
-    nodes = client.nodes.list(filters={"role": "manager"})
-    assert sorted(node.attrs["Description"]["Hostname"] for node in nodes) == cluster.hosts
+    nodes = client.nodes.list(filters={"role": "worker"})
+    assert sorted(node.attrs["Description"]["Hostname"] for node in nodes) == ["host2", "host3"]
     node = next(node for node in nodes if node.attrs["Description"]["Hostname"] == "host3")
     spec = node.attrs["Spec"]
     assert node.update({**spec, "Labels": {"by": "docker-py"}})
@@ -27,7 +27,7 @@ def test_swarm_and_nodes(cluster: Cluster) -> None:
 
 
 def test_services_networks_and_tasks(cluster: Cluster) -> None:
-    client = cluster.client("host2")
+    client = cluster.client()
     network = client.networks.create("shop", driver="overlay", labels={"team": "blue"})
     service = client.services.create(
         "busybox",
@@ -86,7 +86,7 @@ def test_images_and_containers(cluster: Cluster) -> None:
 
 
 def test_secrets_and_configs(cluster: Cluster) -> None:
-    client = cluster.client("host3")
+    client = cluster.client()
     secret = client.secrets.create(name="key", data=b"x", labels={"a": "b"})
     assert client.secrets.get(secret.id).attrs["Spec"]["Labels"] == {"a": "b"}
     assert [found.name for found in client.secrets.list()] == ["key"]

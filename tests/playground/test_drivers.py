@@ -195,7 +195,7 @@ def test_a_swarm_network_of_the_nodes_own_wires(nodes: Cluster) -> None:
     create = ("network", "create", "-d", "macvlan", "--scope", "swarm")
     assert "each node's own" in nodes.refused(*create, "--subnet", "10.9.0.0/24", "lan")
     nodes.docker(*create, "--attachable", "--config-from", "wires", "lan")
-    lan = nodes.inspect("network", "lan", host="host2")
+    lan = nodes.inspect("network", "lan")
     assert (lan["Scope"], lan["Driver"], lan["ConfigFrom"]["Network"]) == ("swarm", "macvlan", "wires")
 
     here = ("--constraint", "node.hostname!=host3")

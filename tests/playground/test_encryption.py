@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.cluster import Cluster, Json, eventually, playground
 from tests.support.restarts import restart_announced
-from tests.support.shapes import THREE_CALM_MANAGERS
+from tests.support.shapes import THREE_HOSTS
 
 pytestmark = pytest.mark.playground
 
@@ -36,8 +36,7 @@ print(count, read, *sorted(ports))
 
 @pytest.fixture(scope="module")
 def cluster(archive: Path) -> Iterator[Cluster]:
-    """Three managers, of which none has to fail over quickly."""
-    with playground(**THREE_CALM_MANAGERS) as own:
+    with playground(**THREE_HOSTS) as own:
         own.load(archive)
         yield own
 
@@ -139,21 +138,18 @@ def test_the_life_of_an_encrypted_network(cluster: Cluster) -> None:
 
     # Rotation, and then a restart of the daemon, under traffic.
     with lossless(cluster, one, address(two, "vault")):
-        assert cluster.curl("host2", "POST", "/shoal/networks/rotate-keys")[0] == 200
+        assert cluster.curl("host1", "POST", "/shoal/networks/rotate-keys")[0] == 200
         eventually("new keys are in force", lambda: epochs(cluster) == {(2,)})
     assert encryption(cluster)["Because"] == "somebody asked for it"
     before = devices(cluster, "host1")
     with lossless(cluster, two, address(one, "vault")):
         restart_announced(cluster, "host1")
     assert devices(cluster, "host1") == before
-    cluster.wait_ready(3)
+    cluster.wait_ready(1)
 
-    # A node, and its manager, that is cut off while keys are rotated has the new ones once it is back.
+    # A node that is cut off while keys are rotated has the new ones once it is back.
     cluster.playground.partition("host3")
-    eventually(  # if the leader is cut off, there is another first
-        "somebody leads",
-        lambda: cluster.curl("host1", "POST", "/shoal/networks/rotate-keys")[0] == 200,
-    )
+    assert cluster.curl("host1", "POST", "/shoal/networks/rotate-keys")[0] == 200
     eventually("there are new keys", lambda: encryption(cluster)["Epoch"] == 3)
     eventually("the others reach each other", lambda: ping(cluster, one, address(two, "vault")))
     assert encryption(cluster)["OldestEpoch"] == 2, "the old keys must stay in force for who is away"
@@ -165,7 +161,7 @@ def test_the_life_of_an_encrypted_network(cluster: Cluster) -> None:
     # A power loss takes a node's keys, and it makes others.
     cluster.playground.kill("host2")
     cluster.playground.start("host2")
-    cluster.wait_ready(3)
+    cluster.wait_ready(1)
     eventually("it is reached", lambda: ping(cluster, one, address(by_host(cluster)[1], "vault")))
 
     cluster.docker("service", "rm", "box")

@@ -1,4 +1,4 @@
-"""`docker events`: the cluster's, through the docker CLI and docker-py."""
+"""`docker events` through the docker CLI and docker-py, and commands through any of three managers."""
 
 import json
 import time
@@ -7,9 +7,15 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import Cluster, eventually
 
 pytestmark = pytest.mark.playground
+
+
+@pytest.fixture
+def cluster(healthy: Cluster) -> Cluster:
+    """Three managers: each must tell what was written through another."""
+    return healthy
 
 
 def test_what_happened_as_the_docker_cli_prints_it(cluster: Cluster) -> None:
@@ -49,3 +55,13 @@ def test_a_node_s_changes(cluster: Cluster) -> None:
     changes = [line for line in lines if "availability" in line]
     assert "availability.new=pause, availability.old=active" in changes[0]
     assert "availability.new=active, availability.old=pause" in changes[1]
+
+
+def test_every_manager_takes_the_same_commands(cluster: Cluster) -> None:
+    cluster.create("one", "--", "sh", "-c", "echo up; exec sleep infinity", host="host2")
+    cluster.running("one", 1, host="host3")
+    eventually("host2 has its logs", lambda: "up" in cluster.docker("service", "logs", "one", host="host2"))
+    cluster.docker("service", "update", "--detach", "--label-add", "by=host3", "one", host="host3")
+    assert cluster.inspect("service", "one", host="host2")["Spec"]["Labels"] == {"by": "host3"}
+    cluster.docker("service", "rm", "one", host="host2")
+    assert cluster.docker("service", "ls", "--quiet", host="host1") == ""

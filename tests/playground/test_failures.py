@@ -332,24 +332,6 @@ def answered(cluster: Cluster, address: str) -> str:
     return str(done.stdout).split()[0] if done.returncode == 0 else ""
 
 
-def test_a_worker_loses_power(two_workers: Cluster) -> None:
-    cluster = two_workers
-    cluster.docker("node", "update", "--availability", "drain", "host1")
-    cluster.create("web", "--replicas", "4")
-    assert cluster.spread(cluster.running("web", 4)) == ["host2"] * 2 + ["host3"] * 2
-    node = cluster.nodes()["host3"]["ID"]
-    cluster.playground.kill("host3")
-    moved = eventually("its tasks run elsewhere", lambda: elsewhere(cluster, "host1", node, 4))
-    assert cluster.spread(moved) == ["host2"] * 4
-    assert cluster.nodes()["host3"]["Status"]["State"] == "down"
-    rows = cluster.docker("node", "ls", "--format", "{{.Hostname}} {{.Status}}").splitlines()
-    assert "host3 Down" in rows
-    cluster.playground.start("host3")
-    cluster.wait_ready(1)
-    cluster.docker("service", "scale", "--detach", "web=6")
-    assert "host3" in cluster.spread(cluster.running("web", 6))
-
-
 @pytest.mark.long
 def test_a_stack_starts_in_order_though_the_leader_dies(healthy: Cluster) -> None:
     """With a hook, a job that goes before, and a service that is alive long before it is ready."""

@@ -45,7 +45,9 @@ def doors(
     try:
         with (
             daemon_with_haproxy() as daemon,
-            playground(daemon=daemon, daemon_args=settings, insecure_registries=(OPEN,)) as cluster,
+            playground(
+                managers=3, daemon=daemon, daemon_args=settings, insecure_registries=(OPEN,)
+            ) as cluster,
         ):
             cluster.load(archive)
             start(cluster.playground)

@@ -46,7 +46,7 @@ def test_tail_and_timestamps(cluster: Cluster) -> None:
 
 def test_follow_goes_on_until_stopped(cluster: Cluster) -> None:
     cluster.run("web", "--", "sh", "-c", COUNT)
-    docker_host = cluster.playground.host("host2").docker_host
+    docker_host = cluster.playground.host("host1").docker_host
     command = [docker_cli() or "docker", "--host", docker_host, "service", "logs", "--follow", "--raw", "web"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None

@@ -57,7 +57,7 @@ def read(reader: Reader, page: str) -> None:
 @pytest.mark.long
 def test_the_page_about_the_playground(docker_command: None, tmp_path: Path) -> None:
     """After the demo, but for its registry: the hosts have the image."""
-    with playground() as cluster:
+    with playground(managers=3) as cluster:
         cluster.load(image(tmp_path, "registry:5000/demo/web:1", *WEB_SERVER))
         reader = outside(cluster.playground, tmp_path)
         try:

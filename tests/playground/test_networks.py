@@ -39,11 +39,8 @@ def test_create_list_inspect_remove(cluster: Cluster) -> None:
         "network", "create", "--driver", "overlay", "--subnet", "10.77.0.0/24", "--gateway", "10.77.0.1",
         "--label", "team=blue", "--attachable", "shop",
     )  # fmt: skip
-    for host in cluster.hosts:
-        row = cluster.docker(
-            "network", "ls", "--filter", "name=shop", "--format", "{{.Driver}} {{.Scope}}", host=host
-        )
-        assert row == "overlay swarm"
+    row = cluster.docker("network", "ls", "--filter", "name=shop", "--format", "{{.Driver}} {{.Scope}}")
+    assert row == "overlay swarm"
     network = cluster.inspect("network", "shop")
     assert network["Id"] == id
     assert network["IPAM"]["Config"] == [{"Subnet": "10.77.0.0/24", "Gateway": "10.77.0.1"}]

@@ -13,14 +13,13 @@ def test_ls_and_inspect(cluster: Cluster) -> None:
     )
     rows = sorted(listed.splitlines())
     assert [row.split()[:3] for row in rows] == [[host, "Ready", "Active"] for host in cluster.hosts]
-    assert sorted(row.split()[3] for row in rows) == ["Leader", "Reachable", "Reachable"]
-    node = cluster.inspect("node", "host2", host="host3")
+    assert [row.split()[3:] for row in rows] == [["Leader"], [], []]
+    node = cluster.inspect("node", "host2")
     assert node["Status"] == {"State": "ready", "Addr": "192.0.2.12"}
-    assert node["ManagerStatus"]["Addr"] == "192.0.2.12:2377"
     assert node["Description"]["Engine"]["Labels"] == {"tier": "gold"}
     assert node["Description"]["Platform"]["OS"] == "linux"
     assert node["Description"]["Resources"]["NanoCPUs"] >= 10**9
-    assert cluster.inspect("node", "self", host="host2")["ID"] == node["ID"]
+    assert cluster.inspect("node", "self")["ManagerStatus"]["Addr"] == "192.0.2.11:2377"
     assert "Hostname:              \thost2" in cluster.docker("node", "inspect", "--pretty", "host2")
     assert "node mars not found" in cluster.refused("node", "inspect", "mars")
 

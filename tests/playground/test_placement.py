@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.playground, pytest.mark.long]
         ("node.hostname==host2", ["host2"] * 3),
         ("node.hostname!=host2", ["host1", "host3"]),
         ("node.labels.zone==east", ["host3"] * 3),
-        ("node.role==manager", ["host1", "host2", "host3"]),
+        ("node.role==worker", ["host2", "host3"]),
         ("engine.labels.tier==gold", ["host1", "host2", "host3"]),
         ("node.platform.os==linux", ["host1", "host2", "host3"]),
         ("node.platform.arch==x86_64", ["host1", "host2", "host3"]),
@@ -146,7 +146,7 @@ def test_generic_resources_are_claimed_by_name_and_number_and_freed(cluster: Clu
 def test_why_a_task_waits_is_told_in_sentences(cluster: Cluster) -> None:
     cluster.create("elsewhere", "--constraint", "node.labels.disk==nvme", "--reserve-memory", "64m")
     pending(cluster, "elsewhere")
-    status, told = cluster.curl("host2", "GET", "/v1.50/shoal/services/elsewhere/explain")
+    status, told = cluster.curl("host1", "GET", "/v1.50/shoal/services/elsewhere/explain")
     assert status == 200
     assert told["Summary"] == "Service elsewhere: 0 of 1 replicas run."
     (task,) = told["Tasks"]

@@ -18,7 +18,7 @@ def test_a_stack_has_default_limits_and_no_more_than_its_quota(cluster: Cluster,
     file = tmp_path / "stack.yaml"
     file.write_text(STACK)
     quota = {"Bounds": {"Tasks": 2}, "DefaultLimits": {"MemoryBytes": 64 << 20, "Pids": 50}}
-    assert cluster.curl("host2", "POST", "/shoal/quotas/shop", quota)[0] == 200
+    assert cluster.curl("host1", "POST", "/shoal/quotas/shop", quota)[0] == 200
     try:
         deploy = ("stack", "deploy", "--detach", "--resolve-image", "never", "-c", str(file), "shop")
         cluster.docker(*deploy)

@@ -48,7 +48,7 @@ def test_a_team_has_its_stack_and_nothing_else(cluster: Cluster, tmp_path: Path)
         cluster.docker(*deploy, str(file), "blog")
         cluster.docker(*ann, *deploy, str(file), "shop")
         cluster.running("shop_web", 1)
-        listed = cluster.docker(*ann, "service", "ls", "--format", "{{.Name}}", host="host2")
+        listed = cluster.docker(*ann, "service", "ls", "--format", "{{.Name}}")
         assert listed == "shop_web"
         assert "no such service: blog_web" in cluster.refused(*ann, "service", "inspect", "blog_web")
         assert "belongs to no stack of shop" in cluster.refused(*ann, *deploy, str(file), "other")
@@ -59,7 +59,7 @@ def test_a_team_has_its_stack_and_nothing_else(cluster: Cluster, tmp_path: Path)
         assert "it concerns more than the stack shop" in cluster.refused(*ann, "ps")
         cluster.docker(*ann, "stack", "rm", "shop")
         assert cluster.docker("stack", "ls", "--format", "{{.Name}}") == "blog"
-        _, told = cluster.curl("host2", "GET", "/shoal/audit?filters=%7B%22user%22%3A%5B%22ann%22%5D%7D")
+        _, told = cluster.curl("host1", "GET", "/shoal/audit?filters=%7B%22user%22%3A%5B%22ann%22%5D%7D")
         assert {"create", "remove"} == {each["Action"] for each in told if each["Name"] == "shop_web"}
     finally:
         cluster.docker("stack", "rm", "blog")

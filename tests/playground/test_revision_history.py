@@ -30,7 +30,7 @@ def clock() -> Iterator[ShiftedClock]:
 def travelling(docker_command: None, archive: Path, clock: ShiftedClock) -> Iterator[Cluster]:
     """Three managers whose clocks can be set. They begin three days ago, as certificates begin to hold."""
     clock.set(-72 * HOUR)
-    with playground(daemon=clock.daemon) as cluster:
+    with playground(managers=3, daemon=clock.daemon) as cluster:
         cluster.load(archive)
         yield cluster
 

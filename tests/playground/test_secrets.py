@@ -30,7 +30,7 @@ def test_a_secret_is_never_told(cluster: Cluster) -> None:
     assert cluster.docker("secret", "ls", "--format", "{{.Name}}", "--filter", "label=of=tests") == "key"
     cluster.docker("config", "create", "settings", "-", stdin="blue")
     assert cluster.docker("config", "inspect", "--pretty", "settings").endswith("blue")
-    assert "s3cr3t" not in json.dumps(cluster.curl("host2", "GET", "/secrets"))
+    assert "s3cr3t" not in json.dumps(cluster.curl("host1", "GET", "/secrets"))
 
 
 def test_refusals(cluster: Cluster) -> None:

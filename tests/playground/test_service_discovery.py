@@ -14,6 +14,12 @@ pytestmark = pytest.mark.playground
 SERVE = ("--", "sh", "-c", "hostname > /index.html; httpd -f -p 80 -h /")
 
 
+@pytest.fixture
+def cluster(healthy: Cluster) -> Cluster:
+    """Three managers: each must show the same trace."""
+    return healthy
+
+
 def asked(cluster: Cluster, task: Json, kind: str, name: str) -> str:
     """What a task's name server says."""
     return cluster.enter(task, f"nslookup -type={kind} {name} 127.0.0.11 2>&1 || true")

@@ -43,16 +43,6 @@ def test_create_waits_until_it_runs_and_rm_ends_it(cluster: Cluster) -> None:
         )
 
 
-def test_every_manager_takes_the_same_commands(cluster: Cluster) -> None:
-    cluster.create("one", host="host2")
-    assert cluster.inspect("service", "one", host="host3")["Spec"]["Name"] == "one"
-    cluster.running("one", 1, host="host3")
-    cluster.docker("service", "update", "--detach", "--label-add", "by=host3", "one", host="host3")
-    assert cluster.inspect("service", "one", host="host2")["Spec"]["Labels"] == {"by": "host3"}
-    cluster.docker("service", "rm", "one", host="host2")
-    assert cluster.docker("service", "ls", "--quiet", host="host1") == ""
-
-
 def test_stats_of_tasks_are_docker_stats_of_their_containers(cluster: Cluster) -> None:
     write = "while :; do dd if=/dev/zero of=/f bs=64k count=16 conv=fsync; sleep 1; done"
     (task,) = cluster.run("web", "--limit-memory", "64m", "--", "sh", "-c", write)
@@ -105,7 +95,7 @@ def test_an_update_replaces_one_task_at_a_time(cluster: Cluster) -> None:
 
     def watch() -> None:
         while not done.is_set():
-            fewest.append(len(cluster.tasks_in("web", "running", host="host2")))
+            fewest.append(len(cluster.tasks_in("web", "running")))
             time.sleep(0.02)
 
     watcher = threading.Thread(target=watch)
@@ -178,7 +168,7 @@ def test_a_stale_version_is_refused(cluster: Cluster) -> None:
     service = cluster.inspect("service", "web")
     cluster.docker("service", "update", "--detach", "--label-add", "a=b", "web")
     path = f"/v1.50/services/{id}/update?version={service['Version']['Index']}"
-    status, answer = cluster.curl("host2", "POST", path, service["Spec"])
+    status, answer = cluster.curl("host1", "POST", path, service["Spec"])
     assert status >= 400
     assert "update out of sequence" in answer["message"]
     assert cluster.inspect("service", "web")["Spec"]["Labels"] == {"a": "b"}

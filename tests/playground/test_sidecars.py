@@ -106,7 +106,7 @@ def test_a_group_lives_through_releases_crashes_and_drains(
     deploy(2)
     vpn, app = serves(2)
     cluster.playground.restart_daemon(cluster.host_of(app))
-    cluster.wait_ready(managers=3)
+    cluster.wait_ready(managers=1)
     cluster.enter(vpn, "touch /dev/shm/crash")
     _, app = serves(3)
 

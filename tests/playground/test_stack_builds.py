@@ -20,7 +20,7 @@ from tests.support.cluster import Cluster, Json, eventually, playground
 from tests.support.images import build_image
 from tests.support.registries import LOCKED, OPEN, PASSWORD, USER, push, start
 from tests.support.remains import build_cgroups
-from tests.support.shapes import THREE_CALM_MANAGERS
+from tests.support.shapes import shape
 from worker.images.oci.config import ImageConfig
 
 pytestmark = pytest.mark.playground
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.playground
 @pytest.fixture(scope="module")
 def cluster(docker_command: None, archive: Path) -> Iterator[Cluster]:
     """Cluster images can't be removed, so these tests keep off the cluster that other modules share."""
-    with playground(**THREE_CALM_MANAGERS, insecure_registries=(OPEN, LOCKED)) as own:
+    with playground(**shape(hosts=3, managers=2, calm=True), insecure_registries=(OPEN, LOCKED)) as own:
         own.load(archive)
         start(own.playground)
         yield own
@@ -79,7 +79,7 @@ def test_the_same_files_give_the_same_digest_at_any_manager(cluster: Cluster, tm
 def test_arguments_secrets_and_contexts_reach_the_steps(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "f").write_text("file")
     base = Build(tmp_path, dockerfile_inline="FROM busybox\nRUN printf base > /b")
-    build_images(engine_of(cluster, "host3"), "parts", {"base": base}, print)
+    build_images(engine_of(cluster, "host1"), "parts", {"base": base}, print)
     web = Build(
         tmp_path,
         dockerfile_inline="FROM parent AS one\nARG A\nCOPY --from=more f /\n"
@@ -330,7 +330,7 @@ def test_a_built_image_is_held_twice_and_reaches_every_node_without_a_registry(
     assert len(holders) == 2
     for host in holders:
         assert "holds it for the cluster" in cluster.refused("rmi", "--force", second, host=host)
-    described = cluster.curl("host3", "GET", f"/distribution/{second}/json")[1]
+    described = cluster.curl("host2", "GET", f"/distribution/{second}/json")[1]
     assert described["Descriptor"]["digest"] == second.partition("@")[2]
     cluster.create(
         "web", "--mode", "global", "--update-parallelism", "0", "--", "sleep", "infinity", image=first

@@ -7,7 +7,6 @@ import pytest
 
 from tests.compatibility.shapes import Seen, recorded, undescribed
 from tests.support.cluster import Cluster
-from tests.support.leader import leader
 
 pytestmark = pytest.mark.playground
 
@@ -22,7 +21,7 @@ def test_version_negotiates_the_api(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("version", ["1.24", "1.40", "1.50", "1.55"])
 def test_every_version_of_the_api_is_served(cluster: Cluster, version: str) -> None:
-    status, nodes = cluster.curl("host2", "GET", f"/v{version}/nodes")
+    status, nodes = cluster.curl("host1", "GET", f"/v{version}/nodes")
     assert (status, len(nodes)) == (200, 3)
 
 
@@ -41,10 +40,10 @@ def test_info_tells_of_host_and_cluster(cluster: Cluster) -> None:
         assert info["Name"] == host
         assert info["Labels"] == ["tier=gold"]
         swarm = info["Swarm"]
-        assert (swarm["LocalNodeState"], swarm["ControlAvailable"]) == ("active", True)
-        assert (swarm["Nodes"], swarm["Managers"]) == (3, 3)
+        assert (swarm["LocalNodeState"], swarm["ControlAvailable"]) == ("active", host == "host1")
         assert swarm["NodeAddr"] == f"192.0.2.{number}"
-        assert len(swarm["RemoteManagers"]) == 3
+        assert len(swarm["RemoteManagers"]) == 1
+    assert cluster.docker("info", "--format", "{{.Swarm.Nodes}} {{.Swarm.Managers}}") == "3 1"
     text = cluster.docker("info")
     assert "Swarm: active" in text
     assert "WARNING" not in text
@@ -89,7 +88,7 @@ def test_all_that_can_be_asked(cluster: Cluster) -> None:
         ("GET /networks/{id}", "bridge"),
         ("GET /networks/{id}", "nothing"),
         ("GET /nodes", ""),
-        ("GET /nodes/{id}", leader(cluster, "host1")),  # the recorded node is a leader
+        ("GET /nodes/{id}", "host1"),  # the recorded node is a leader
         ("GET /swarm", ""),
         ("GET /swarm/unlockkey", ""),
         ("GET /services", ""),

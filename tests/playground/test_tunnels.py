@@ -19,6 +19,12 @@ pytestmark = pytest.mark.playground
 THERE = ("--constraint", "node.hostname==host3")
 
 
+@pytest.fixture
+def cluster(healthy: Cluster) -> Cluster:
+    """Three managers: the streams pass a follower."""
+    return healthy
+
+
 def test_a_command_has_input_signals_and_an_exit_code_and_ends_with_its_client(cluster: Cluster) -> None:
     (task,) = cluster.run("web", *THERE)
     script = "echo $(id -u) $PWD $A; wc -c; echo oh >&2; exit 7"

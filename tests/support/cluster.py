@@ -367,10 +367,10 @@ def _done(call: Callable[..., object], *arguments: object) -> bool:
 
 
 def settings_with(**settings: Any) -> Settings:
-    """Three managers, unless `settings` say otherwise."""
+    """Three hosts, of which one is a manager, unless `settings` say otherwise."""
     # A playground reaches no public server, and aiohttp parses the bundle of public CAs when it is imported.
     daemon = ("env", "SSL_CERT_FILE=/dev/null", *settings.get("daemon", default_daemon()))
-    return Settings(**({"hosts": 3, "managers": 3} | settings | {"daemon": daemon}))
+    return Settings(**({"hosts": 3, "managers": 1} | settings | {"daemon": daemon}))
 
 
 @contextmanager

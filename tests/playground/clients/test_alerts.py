@@ -21,7 +21,7 @@ def watching(cluster: Cluster, tmp_path: Path) -> Iterator[Prometheus]:
     config: dict[str, Any] = yaml.safe_load((MONITORING / "prometheus.yml").read_text())
     config["global"] = {"scrape_interval": "2s", "scrape_timeout": "2s", "evaluation_interval": "1s"}
     for each in config["scrape_configs"][0]["dockerswarm_sd_configs"]:
-        each |= {"host": cluster.playground.host("host2").docker_host, "refresh_interval": "1s"}
+        each |= {"host": cluster.playground.host("host1").docker_host, "refresh_interval": "1s"}
     rules = yaml.safe_load((MONITORING / "alerts.yml").read_text())
     for group in rules["groups"]:
         for rule in group["rules"]:

@@ -13,7 +13,7 @@ SECOND = 1_000_000_000
 
 
 def test_a_shop(cluster: Cluster) -> None:
-    client = cluster.client("host2")
+    client = cluster.client()
     node = next(n for n in client.nodes.list() if n.attrs["Description"]["Hostname"] == "host3")
     plain = dict(node.attrs["Spec"])
     assert node.update({**plain, "Labels": {"tier": "front"}})

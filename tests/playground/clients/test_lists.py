@@ -84,7 +84,7 @@ def test_nodes(stocked: Cluster) -> None:
     assert set(stocked.docker("node", "ls", "--quiet").split()) == set(nodes.values())
     for text in (f"id={nodes['host1']}", "name=host1", "node.label=tier=front"):
         assert stocked.docker("node", "ls", "--quiet", "--filter", text) == nodes["host1"]
-    for text, count in (("role=manager", 3), ("role=worker", 0), ("membership=accepted", 3)):
+    for text, count in (("role=manager", 1), ("role=worker", 2), ("membership=accepted", 3)):
         assert len(stocked.docker("node", "ls", "--quiet", "--filter", text).split()) == count
     assert len(stocked.docker("node", "ls", "--quiet", "--filter", "label=tier=gold").split()) == 3
 

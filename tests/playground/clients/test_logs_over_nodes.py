@@ -22,6 +22,12 @@ SPREAD = ("--mode", "global", "--hostname", "{{.Node.Hostname}}", "--container-l
 STAMP = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z"
 
 
+@pytest.fixture
+def cluster(healthy: Cluster) -> Cluster:
+    """Three managers: each must tell the same."""
+    return healthy
+
+
 @covers("service logs", "--details", "--no-resolve", "--no-task-ids", "--no-trunc", "--raw")
 @covers("service logs", "--since", "--tail", "--timestamps")
 def test_flags(cluster: Cluster) -> None:

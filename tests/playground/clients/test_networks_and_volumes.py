@@ -22,7 +22,7 @@ def test_a_swarm_network(cluster: Cluster) -> None:
         *("--subnet", "10.66.0.0/24", "--gateway", "10.66.0.254", "--ip-range", "10.66.0.128/26"),
         *("--aux-address", "printer=10.66.0.129", "--ipam-driver", "default", "--ipam-opt", "x=y", "whole"),
     )
-    network = cluster.inspect("network", "whole", host="host2")
+    network = cluster.inspect("network", "whole")
     assert (network["Attachable"], network["Internal"], network["Scope"]) == (True, True, "swarm")
     assert network["Labels"] == {"a": "b"}
     assert network["IPAM"]["Options"] == {"x": "y"}

@@ -19,7 +19,7 @@ Targets = Callable[[str], list[dict[str, str]]]
 @pytest.fixture
 def targets(cluster: Cluster, tmp_path: Path) -> Iterator[Targets]:
     """A Prometheus that watches the cluster; what it has discovered of a role."""
-    host = cluster.playground.host("host2").docker_host
+    host = cluster.playground.host("host1").docker_host
     jobs = [
         {
             "job_name": role,

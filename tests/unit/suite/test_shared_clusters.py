@@ -29,7 +29,7 @@ def running(monkeypatch: pytest.MonkeyPatch) -> list[object]:
 
 def test_equal_settings_get_one_cluster_until_a_module_has_no_use_for_it(running: list[object]) -> None:
     shared = SharedClusters(SimpleNamespace(testsfailed=0), Path())
-    with shared.borrow(managers=1) as first, shared.borrow() as other:
+    with shared.borrow() as first, shared.borrow(managers=3) as other:
         assert first is not other
     shared.close_unused()
     with shared.borrow(hosts=3, managers=1) as second:
