@@ -130,6 +130,7 @@ PARTS = (
             "chaos/test_engine.py",
             "playground/support_bundle/test_planted_secrets.py",
             "playground/test_ansible.py",
+            "playground/test_beside_swarm.py",
             "playground/test_tutorial.py",
             "roots/test_debian_13.py",
             "unit/backup/test_passphrase_change.py",
