@@ -12,7 +12,7 @@ from shoal.client import Client
 from shoal.commands.top.screen import Choice, draw
 from tests.unit.api.users import ANN
 from tests.unit.problems import cluster_cases, data_cases, node_cases, quorum_cases, service_cases
-from tests.unit.problems.scene import Scene
+from tests.unit.problems.scene import STEP, Scene
 
 REFERENCE = (Path(__file__).parents[3] / "docs/reference/problems.md").read_text()
 AREAS = (quorum_cases, node_cases, data_cases, cluster_cases, service_cases)
@@ -73,7 +73,7 @@ async def test_a_kind_shows_everywhere_is_sent_once_and_ends(scene, name):
     alarms, steps = kind.level is not Level.INFO, case.steps(scene)
 
     await anext(steps)
-    began = await scene.after(case.lasts)
+    began = await scene.after(case.lasts, STEP if case.lasts % 30 else 30)
     assert [each.name for each in began] == [f"began {name}"] * alarms
     shown = await places(scene, kind)
     assert {*shown, *["notifications"] * len(began)} == promised(kind)
