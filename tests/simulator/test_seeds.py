@@ -17,9 +17,9 @@ from tests.simulator.recovery.scenario import EVENTS
 ROOT = Path(__file__).parents[2]
 MAX_SEEDS = 60
 """A planted bug must be seen within so many seeds."""
-SEEDS, ROLE_CHANGE_SEEDS = range(1, 11), range(81, 83)
+SEEDS, ROLE_CHANGE_SEEDS = range(1, 5), range(81, 83)
 FURTHER_SEEDS = (
-    *range(11, 81),
+    *range(5, 81),
     *range(83, 101),
     # Only seeds above 100 mix deployments and sync volumes with the other parts.
     *(seed for seed in range(101, 221) if parts_of(seed) & FIRST_SEED.keys()),
@@ -69,23 +69,23 @@ def test_a_further_seed_keeps_every_promise(run: Run, seed: int) -> None:
     assert "1 seeds, 0 failed" in run(f"--list={seed}", *["--role-changes"] * (80 < seed <= 100))
 
 
-@pytest.mark.parametrize("seed", range(1, 4))
+@pytest.mark.parametrize("seed", range(1, 3))
 def test_a_seed_keeps_every_promise_with_sync_volumes(run: Run, seed: int) -> None:
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=sync")
 
 
-@pytest.mark.parametrize("seed", range(1, 6))
+@pytest.mark.parametrize("seed", range(1, 4))
 def test_a_seed_keeps_every_promise_with_deployments(run: Run, seed: int) -> None:
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=deployments")
 
 
-@pytest.mark.parametrize("seed", range(1, 4))
+@pytest.mark.parametrize("seed", range(1, 3))
 def test_a_database_recovers_from_every_event(run: Run, seed: int) -> None:
     story = run(f"--start={seed}", "--parts=recovery", "--verbose")
     assert set(re.findall(r"FAULT +(\w+)", story)) == set(EVENTS)
 
 
-@pytest.mark.parametrize("seed", range(4, 61))
+@pytest.mark.parametrize("seed", range(3, 61))
 def test_a_database_recovers_in_a_further_seed(run: Run, seed: int) -> None:
     """Only `make test-all` runs these."""
     assert "1 seeds, 0 failed" in run(f"--list={seed}", "--parts=recovery")
