@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from cluster.seams import Random
 from manager.keys.sealing import NONCE_SIZE, SALT_SIZE, derived
-from manager.raft.storage.keyring import CLEAR, SEALED_LOG, DataKey
+from manager.raft.storage.keyring import SEALED_LOG, DataKey
 
 _MAGIC = b"SHfr"
 _FRAME = struct.Struct("<4sQI")  # magic, sequence number, payload length
@@ -26,8 +26,6 @@ HEADER_SIZE = _FRAME.size + _SUMS.size
 _LENGTH = struct.Struct("<I")
 _SEQUENCE = struct.Struct("<Q")
 
-PLAIN_FILE = CLEAR[0]
-"""This magic begins an unencrypted log file of an older version."""
 _SEALED_FILE = struct.Struct(f"<10s8s{SALT_SIZE}sI")  # magic, id of the data key, salt, crc32 of these
 
 
@@ -70,10 +68,8 @@ class FrameCipher:
 def parse_header(data: bytes) -> tuple[int, str, bytes]:
     """Parse a log file's header into the offset of the first frame, the data key's id, and the salt.
 
-    The id is empty for an unencrypted file. Raises BadHead.
+    Raises BadHead.
     """
-    if data.startswith(PLAIN_FILE):
-        return len(PLAIN_FILE), "", b""
     if len(data) < _SEALED_FILE.size or not data.startswith(SEALED_LOG):
         raise BadHead
     _, key_id, salt, checksum = _SEALED_FILE.unpack_from(data)

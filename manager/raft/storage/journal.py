@@ -5,9 +5,8 @@ last frame of the last segment: recovery drops it if nothing whole follows (a to
 and refuses to start otherwise (the disk lost something that was acknowledged). Compaction only deletes old
 segments, so it costs no rewriting and can't lose what is kept.
 
-Each segment is encrypted with the data key that was in use when it was begun (see keyring.py). Segments of an
-older version, in clear, are read. Only when what compaction keeps lies under another key than the one in use,
-or in clear, is it written again.
+Each segment is encrypted with the data key that was in use when it was begun (see keyring.py). Only when what
+compaction keeps lies under another key than the one in use is it written again.
 
 Method names in camel case are pysyncobj's journal interface.
 """
@@ -70,7 +69,7 @@ class _Segment:
     last_index: int
     """The highest index of an entry in it; it may go when all of them may."""
     key_id: str
-    """The data key that it is encrypted with; "" for one in clear."""
+    """The data key that it is encrypted with."""
 
 
 class Journal:
@@ -154,9 +153,7 @@ class Journal:
             offset, key_id, salt = parse_header(data)
         except BadHead:
             raise RaftCorrupt(f"{path} is not a Raft log, or its first bytes are damaged") from None
-        if not key_id:
-            self._keyring.check_clear(path)
-        self._cipher = self._cipher_of(key_id, salt, path) if key_id else None
+        self._cipher = self._cipher_of(key_id, salt, path)
         self._segments.append(_Segment(path, offset, 0, key_id))
         frames = 0
         while offset < len(data) or not frames:
@@ -185,8 +182,7 @@ class Journal:
 
     def _decrypted(self, payload: bytes, path: Path) -> bytes:
         """A whole frame that does not decrypt is no crash's doing, wherever it is."""
-        if self._cipher is None:
-            return payload
+        assert self._cipher is not None, "a segment's header is read first"
         decrypted = self._cipher.decrypt(self._sequence, payload)
         if decrypted is None:
             raise RaftCorrupt(

@@ -29,8 +29,6 @@ KEYRING = "keyring"
 """This is the file's name in the manager's state directory."""
 SEALED_LOG = b"SHOALWAL2\n"
 """This magic begins an encrypted log file."""
-CLEAR = (b"SHOALWAL1\n", b"SHOALSNP1\n")
-"""These magics begin the unencrypted logs and snapshots of an older version."""
 _MAGIC = b"SHOALKEYS1\n"
 
 
@@ -54,7 +52,7 @@ class KeyringFile(msgspec.Struct, frozen=True):
     version: int = 0
     """This is the version of the cluster object that says whether to lock, and with which key."""
     clear: bool = False
-    """This is True if unencrypted files of an older version may exist; the encrypted keys are bound to it."""
+    """The encrypted keys are bound to this flag, which a stored keyring can have set."""
 
     @property
     def context(self) -> bytes:
@@ -120,11 +118,6 @@ class Keyring:
         """Return the lock that protects this manager at rest."""
         return Lock(self._kek if self._file.locked else None, self._file.version)
 
-    def check_clear(self, path: Path) -> None:
-        """Raise RaftCorrupt for an unencrypted file if none can be left: then somebody planted it."""
-        if not self._file.clear:
-            raise RaftCorrupt(f"{path} is not encrypted, and this manager writes no such files")
-
     def context(self, purpose: str) -> bytes:
         """Return the associated data that binds a file to its purpose, cluster and node."""
         return _context(self._file.cluster_id, self._file.node_id, purpose)
@@ -145,22 +138,21 @@ class Keyring:
         Durable on return. Raises OSError; then nothing has changed here, but it may have on disk.
         """
         key = new_key(self.random)
-        self._write({**self._keys, key_id(key): key}, lock, self._file.clear)
+        self._write({**self._keys, key_id(key): key}, lock)
 
     def used(self, by: str, ids: frozenset[str]) -> None:
-        """Record the keys that the log or the snapshots use ("": unencrypted), and drop unused keys."""
+        """Record the keys that the log or the snapshots use, and drop unused keys."""
         self._used[by] = ids
         needed = frozenset[str]().union(*self._used.values()) | {self.current.id}
-        clear = self._file.clear and "" in needed
-        if len(self._used) == len(USERS) and not (self.ids <= needed and clear == self._file.clear):
+        if len(self._used) == len(USERS) and not self.ids <= needed:
             kept = {id_: key for id_, key in self._keys.items() if id_ in needed}
             try:
-                self._write(kept, self.lock, clear)
+                self._write(kept, self.lock)
             except OSError as error:  # the next call tries again
                 log.warning("an old data key can't be forgotten yet", extra={"reason": str(error)})
 
-    def _write(self, keys: dict[str, bytes], lock: Lock, clear: bool) -> None:
-        file, kek = _encrypted(self._file.cluster_id, self._file.node_id, keys, lock, clear, self.random)
+    def _write(self, keys: dict[str, bytes], lock: Lock) -> None:
+        file, kek = _encrypted(self._file.cluster_id, self._file.node_id, keys, lock, self.random)
         _write(self._disk, self._path, file)
         self._file, self._keys, self._kek = file, keys, kek
 
@@ -185,11 +177,9 @@ def open_keyring(
     path = directory / KEYRING
     disk.remove(path.with_suffix(".new"))
     if not disk.exists(path):
-        clear = _must_be_in_clear(disk, directory)
+        _check_nothing_sealed(disk, directory)
         key, lock = new_key(random), max(locks, key=lambda lock: lock.version, default=UNLOCKED)
-        if clear and lock.key:  # the version that wrote such files had no locks
-            raise RaftCorrupt(f"{path} is missing, and the files beside it are not those of a locked manager")
-        file, kek = _encrypted(cluster_id, node_id, {key_id(key): key}, lock, clear, random)
+        file, kek = _encrypted(cluster_id, node_id, {key_id(key): key}, lock, random)
         _write(disk, path, file)
         return Keyring(disk, directory, file, kek, random)
     source = disk.open_read(path)
@@ -205,9 +195,8 @@ def open_keyring(
     return Keyring(disk, directory, file, file.kek_among(locks), random)
 
 
-def _must_be_in_clear(disk: Disk, directory: Path) -> bool:
-    """Without a keyring there may be the files of an older version, and no others; whether there are."""
-    in_clear = False
+def _check_nothing_sealed(disk: Disk, directory: Path) -> None:
+    """Raise RaftCorrupt if a new keyring would take the place of a lost one."""
     for name in disk.list_files(directory):
         source = disk.open_read(directory / name)
         try:
@@ -219,18 +208,16 @@ def _must_be_in_clear(disk: Disk, directory: Path) -> bool:
                 f"{directory / KEYRING} is missing, and {name} can't be read without the keys in it: if "
                 "there is a copy of this directory, restore the whole of it"
             )
-        in_clear = in_clear or head.startswith(CLEAR)
-    return in_clear
 
 
 def _encrypted(
-    cluster_id: str, node_id: str, keys: dict[str, bytes], lock: Lock, clear: bool, random: Random
+    cluster_id: str, node_id: str, keys: dict[str, bytes], lock: Lock, random: Random
 ) -> tuple[KeyringFile, bytes]:
     """The file, and the KEK."""
     kek = lock.key or new_key(random)
     content = msgspec.msgpack.encode(list(keys.values()))
     in_file = b"" if lock.key else kek
-    file = KeyringFile(cluster_id, node_id, key_id(kek), in_file, b"", lock.version, clear)
+    file = KeyringFile(cluster_id, node_id, key_id(kek), in_file, b"", lock.version)
     return replace(file, keys=seal_message(kek, content, file.context, random)), kek
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from cluster.files import exactly
 from cluster.seams import Random
-from manager.keys.sealing import HEADER_SIZE, MAGIC, Damaged, Sealer, sealed_with, unseal
+from manager.keys.sealing import HEADER_SIZE, Damaged, Sealer, sealed_with, unseal
 from manager.raft.errors import RaftCorrupt
 from manager.raft.storage.disk import AppendFile, Disk, ReadFile
 from manager.raft.storage.keyring import DataKey, Keyring
@@ -76,7 +76,7 @@ class SealedReader:
 
 
 def open_sealed(disk: Disk, path: Path, keyring: Keyring, purpose: str) -> tuple[ReadFile, str]:
-    """Open a file for decrypted reading, and return it with its data key's id ("" if it is unencrypted).
+    """Open a file for decrypted reading, and return it with its data key's id.
 
     Raises OSError, RaftCorrupt.
     """
@@ -84,11 +84,8 @@ def open_sealed(disk: Disk, path: Path, keyring: Keyring, purpose: str) -> tuple
     head = exactly(file.read, HEADER_SIZE)
     file.close()
     key_id = sealed_with(head)
-    if key_id is None and head.startswith(MAGIC):
-        raise RaftCorrupt(f"{path} is damaged: it ends in its first bytes")
     if key_id is None:
-        keyring.check_clear(path)
-        return disk.open_read(path), ""
+        raise RaftCorrupt(f"{path} is not an encrypted file of a manager, or its first bytes are damaged")
     file = disk.open_read(path)
     chunks = unseal(file.read, keyring.key(key_id, path), keyring.context(purpose))
     return SealedReader(file, chunks, path), key_id

@@ -1,8 +1,8 @@
 """Snapshots are written by a thread, checksummed, synced, and verified before they replace anything.
 
 Content: magic, length and msgpack of the metadata, then chunks (length, bytes), an end mark, and SHA-256 of
-all. On disk it is encrypted with the data key in use (see keyring.py and sealed.py); one in clear, of an
-older version, is read. Between managers, who have keys of their own, it goes as it is, inside TLS.
+all. On disk it is encrypted with the data key in use (see keyring.py and sealed.py).
+Between managers, who have keys of their own, it goes as it is, inside TLS.
 Only the Raft loop renames, so a snapshot that was being written while a newer one arrived is dropped.
 """
 # ruff: noqa: N802
@@ -24,12 +24,12 @@ from manager.raft.peers.wire import SnapshotChunk
 from manager.raft.storage.disk import Disk, ReadFile
 from manager.raft.storage.former import FormerSnapshots
 from manager.raft.storage.journal import Entry
-from manager.raft.storage.keyring import CLEAR, DataKey, Keyring
+from manager.raft.storage.keyring import DataKey, Keyring
 from manager.raft.storage.sealed import SealedWriter, open_sealed
 
 log = logging.getLogger("shoal.raft.snapshot")
 
-_MAGIC = CLEAR[1]
+_MAGIC = b"SHOALSNP1\n"
 _PURPOSE = "snapshot"
 _LENGTH = struct.Struct("<I")
 _END = 0xFFFFFFFF

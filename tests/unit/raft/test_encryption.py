@@ -19,7 +19,7 @@ from manager.keys.locks import UNLOCKED, Lock
 from manager.keys.sealing import WrongKey, new_key
 from manager.raft.errors import FailStop, RaftCorrupt
 from manager.raft.node import RaftNode
-from manager.raft.storage.frames import HEADER_SIZE, PLAIN_FILE, encode_frame, parse_header, payload_of
+from manager.raft.storage.frames import HEADER_SIZE, encode_frame, parse_header, payload_of
 from manager.raft.storage.journal import Journal, Origin, _entry_record
 from manager.raft.storage.keyring import KEYRING, Keyring, open_keyring
 from tests.fakes.raft_fuzz import Fuzz
@@ -219,46 +219,6 @@ def test_a_log_file_can_t_come_from_another_node() -> None:
         Journal(other, DIRECTORY, Origin("c", "m", {}), tcandidates, fail_stop)
 
 
-def plain_journal(disk: SimDisk, entries: int) -> None:
-    """As the version before encryption wrote it."""
-    made = filled(SimDisk(), 0)
-    records = [b"O" + msgspec.msgpack.encode(ORIGIN), made._ballot_record()]
-    content = PLAIN_FILE + encode_frame(1, payload_of(records))
-    for index in range(1, entries + 1):
-        content += encode_frame(index + 1, payload_of([_entry_record((SECRET, index, 1))]))
-    file = disk.create(DIRECTORY / "log.0000000000000001")
-    file.write(content)
-    file.sync()
-
-
-def test_a_log_in_clear_is_read_and_vanishes_with_the_next_compaction() -> None:
-    disk = SimDisk()
-    plain_journal(disk, 10)
-    old = journal(disk)
-    assert [index for _, index, _ in old[:]] == list(range(1, 11))
-    assert old.stale
-    old.add(SECRET, 11, 1)
-    old.sync()
-    assert readable(disk) == ["log.0000000000000001"], "what is new is encrypted at once"
-    old.deleteEntriesTo(0)
-    assert readable(disk) == []
-    assert not old.stale
-    assert journal(disk).last_index() == 11
-
-
-@pytest.mark.parametrize("cut", [0, 1, 5])
-def test_a_torn_end_of_a_log_in_clear_is_dropped(cut: int) -> None:
-    disk = SimDisk()
-    plain_journal(disk, 10)
-    content = disk.files[DIRECTORY / "log.0000000000000001"]
-    del content[len(content) - cut :]
-    recovered = journal(disk)
-    assert recovered.last_index() == (9 if cut else 10)
-    recovered.add(b"x", recovered.last_index() + 1, 1)
-    recovered.sync()
-    assert journal(disk).last_index() == recovered.last_index()
-
-
 def test_compaction_writes_anew_what_lies_under_an_old_key() -> None:
     disk = SimDisk()
     made = journal(disk, segment_bytes=10_000)
@@ -340,27 +300,6 @@ def test_no_file_of_any_node_holds_a_readable_entry() -> None:
         assert readable(disk) == []
 
 
-def test_files_in_clear_are_encrypted_soon_after_the_start() -> None:
-    """What an older version left: its log, and its snapshot."""
-    world = working()
-    world.compact("A")
-    a = world["A"]
-    world.rounds(2)
-    snapshot, log = b"".join(_plain_snapshot(a)), _plain_log(a)
-    world.crash("A")
-    a.disk.files = {DIRECTORY / "snapshot": bytearray(snapshot), DIRECTORY / "log.01": bytearray(log)}
-    assert set(readable(a.disk)) == {"snapshot", "log.01"}
-    world.restart("A")
-    world.rounds(6)
-    assert readable(a.disk) == []
-    assert a.machine.entries == world["B"].machine.entries
-
-    world.crash("A")  # and from then on nothing in clear counts
-    a.disk.files[DIRECTORY / "snapshot"] = bytearray(snapshot)
-    with pytest.raises(RaftCorrupt, match="snapshot is not encrypted"):
-        world.restart("A")
-
-
 @pytest.mark.parametrize("name", ["snapshot", "log.0000000000000001"])
 def test_a_file_in_clear_can_t_be_put_in_the_place_of_an_encrypted_one(name: str) -> None:
     """It would be a state of somebody's own making, in a cluster that is locked."""
@@ -373,7 +312,7 @@ def test_a_file_in_clear_can_t_be_put_in_the_place_of_an_encrypted_one(name: str
     if name != "snapshot":
         a.disk.files = {path: data for path, data in a.disk.files.items() if "log" not in path.name}
     a.disk.files[DIRECTORY / name] = bytearray(forged)
-    with pytest.raises(RaftCorrupt, match="is not encrypted"):
+    with pytest.raises(RaftCorrupt, match=name):
         a.start()
     body = bytes(a.disk.files[KEYRING_PATH]).rpartition(b"\n")[0].rpartition(b"\n")[0]
     body = body.replace(b'"clear":false', b'"clear":true')
@@ -383,20 +322,11 @@ def test_a_file_in_clear_can_t_be_put_in_the_place_of_an_encrypted_one(name: str
         a.start()
 
 
-def test_a_locked_manager_takes_no_files_in_clear_for_an_older_version_s() -> None:
-    """Nor when the keyring is taken away with everything else."""
-    disk = SimDisk()
-    plain_journal(disk, 3)
-    with pytest.raises(RaftCorrupt, match="not those of a locked manager"):
-        keyring(disk, FIRST)
-    assert keyring(disk).lock == UNLOCKED
-
-
 def _plain_log(sim) -> bytes:
     journal = sim.journal
     records = [b"O" + msgspec.msgpack.encode(journal.origin), journal._ballot_record()]
     records += [_entry_record(entry) for entry in journal[:]]
-    return PLAIN_FILE + encode_frame(1, payload_of(records))
+    return b"SHOALWAL1\n" + encode_frame(1, payload_of(records))
 
 
 def _plain_snapshot(sim) -> Iterator[bytes]:
