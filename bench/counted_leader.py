@@ -20,7 +20,6 @@ import msgspec
 
 from cluster.ids import new_id
 from cluster.objects import EngineDescription, NodeDescription, Task, TaskStatus
-from cluster.objects.formats import VOLUME_LEASES
 from cluster.protocol import messages
 from cluster.protocol.join import JoinRequest
 from cluster.protocol.usage import NodeUsage, TaskUsage
@@ -38,7 +37,6 @@ from manager.raft.status import RaftStatus
 from manager.raft.storage.latency import SyncLatency
 from manager.settings import Founding
 from manager.store import Store
-from manager.store.tables import KINDS
 from tests.simulator import http
 from tests.simulator.clock import NodeClock
 from tests.simulator.loop import VirtualLoop, close_tasks
@@ -50,7 +48,6 @@ Lines = Counter[tuple[str, str]]
 """How many lines ran in each function, by its file and name."""
 
 HEARTBEAT = 2 * SECOND
-_KNOWS = (*KINDS, VOLUME_LEASES)
 _ADDRESS = "10.0.0.1:2377"
 _PRODUCT = tuple(f"{Path(__file__).parents[1] / package}/" for package in ("cluster", "manager"))
 
@@ -187,7 +184,7 @@ class Leader:
             hostname=f"node-{len(self.agents)}",
             platform=Platform(architecture="x86_64", os="linux"),
             resources=Resources(nano_cpus=64 * 10**9, memory_bytes=256 << 30),
-            engine=EngineDescription(labels=dict(labels), knows=_KNOWS),
+            engine=EngineDescription(labels=dict(labels)),
             http_port=80,
         )
         agent = Agent(

@@ -26,7 +26,6 @@ class ErrorCode(StrEnum):
     WRONG_MODE = "wrong-mode"
     DEPLOYMENT_RUNNING = "deployment-running"
     DEPLOYMENT_REFUSED = "deployment-refused"
-    NOT_FINALIZED = "not-finalized"
     NO_ROOM_TO_START_FIRST = "no-room-to-start-first"
     MANIFEST_UNKNOWN = "manifest-unknown"
 
@@ -107,7 +106,7 @@ class MissingBindSource(InvalidArgument):
 
     def __init__(self, source: str) -> None:
         message = f'invalid mount config for type "bind": bind source path does not exist: {source}'
-        if f"{source}/".startswith("/var/lib/docker/"):  # the path stays last: cluster.earlier_messages
+        if f"{source}/".startswith("/var/lib/docker/"):
             setting = '{"docker-root": "/var/lib/docker"} in /etc/shoal/daemon.json'
             message = f"Shoal has /var/lib/docker only on nodes with {setting}; {message}"
         super().__init__(message)

@@ -8,10 +8,8 @@ from msgspec.structs import replace
 from cluster.api.stacks.marks import is_proven, joined
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Stack
-from cluster.objects.formats import VARIABLES
 from manager.stacks.records import read_stack, write_stack
 from manager.store import Transaction
-from manager.store.format import check_allows
 
 MAX_VARIABLES = 1000
 MAX_BYTES = 512 << 10
@@ -27,7 +25,6 @@ def update(
     tx: Transaction, stack: str, given: Mapping[str, str], removed: Collection[str], marks: Sequence[str] = ()
 ) -> None:
     """Set and remove values. Raises ShoalError, whose message has no value."""
-    check_allows(tx, VARIABLES)
     for name, value in given.items():
         _check(name, value)
     stored = read_stack(tx, stack)

@@ -42,7 +42,6 @@ from cluster.objects.payloads import Variables as Variables
 from cluster.objects.quota import Quota as Quota
 from cluster.objects.quota import quota_of as quota_of
 from cluster.objects.replicated_volume import SYNC_VOLUMES as SYNC_VOLUMES
-from cluster.objects.replicated_volume import VOLUME_LEASES as VOLUME_LEASES
 from cluster.objects.replicated_volume import Failover as Failover
 from cluster.objects.replicated_volume import LeftBehind as LeftBehind
 from cluster.objects.replicated_volume import Mirror as Mirror
@@ -96,7 +95,5 @@ AnyObject = (
     | StackExpiry
     | StackRemoval
 )
-LATER_KINDS = (AuditRecord.kind, Volume.kind, ReplicatedVolume.kind)
-"""Managers of the first release stop at objects of these kinds. Each manager reports the kinds it knows."""
 
 lazy.fill_all(globals())

@@ -351,12 +351,6 @@ class Node(StoreObject, frozen=True):
         """Return the valid subnets among those that the node reports."""
         return tuple(each for each in self.description.subnets if _is_subnet(each.subnet))
 
-    def stops_at(self, kind: str) -> bool:
-        """Return whether the node is a manager that may not know objects of this kind. A node whose join
-        broke off does not count: it has no state, and will never report its version."""
-        there = self.manager_status is not None or self.description != NodeDescription()
-        return self.role is Role.MANAGER and there and kind not in self.description.engine.knows
-
 
 def _is_subnet(text: str) -> bool:
     try:

@@ -8,8 +8,6 @@ from cluster.objects.base import Record, StoreObject
 from cluster.objects.data_claim import DatabaseRun
 from cluster.seams import SECOND
 
-VOLUME_LEASES = "volume_leases"
-"""A node with this in `knows` fences its writers, sets overtaken data aside, and copies node to node."""
 SYNC_VOLUMES = "sync_volumes"
 """A node with this in `knows` has all that synchronous replication needs."""
 MAX_SKIPPED = 16

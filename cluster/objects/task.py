@@ -11,8 +11,6 @@ from cluster.states import OBSTACLES, TaskReason, TaskState
 
 MACHINE_STOPS = "its machine stops"
 """A task has this message from when its node begins to stop it for a shutdown."""
-RELIEF = "relief"
-"""A manager that heeds `Task.relieves` has this among what it knows (`EngineDescription.knows`)."""
 
 
 class ContainerStatus(Record, frozen=True):

@@ -19,7 +19,6 @@ from cluster.files import exactly
 from cluster.objects import Cluster, Node, Secret, Service
 from cluster.seams import Random
 from manager.keys import sealing
-from manager.migrations.chain import migrated
 from manager.store import snapshot
 from manager.store.entry import UnknownSchema
 from manager.store.view import View
@@ -157,6 +156,8 @@ def read_backup(read: Callable[[int], bytes], secret: str) -> Contents:
     Raises Unauthorized for a wrong passphrase, DamagedBackup for a damaged file, and InvalidArgument for a
     file from a newer version of Shoal.
     """
+    from manager.migrations.chain import migrated  # shoald would load most of the manager at each start
+
     head, encoded = read_header(read)
     start = io.BytesIO(exactly(read, sealing.HEADER_SIZE))
     key = _key(head.scrypt, secret, sealing.sealed_with(start.getvalue()))

@@ -15,13 +15,11 @@ from cluster.objects.backup import (
     VolumeBackup,
     was_stopped,
 )
-from cluster.objects.formats import BACKUP_LIMITS
 from cluster.seams import SECOND
 from cluster.states import NodeState, Role
 from cluster.system.wall_clock import is_doubtful
 from cluster.validation.backup import schedule_of
 from manager.store import View
-from manager.store.format import allows
 
 RETRY_DELAYS = tuple(minutes * 60 * SECOND for minutes in (1, 5, 30, 120, 360))
 """The delays in ns before successive retries of a failed run. Further retries use the last delay."""
@@ -199,19 +197,15 @@ def cancelled(view: View, backups: Backups, now: int) -> Backups:
     """Return `backups` with the queue emptied, and the active run marked as cancelled.
 
     Normally the run stays active until its manager has stopped it. The run is ended immediately if it was
-    already cancelled once, if its manager is down, or if the cluster's state format is too old to store the
-    `cancelled` flag. In those cases the next backup deletes the data that the cancelled run has stored.
+    already cancelled once, or if its manager is down. The next backup then deletes the data that the
+    cancelled run has stored.
     """
     backups = replace(backups, asked=())
     if (running := backups.running) is None:
         return backups
     told = replace(backups, running=replace(running, cancelled=True))
-    if allows(view, BACKUP_LIMITS):
-        patient = not running.cancelled and can_run(view, running.node_id)
-        return told if patient else _interrupted(told, CANCELLED, now)
-    over = _interrupted(told, CANCELLED, now)
-    run = replace(over.last(running.kind) or running, cancelled=False)  # this format has no such field
-    return replace(over, last_backup=run) if run.kind == BACKUP else replace(over, last_check=run)
+    patient = not running.cancelled and can_run(view, running.node_id)
+    return told if patient else _interrupted(told, CANCELLED, now)
 
 
 def before_restore(backups: Backups | None, now: int) -> Backups | None:

@@ -4,10 +4,8 @@ A new cluster has the newest format. An upgraded one keeps the previous format, 
 versions, until an admin finalizes the upgrade. No other node may take part.
 """
 
-from cluster.errors import ErrorCode, FailedPrecondition
 from cluster.objects import Node, NodeDescription
-from cluster.objects.formats import FEATURES, NEWEST_FORMAT, PREVIOUS_FORMAT, Format, format_of, release_of
-from cluster.states import Role
+from cluster.objects.formats import NEWEST_FORMAT, PREVIOUS_FORMAT, Format, format_of
 from manager.store.view import View
 
 FINALIZE = "shoal cluster finalize"
@@ -50,7 +48,7 @@ def refusal(view: View, format: int) -> str:
 
 def refusal_of(view: View, description: NodeDescription) -> str:
     """Return the `refusal` of a node; "" also for one that has not described itself yet."""
-    return refusal(view, format_of(description) or 0) if description.engine.version else ""
+    return refusal(view, format_of(description)) if description.engine.version else ""
 
 
 def older_nodes(view: View) -> list[Node]:
@@ -66,43 +64,9 @@ def older_nodes(view: View) -> list[Node]:
     ]
 
 
-def allows(view: View, feature: str) -> bool:
-    """Return whether the cluster's format has room for a feature of `FEATURES`."""
-    return True
-
-
-def check_allows(view: View, feature: str) -> None:
-    """Raise FailedPrecondition if a feature of `FEATURES` has to wait until the upgrade is finalized."""
-    if not allows(view, feature):
-        release = Format(cluster_format(view)).release
-        raise FailedPrecondition(
-            f"{feature} can't be used before the upgrade from Shoal {release} is finalized: upgrade all "
-            f"managers, then run `{FINALIZE}`, after which there is no way back"
-        ).coded(ErrorCode.NOT_FINALIZED)
-
-
-def older_managers(view: View, than: Format = NEWEST_FORMAT) -> list[Node]:
-    """Return the managers, and the nodes being promoted, that are not known to read a format.
-
-    A node whose join broke off does not count: it has no state, and will never report its version.
-    """
-    return [
-        node
-        for node in view.all(Node)
-        if Role.MANAGER in (node.role, node.spec.role)
-        and ((known := format_of(node.description)) or 0) < than
-        and (known is not None or node.manager_status is not None)
-    ]
-
-
-def managers_know(view: View, feature: str) -> bool:
-    """Return whether every manager's release has a feature of `FEATURES`, finalized or not."""
-    return allows(view, feature) or not older_managers(view, FEATURES[feature])
-
-
 def with_release(node: Node) -> str:
     """Return a node's name and its version, for messages."""
-    release = release_of(node.description)
+    release = node.description.engine.version
     return f"{node.display_name} ({f'Shoal {release}' if release else 'version unknown'})"
 
 

@@ -6,7 +6,6 @@ The managers decide whether a service is ready. The rules here decide only for d
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from cluster.earlier_messages import reason_in
 from cluster.states import OBSTACLES, TaskReason, TaskState
 from shoal.client.answers import HoldJson, NodeJson, ServiceJson, StatusJson, TaskJson
 from shoal.client.task_ends import (
@@ -171,14 +170,14 @@ def _slot(key: SlotKey, task: TaskJson, nodes: Mapping[str, NodeJson], trouble: 
     """`trouble` is the slot's latest status with an error, or empty."""
     node = nodes.get(task.get("NodeID", ""))
     host, state = hostname(node), task["Status"]["State"]
-    error, held = trouble.get("Err", ""), reason_in(trouble) == TaskReason.DEPENDENCY
+    error, held = trouble.get("Err", ""), trouble.get("Reason") == TaskReason.DEPENDENCY
     if state == TaskState.RUNNING.word and task.get("DesiredState") not in ("running", None):
         state = "shutdown"
     is_down = node is not None and node["Status"]["State"] == "down"
     if is_down and state != _COMPLETE:
         state, error, held = "pending", f"node {host} is down", False
     name = (host or key[1]) if key[1] else str(key[0])
-    unready = state == "starting" and reason_in(trouble) in OBSTACLES
+    unready = state == "starting" and trouble.get("Reason") in OBSTACLES
     unready |= trouble.get("State") in ("preparing", "ready")  # its node says what it waits for
     unplaced = state == "pending" and not held and (trouble.get("State") == state or is_down)
     return Slot(name, state, host, "" if state in ("running", _COMPLETE) else error, held, unready, unplaced)

@@ -152,7 +152,9 @@ class SimTransport(Transport):
         self.world, self.node_id, self.peers = world, node_id, {}
         self.lost = lambda: False
         self.unknown_peers = {}
-        self.older: set[str] = set()
+
+    def is_older(self, node_id: str) -> bool:
+        return False
 
     def addNode(self, node: Peer) -> None:  # noqa: N802
         self.peers.setdefault(node.id, node)

@@ -2,8 +2,8 @@
 
 from random import Random
 
-from cluster.objects import LATER_KINDS, SYNC_VOLUMES, VOLUME_LEASES, Deployment, Stack
-from cluster.objects.formats import KNOWS_NEWEST, SIDECARS
+from cluster.objects import SYNC_VOLUMES
+from cluster.objects.formats import KNOWS_NEWEST
 
 SHARES = {
     "jobs": 0.4,
@@ -38,4 +38,4 @@ def parts_of(seed: int) -> frozenset[str]:
 def features(parts: frozenset[str]) -> tuple[str, ...]:
     """Return what the nodes of a run with these parts announce."""
     more = (SYNC_VOLUMES,) if "sync" in parts else ()
-    return (KNOWS_NEWEST, *LATER_KINDS, Deployment.kind, Stack.kind, SIDECARS, VOLUME_LEASES, *more)
+    return (KNOWS_NEWEST, *more)

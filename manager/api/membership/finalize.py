@@ -87,7 +87,7 @@ def _status(view: View) -> FormatStatus:
                 hostname=node.description.hostname,
                 role=node.role,
                 release=node.description.engine.version,
-                format=format_of(node.description) or 0,
+                format=format_of(node.description),
             )
             for node in view.all(Node)
         ],

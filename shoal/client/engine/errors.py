@@ -78,10 +78,10 @@ _BY_CODE: dict[str, type[EngineError]] = {
 
 def engine_error(status: int, message: str, error_code: str | None = None) -> EngineError:
     """Return the typed error for a refusal. dockerd sends no `error_code`."""
-    from cluster import earlier_messages  # most commands end without an error
+    from cluster import docker_messages  # most commands end without an error
 
-    message = earlier_messages.without_rpc_prefix(message)
-    error_code = earlier_messages.error_code(error_code, message)
+    message = docker_messages.without_rpc_prefix(message)
+    error_code = docker_messages.error_code(error_code, message)
     kind = _BY_CODE.get(error_code) or _BY_STATUS.get(status, EngineError)
     return kind(status, message).coded(error_code)
 

@@ -11,7 +11,7 @@ import msgspec
 from aiohttp import web
 from yarl import URL
 
-from cluster import earlier_messages
+from cluster import docker_messages
 from cluster.errors import Conflict, Unavailable
 from cluster.pki.tls import MANAGER_NAME, client_context
 from cluster.seams import SECOND, Clock
@@ -74,7 +74,7 @@ class VolumeManagers:
             try:
                 return await self._managers.ask("following", path, request, kind)
             except RemoteError as error:
-                refusal = Conflict(earlier_messages.without_rpc_prefix(str(error)))
+                refusal = Conflict(docker_messages.without_rpc_prefix(str(error)))
                 refusal.status = error.status if path in _FOR_USERS else refusal.status
                 raise refusal from error
             except Unavailable:

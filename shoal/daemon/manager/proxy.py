@@ -12,7 +12,7 @@ import msgspec
 from aiohttp import web
 from multidict import CIMultiDict
 
-from cluster import earlier_messages
+from cluster import docker_messages
 from cluster.errors import ERROR_CODE, ErrorCode, ShoalError, Unavailable
 from cluster.protocol.codec import error_message
 from cluster.protocol.tunnels import Opened, TunnelRequest
@@ -65,7 +65,7 @@ class RemoteError(ShoalError):
 def remote_error(status: int, content: bytes | str, error_code: str | None) -> RemoteError:
     """Return the error for a manager's response. `error_code` is its header's, if it has one."""
     message = error_message(content) or f"the manager answers with status {status}"
-    return RemoteError(status, message).coded(earlier_messages.error_code(error_code, message))
+    return RemoteError(status, message).coded(docker_messages.error_code(error_code, message))
 
 
 class ManagerProxy:

@@ -4,12 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
-from cluster.errors import FailedPrecondition
-from cluster.objects.formats import Format
-from cluster.spec import ServiceSpec
-from manager.admission.service_names import check_new_name
 from tests.unit.deployments.command_line import Shell
 
 
@@ -64,11 +59,3 @@ async def test_another_mistake_is_not_blamed_on_the_name(shoal: Shell) -> None:
     refused = await shoal("deploy --yes --resolve-image never")
     assert "memory" in refused.err
     assert "DNS" not in refused.err
-
-
-async def test_a_dot_waits_until_no_earlier_manager_can_lead(shoal: Shell) -> None:
-    live = shoal.live
-    await live.store.update_retrying(lambda tx: tx.update(replace(tx.cluster(), format=Format.FIFTH)))
-    check_new_name(live.view, ServiceSpec(name="shop_app"))
-    with pytest.raises(FailedPrecondition):
-        check_new_name(live.view, ServiceSpec(name="shop_app.db"))

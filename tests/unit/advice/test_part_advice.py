@@ -6,8 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from cluster.errors import Conflict, InvalidArgument, NotFound, Unavailable
-from cluster.objects import EngineDescription, ReplicatedVolume
-from cluster.objects.replicated_volume import VOLUME_LEASES
+from cluster.objects import ReplicatedVolume
 from cluster.objects.restore import RestoreStep, StepKind
 from cluster.volumes.catalog import LocalChange
 from cluster.volumes.replicated import Locate
@@ -16,7 +15,7 @@ from manager.replicated_volumes import operations
 from shoal.backup.restoring.dump_loader import DumpLoader, _Empty
 from shoal.backup.restoring.parts import restore_image
 from tests.support.advice import advised_command
-from tests.unit.advice.shop import describe, fill, running, write
+from tests.unit.advice.shop import fill, running, write
 from tests.unit.backup.dump_manifests import backup
 from tests.unit.cli.conftest import Run, engine, run  # noqa: F401 (fixtures)
 from tests.unit.deployments.command_line import Ended, Shell
@@ -54,7 +53,6 @@ async def test_an_image_that_the_backup_lacks(shoal: Shell, monkeypatch: pytest.
 
 
 async def test_an_import_of_a_replicated_volume(shoal: Shell) -> None:
-    await describe(shoal, "host1", engine=EngineDescription(knows=(VOLUME_LEASES,)))
     await shoal.live.api.put(ReplicatedVolume(id="data", node_id="host1"))
     with pytest.raises(Conflict, match="import it without --node"):
         permit(shoal.live.view, LocalChange(name="data", node_id="host2"), 0)
@@ -63,7 +61,6 @@ async def test_an_import_of_a_replicated_volume(shoal: Shell) -> None:
 
 async def test_a_conversion_keeps_its_options_when_it_needs_a_node(shoal: Shell) -> None:
     for node in ("host1", "host2"):
-        await describe(shoal, node, engine=EngineDescription(knows=(VOLUME_LEASES,)))
         await fill(shoal, node, "data")
     with pytest.raises(InvalidArgument) as refusal:
         operations.located(shoal.live.view, Locate("data", "convert", options={"copies": "2"}))

@@ -6,9 +6,8 @@ from typing import Any
 
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
-from msgspec.structs import replace
 
-from cluster.objects import LATER_KINDS, EngineDescription, Node, NodeDescription, NodeStatus, StoreObject
+from cluster.objects import Node, NodeDescription, NodeStatus, StoreObject
 from cluster.protocol.diagnosis import DataPath, NodeReport, TraceQuery
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.protocol.registries import RegistryAnswer, RegistryQuestion
@@ -22,7 +21,7 @@ from manager.ca.authority import Authority, found_cluster, founding_objects
 from manager.controller.board import Board
 from manager.dispatcher.queries.answers import Heard
 from manager.dispatcher.queries.observed import Observed
-from manager.store import Store, Transaction, View
+from manager.store import Store, View
 from manager.trends.day import Day
 from tests.fakes.private_registry import PrivateRegistry
 from tests.fakes.proposer import LocalProposer
@@ -194,15 +193,3 @@ async def start(clock: Clock | None = None) -> Api:
     client = TestClient(TestServer(engine_app(manager)))
     await client.start_server()
     return Api(client, manager)
-
-
-async def knowing(api: Api, *features: str) -> None:
-    """Have the manager's node say what it can store, as a real one does when it connects."""
-
-    def describe(tx: Transaction) -> None:
-        node = tx.get(Node, "founder")
-        assert node is not None
-        engine = EngineDescription(knows=(*LATER_KINDS, *features))
-        tx.update(replace(node, description=replace(node.description, engine=engine)))
-
-    await api.manager.store.update(describe)

@@ -5,7 +5,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from cluster.objects import EngineDescription, NodeDescription, NodeStatus, ReplicatedVolume
-from cluster.objects.replicated_volume import VOLUME_LEASES, Failover
+from cluster.objects.replicated_volume import Failover
 from cluster.seams import SECOND
 from cluster.states import NodeState
 from cluster.values.stack_label import STACK
@@ -46,7 +46,7 @@ def with_mounts(name: str, *mounts: dict[str, Any], constraint: str = "", **chan
 
 async def host(api: Api, number: int, *local: str, state: NodeState = NodeState.READY) -> None:
     """Add the node n1, named host1, with these local volumes."""
-    engine = EngineDescription(knows=(VOLUME_LEASES,), plugins=(("Volume", "shoal"),))
+    engine = EngineDescription(plugins=(("Volume", "shoal"),))
     description = NodeDescription(
         hostname=f"host{number}", engine=engine, local_volumes=dict.fromkeys(local, 1)
     )

@@ -4,7 +4,7 @@ from typing import Any
 
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.values.stack_label import STACK
-from tests.unit.api.manager import Api, knowing
+from tests.unit.api.manager import Api
 
 
 def as_(name: str, role: UserRole, *stacks: str) -> dict[str, str]:
@@ -17,7 +17,6 @@ ADMIN: dict[str, str] = {}
 
 
 async def two_teams(api: Api) -> None:
-    await knowing(api)
     for name, stack in (("ann", "a"), ("bob", "b")):
         await api.ok("POST", "/shoal/users/create", {"Name": name, "Role": "deployer", "Stacks": [stack]})
     await api.ok("POST", "/networks/create", {"Name": "proxy", "Labels": {"shoal.shared": "true"}})

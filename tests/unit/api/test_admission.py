@@ -18,7 +18,7 @@ from cluster.spec.stored_form import stored_service
 from manager.admission.services import Origin, admit
 from manager.autoscaler.autoscaler import scale
 from manager.autoscaler.decide import Decision
-from tests.unit.api.manager import Api, knowing, service_body, start
+from tests.unit.api.manager import Api, service_body, start
 from tests.unit.api.teams import ANN, route, service, two_teams, volume
 
 Json = dict[str, Any]
@@ -83,7 +83,6 @@ async def verdicts(spec: Json, write: str) -> list[Verdict]:
     """Return what the dry runs and one kind of write answer to the spec, which the service had before."""
     api = await start()
     try:
-        await knowing(api)
         ports = {"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]}
         await api.service(
             "other", Labels=route("taken.test") | {"shoal.depends-on": "web"}, EndpointSpec=ports
@@ -117,7 +116,6 @@ def test_every_way_to_a_spec_gets_the_same_answer(write: str, spec: Json) -> Non
 
 
 async def test_a_label_without_effect_is_warned_of(api: Api) -> None:
-    await knowing(api)
     body = service_body(TaskTemplate={"ContainerSpec": MISPLACED})
     [warning] = await verdict(api, "/services/create", body)
     assert isinstance(warning, str)
@@ -178,7 +176,6 @@ async def test_a_controller_adds_no_fault_and_goes_on(api: Api, caplog: pytest.L
 
 
 async def test_consent_to_empty_volumes_ends_with_a_user_s_next_write(api: Api) -> None:
-    await knowing(api)
     await api.service()
     back = {"To": str(api.index), "Service": "web"}
     await update(api, service_body(Labels={"a": "b"}))

@@ -7,7 +7,7 @@ import pytest
 from cluster.objects import Service
 from cluster.spec import ContainerSpec, ServiceSpec, TaskSpec
 from manager.audit.records import describe_change
-from tests.unit.api.manager import Api, knowing, service_body
+from tests.unit.api.manager import Api, service_body
 
 
 def service(labels: dict[str, str], **container: Any) -> Service:
@@ -38,7 +38,6 @@ def test_commands_in_labels_are_not_shown(key: str) -> None:
 
 
 async def test_a_record_is_small_and_many_labels_hide_nothing_that_acts(api: Api) -> None:
-    await knowing(api)
     await api.service("web")
     labels = {f"{number}{'🐟' * 200}": "🐟" * 200 for number in range(50)} | {"shoal.priority": "1"}
     container = {"Image": "other", "Env": [f"NAME_{number}=1" for number in range(5000)]}

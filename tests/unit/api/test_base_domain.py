@@ -111,11 +111,6 @@ async def test_a_service_that_the_first_release_stored_without_a_host_stays_priv
     assert await stored(api, "web") == (None, None, None)
 
 
-async def test_the_domain_waits_for_the_end_of_an_upgrade(api: Api) -> None:
-    await api.manager.store.update(lambda tx: tx.update(replace(tx.cluster(), format=3)))
-    assert "shoal cluster finalize" in (await api("POST", UPDATE, SETTINGS))[1]["message"]
-
-
 @pytest.mark.parametrize(
     "text", ["https://a.org", "a_b.org", "192.0.2.1", "a..org", "ü.org", "*.", "a." * 95 + "a"]
 )

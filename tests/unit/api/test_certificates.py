@@ -21,7 +21,7 @@ from manager.api.access import cluster_of
 from manager.explain.certificates import certificate_next
 from manager.metrics.cluster_state import certificate_metrics
 from tests.support.certificates import certificate
-from tests.unit.api.manager import Api, knowing
+from tests.unit.api.manager import Api
 
 ANN = {CALLER: Caller("ann", UserRole.DEPLOYER, ("blog",)).header()}
 
@@ -82,7 +82,6 @@ async def test_explain_says_that_a_certificate_comes_next(site: Api) -> None:
 
 
 async def test_a_change_of_acme_settings_ends_the_back_off(site: Api) -> None:
-    await knowing(site)
     for wanted, waits in (({"TrustedProxies": ["10.0.0.1"]}, True), ({"AcmeProfile": "short"}, False)):
         await site.ok("POST", "/shoal/ingress/update", wanted)
         assert bool((await site.ok("GET", "/shoal/certificates"))[2]["NextAttempt"]) == waits
@@ -99,7 +98,6 @@ async def test_a_team_sees_and_retries_its_own_names_only(site: Api) -> None:
 
 
 async def test_keys_are_stored_and_never_shown(api: Api) -> None:
-    await knowing(api)
     keys = {"AcmeEabId": "id", "AcmeEabKey": "c2VjcmV0\r\n", "AcmeDnsKey": "shoal:c2VjcmV0"}
     keys["AcmeDnsCommand"] = "TOKEN=c2VjcmV0 acme-dns"
     shown = [await api.ok("POST", "/shoal/ingress/update", keys), await api.ok("GET", "/swarm")]

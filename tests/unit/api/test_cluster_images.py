@@ -5,7 +5,7 @@ from typing import Any
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.values.cluster_images import reference_of
 from cluster.values.stack_label import STACK
-from tests.unit.api.manager import Api, knowing, service_body
+from tests.unit.api.manager import Api, service_body
 
 DIGEST = f"sha256:{'1' * 64}"
 SHOP, BLOG = (reference_of(stack, "web", DIGEST) for stack in ("shop", "blog"))
@@ -23,7 +23,6 @@ def body(image: str) -> dict[str, Any]:
 
 
 async def test_a_team_publishes_sees_and_runs_only_its_own_images(api: Api) -> None:
-    await knowing(api)
     await api.ok("POST", "/shoal/users/create", {"Name": "ann", "Role": "deployer", "Stacks": ["shop"]})
     assert (await api("POST", "/shoal/images/publish", publication("blog"), **ANN))[0] == 403
     await api.ok("POST", "/shoal/images/publish", publication("shop"), **ANN)

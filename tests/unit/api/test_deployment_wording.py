@@ -14,7 +14,7 @@ from shoal.cli.session import Session
 from shoal.client.convergence import measure
 from shoal.client.engine.requests import Engine
 from shoal.commands.stacks.rollback import rollback
-from tests.unit.api.manager import Api, knowing
+from tests.unit.api.manager import Api
 
 SERVICE: Any = {"ID": "1", "Spec": {"Name": "a", "Mode": {"Replicated": {"Replicas": 1}}}}
 
@@ -24,7 +24,6 @@ def engine_of(api: Api) -> Engine:
 
 
 async def test_a_rollback_hides_the_records_of_restarts(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
-    await knowing(api)
     real = history.describe_change
     monkeypatch.setattr(history, "describe_change", lambda *change: [each.upper() for each in real(*change)])
     spec = {"Name": "a", "TaskTemplate": {"ContainerSpec": {"Image": "i"}}, "Labels": {"own": "1"}}

@@ -104,13 +104,6 @@ async def test_a_new_service_and_a_rollback_are_looked_at_too(api: Api) -> None:
     assert (await update(api, db(), "&rollback=previous", **GUARD))[0] == 409
 
 
-async def test_a_node_of_an_earlier_release_has_the_volumes_of_its_tasks(api: Api) -> None:
-    await api.node("n1", "host1")
-    id = (await api.ok("POST", "/services/create", db(LOCAL)))["ID"]
-    await api.put(Task(id="t", service_id=id, node_id="n1", running_at=1))
-    assert (await update(api, db(mount("s_old")), **GUARD))[0] == 409
-
-
 async def test_a_refusal_tells_nothing_of_another_stack_s_volume(api: Api) -> None:
     await cluster(api)
     bob, spec = (

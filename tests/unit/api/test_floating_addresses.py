@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster.objects import LATER_KINDS, VOLUME_LEASES, EngineDescription, Network, Node, NodeSubnet
+from cluster.objects import Network, Node, NodeSubnet
 from cluster.objects.network import Subnet
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.spec import NetworkSpec
@@ -16,27 +16,8 @@ PATH = "/shoal/ingress/addresses"
 OLGA = {CALLER: Caller("olga", UserRole.OPERATOR).header()}
 
 
-def upgrade(tx: Transaction) -> None:
-    (node,) = tx.all(Node)
-    engine = EngineDescription(knows=(*LATER_KINDS, VOLUME_LEASES))
-    tx.update(replace(node, description=replace(node.description, engine=engine)))
-
-
-async def test_a_manager_of_unknown_version_may_only_need_a_wait(api: Api) -> None:
-    def describe(tx: Transaction) -> None:
-        (node,) = tx.all(Node)
-        engine = EngineDescription(version="0.1.0")
-        tx.update(replace(node, description=replace(node.description, engine=engine)))
-
-    wanted = {"Address": "192.0.2.250"}
-    assert "try again when it has joined" in (await api("POST", PATH, wanted))[1]["message"]
-    await api.manager.store.update(describe)
-    assert "need newer managers: upgrade founder" in (await api("POST", PATH, wanted))[1]["message"]
-
-
 async def test_only_an_admin_names_or_sees_a_command(api: Api) -> None:
     assert "upgrade founder" in (await api("POST", PATH, {"Address": "192.0.2.250"}))[1]["message"]
-    await api.manager.store.update(upgrade)
     wanted = {"Address": " 2001:DB8::0250 ", "Command": "route --token hush"}
     assert (await api("POST", PATH, wanted, **OLGA))[0] == 403
     assert await api.ok("POST", PATH, wanted) == {"Address": "2001:db8::250"}
@@ -72,7 +53,6 @@ async def test_a_wrong_definition_is_refused(api: Api, wrong: dict[str, Any], wh
 
 
 async def test_an_address_in_an_overlay_is_refused(api: Api) -> None:
-    await api.manager.store.update(upgrade)
     await api.put(Network(id="n", spec=NetworkSpec(name="back"), subnets=(Subnet(subnet="10.7.0.0/24"),)))
     status, said = await api("POST", PATH, {"Address": "10.7.0.77"})
     assert status == 409
@@ -80,7 +60,6 @@ async def test_an_address_in_an_overlay_is_refused(api: Api) -> None:
 
 
 async def test_a_subnet_around_an_address_is_refused(api: Api) -> None:
-    await api.manager.store.update(upgrade)
     await api.ok("POST", PATH, {"Address": "10.9.0.3"})
     spec = {
         "Name": "n",
@@ -102,7 +81,6 @@ async def test_an_address_in_a_node_s_bridge_is_refused_or_a_problem(api: Api) -
         )
         tx.update(replace(node, description=replace(node.description, subnets=subnets)))
 
-    await api.manager.store.update(upgrade)
     await api.ok("POST", PATH, {"Address": "172.17.0.3"})
     await api.manager.store.update(add_bridge)
     assert "container network 172.17.0.0/16" in (await api.ok("GET", PATH))[0]["Problems"][0]

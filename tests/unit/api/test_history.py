@@ -21,13 +21,12 @@ from manager.orchestrator.snapshot import iteration
 from manager.store import Store, Transaction
 from tests.fakes.proposer import LocalProposer
 from tests.support.certificates import certificate
-from tests.unit.api.manager import Api, knowing
+from tests.unit.api.manager import Api
 
 
 @pytest.fixture
 async def history(api: Api) -> Api:
     """An API whose managers all know records."""
-    await knowing(api)
     return api
 
 

@@ -4,14 +4,9 @@ import base64
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
-from cluster.objects import NodeDescription, Service
-from cluster.objects.formats import Format
-from manager.explain.http import http_faults
 from tests.support.htpasswd import HASHES
 from tests.unit.api.manager import Api, service_body
-from tests.unit.api.upgrades import FIFTH
 
 USERS = f"ann:{HASHES['bcrypt']}\n"
 
@@ -120,35 +115,6 @@ async def test_what_is_no_header_or_page_is_refused(api: Api) -> None:
 
 async def test_a_route_may_still_have_the_name_of_a_later_option(api: Api) -> None:
     await api.ok("POST", "/services/create", site("web", "host=a.test compress.path=/zip compress=true"))
-
-
-@pytest.mark.parametrize("late", [False, True])
-async def test_an_older_proxy_does_not_pass_the_authorization_on_in_silence(api: Api, late: bool) -> None:
-    async def add_older_proxy() -> None:
-        await api.node("old", "old", description=NodeDescription(hostname="old", engine=FIFTH, http_port=80))
-
-    def faults() -> str:
-        view = api.manager.store.view()
-        return " ".join(each.why for each in http_faults(view, view.by_name(Service, "web")))
-
-    web = site("web", "host=a.test password=staff strip-authorization=true")
-    await api.ok("POST", "/secrets/create", secret(USERS))
-    if late:
-        await api.ok("POST", "/services/create", web)
-        assert "Authorization" not in faults()
-        await add_older_proxy()
-        assert "Authorization" in faults()
-    else:
-        await add_older_proxy()
-        assert "upgrade old" in (await api("POST", "/services/create", web))[1]["message"]
-        await api.ok("POST", "/services/create", site("web", "host=a.test password=staff"))
-
-
-async def test_stripping_the_authorization_waits_for_the_upgrade_of_the_managers(api: Api) -> None:
-    await api.ok("POST", "/secrets/create", secret(USERS))
-    await api.manager.store.update(lambda tx: tx.update(replace(tx.cluster(), format=Format.FIFTH.value)))
-    web = site("web", "host=a.test password=staff strip-authorization=true")
-    assert "finalize" in (await api("POST", "/services/create", web))[1]["message"]
 
 
 @pytest.mark.parametrize(

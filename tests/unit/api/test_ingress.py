@@ -12,7 +12,7 @@ from cluster.rbac import CALLER, Caller, UserRole
 from cluster.spec import NodeSpec
 from cluster.states import NodeState
 from manager.explain.http import unreached
-from tests.unit.api.manager import Api, knowing, service_body
+from tests.unit.api.manager import Api, service_body
 
 UPDATE = "/shoal/ingress/update"
 NEW = NodeDescription(engine=EngineDescription(version="0.2.0"))
@@ -24,7 +24,6 @@ def publishing(port: int, **more: str) -> dict[str, Any]:
 
 
 async def test_what_is_not_named_stays_also_over_an_update_of_the_swarm(api: Api) -> None:
-    await knowing(api)
     typed = {"TrustedProxies": [" 10.0.0.7/24, 2001:DB8::1", "10.0.0.0/24"], "AcmeEmail": " ops@example.org"}
     await api.ok("POST", UPDATE, {"Enabled": True, "HttpPort": 8080, **typed})
     swarm = await api.ok("GET", "/swarm")
@@ -107,14 +106,6 @@ async def test_a_port_goes_back_only_to_its_first_service_while_no_other_has_a_r
     await api.ok("POST", "/services/create", routed("other"))
     view = api.manager.store.view()
     assert "which publishes port 80" in str(unreached(view, view.by_name(Service, "other")))
-
-
-async def test_an_older_node_shares_no_port(api: Api) -> None:
-    await api.node("n", "n", description=replace(NEW, hostname="n"))
-    await api.ok("POST", "/services/create", publishing(80))
-    assert "node n can't share port 80" in (await api("POST", UPDATE, {"Enabled": True}))[1]["message"]
-    await api.ok("POST", UPDATE, {"Enabled": True, "Constraints": ["node.hostname!=n"]})
-    assert "node n can't share port 80" in (await api("POST", UPDATE, {"Constraints": []}))[1]["message"]
 
 
 async def test_each_node_has_a_state_and_a_reason(api: Api) -> None:

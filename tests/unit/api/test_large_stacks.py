@@ -11,7 +11,7 @@ from cluster.seams import MILLISECOND
 from manager.store.persistent import ABSENT, PersistentMap
 from tests.fakes.clock import ManualClock
 from tests.unit.api.large_stacks import ANN, WAYS, batch, dry_run, prepare, specs
-from tests.unit.api.manager import Api, knowing, start
+from tests.unit.api.manager import Api, start
 
 SMALL, LARGE = 10, 50
 
@@ -69,7 +69,6 @@ async def test_a_rollback_that_brings_a_chain_back_does_not_walk_it_for_each_ser
     async def work(count: int) -> float:
         api = await start(ManualClock())
         try:
-            await knowing(api)
             await batch(api, specs("chain", count))
             asked = {"To": str(api.index), "Stack": "shop"}
             await batch(api, specs("plain", count, "web:2"))
@@ -100,7 +99,6 @@ async def test_others_have_their_turn_after_each_slow_step(api: Api, monkeypatch
     async def take() -> None:
         turns.append(api.manager.store.claims.locked())
 
-    await knowing(api)
     await batch(api, specs("plain", SMALL))
     monkeypatch.setattr(api.manager.clock, "monotonic", lambda: next(now))
     monkeypatch.setattr(api.manager.store.turns, "take", take)

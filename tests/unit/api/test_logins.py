@@ -7,7 +7,6 @@ import random
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from cluster.objects import Service, Task
 from cluster.values.logins import bound, login_for, registry_of
@@ -62,14 +61,6 @@ async def test_a_rollback_does_not_take_the_new_registry_s_login_along(api):
     await update(api, "b.example/app:1", login())
     assert is_sent(api)
     await update(api, "b.example/app:1", query="&rollback=previous")
-    assert not is_sent(api)
-
-
-async def test_a_login_that_an_earlier_release_stored_stays_with_its_image_s_registry(api):
-    await api.ok("POST", "/services/create", spec("a.example/app:1"))
-    await api.manager.store.update_retrying(lambda tx: tx.update(replace(stored(api), registry_auth=login())))
-    assert is_sent(api)
-    await update(api, "b.example/app:1")
     assert not is_sent(api)
 
 

@@ -2,14 +2,12 @@
 
 import pytest
 
-from cluster.objects import AuditRecord, Node
-from cluster.objects.node import NodeDescription
+from cluster.objects import AuditRecord
 from cluster.rbac import UserRole
 from cluster.values.stack_label import STACK
 from manager.removals.lifetime import Presence, remembered
 from manager.stacks.records import read_stack
-from tests.unit.api.manager import Api, knowing, service_body
-from tests.unit.api.upgrades import FOURTH
+from tests.unit.api.manager import Api, service_body
 from tests.unit.api.users import as_
 
 PATH = "/shoal/stacks/shop/maintenance"
@@ -22,7 +20,6 @@ async def create(api: Api, **fields: object) -> None:
 
 
 async def test_each_change_is_audited_once(api: Api) -> None:
-    await knowing(api)
     await create(api, EndpointSpec={"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]})
     state = await api.ok("POST", PATH, ON)
     assert state["Warnings"] == ["maintenance does not cover the published ports of shop_web: 8080"]
@@ -43,7 +40,6 @@ async def test_each_change_is_audited_once(api: Api) -> None:
 
 async def test_a_stacks_own_deployer_switches_it(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("manager.audit.records.KEPT", 1)  # so that others' records have to go
-    await knowing(api)
     await create(api)
     await api.service("other")
     for stranger in (as_(UserRole.VIEWER, "shop"), as_(UserRole.DEPLOYER, "blog")):
@@ -80,15 +76,3 @@ async def test_it_goes_with_the_stack(api: Api) -> None:
 async def test_the_message_is_bounded_text(api: Api, text: str, times: int, status: int) -> None:
     await create(api)
     assert (await api("POST", PATH, ON | {"Message": text * times}))[0] == status
-
-
-async def test_an_older_ingress_node_is_named(api: Api) -> None:
-    await create(api)
-    await api.ok("POST", PATH, ON)
-    old = Node(id="old", description=NodeDescription(hostname="old", http_port=80, engine=FOURTH))
-    await api.manager.store.update(lambda tx: tx.create(old))
-    assert "upgrade old (Shoal 0.3.0)" in (await api.ok("GET", PATH))["Warnings"][0]
-    assert "upgrade old (Shoal 0.3.0)" in (await api("POST", PATH, ON))[1]["message"]
-    await api.ok("POST", PATH, {"Enabled": False})
-    web = service_body("b") | {"Labels": ROUTED | {"shoal.http.host": "b.test", "shoal.http.hsts": "true"}}
-    assert "upgrade old (Shoal 0.3.0)" in (await api("POST", "/services/create", web))[1]["message"]

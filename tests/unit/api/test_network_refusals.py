@@ -3,7 +3,6 @@
 from typing import Any
 
 from cluster.objects import (
-    EngineDescription,
     Network,
     Node,
     NodeDescription,
@@ -13,7 +12,7 @@ from cluster.objects import (
     Subnet,
 )
 from cluster.spec import NetworkSpec
-from cluster.states import NodeState, Role
+from cluster.states import NodeState
 from tests.unit.api.manager import REFUSED, Api
 
 NO_WIREGUARD = "`modprobe wireguard`, or install wireguard-go"
@@ -42,17 +41,6 @@ async def test_an_encrypted_network_that_no_node_can_have_is_refused_with_each_n
     assert "old: an older version" in reasons
     await encrypting(api, "able", NodeEncryption(method="kernel"))
     assert (await create(api, "vault", encrypted=""))[0] == 201
-
-
-async def test_an_encrypted_network_is_refused_while_a_manager_is_of_an_older_version(api: Api) -> None:
-    await encrypting(api, "able", NodeEncryption(method="kernel"))
-    for role, status in ((Role.WORKER, 201), (Role.MANAGER, 400)):
-        description = NodeDescription(hostname=f"old-{role}", engine=EngineDescription(version="0.4"))
-        await api.put(Node(id=f"old-{role}", description=description, role=role))
-        answered, said = await create(api, f"vault-{role}", encrypted="")
-        assert answered == status
-    assert "upgrade or remove them first (old-manager)" in said["message"]
-    assert (await create(api, "plain"))[0] == 201
 
 
 async def test_a_subnet_that_a_node_lives_in_is_told_of(api: Api) -> None:

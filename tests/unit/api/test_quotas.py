@@ -18,7 +18,7 @@ from cluster.values.stack_label import STACK
 from manager.orchestrator.snapshot import TaskFactory
 from manager.store import Transaction
 from manager.task_versions import dirty
-from tests.unit.api.manager import Api, knowing, service_body
+from tests.unit.api.manager import Api, service_body
 from tests.unit.api.replicated import mount
 
 Json = dict[str, Any]
@@ -60,7 +60,6 @@ async def used(api: Api) -> Json:
 
 
 async def test_an_admin_sets_quotas_and_users_see_their_own(api: Api) -> None:
-    await knowing(api)
     await bound(api, Tasks=5, MemoryBytes=1536 * MIB)
     await api.ok("POST", "/shoal/quotas/blog", {"Priority": 3, "DefaultLimits": {"Pids": 9}})
     assert [each["Stack"] for each in await api.ok("GET", "/shoal/quotas")] == ["blog", "shop"]
@@ -249,7 +248,6 @@ async def test_a_plan_says_what_is_left_and_its_check_refuses(api: Api) -> None:
 
 
 async def test_a_rollback_counts_as_one_write(api: Api) -> None:
-    await knowing(api)
     versions = []
     for web, db in ((9, 1), (5, 1), (1, 5)):
         await refusal(api, service("shop_web", web))
@@ -269,7 +267,6 @@ async def test_volumes_over_their_size_are_a_problem_and_get_no_company(api: Api
         mounts = [mount(name, target=f"/{name}") for name in names]
         return service("shop_db", task={"ContainerSpec": {"Image": "db", "Mounts": mounts}})
 
-    await knowing(api)
     await bound(api, VolumeBytes=10 * MIB)
     assert not await refusal(api, mounting("shop_data"), {})
     info = VolumeInfo(volume_id="v", capacity_bytes=4 * MIB)
@@ -297,7 +294,6 @@ async def test_a_cluster_volume_needs_room_for_its_capacity(api: Api) -> None:
         spec = {"AccessMode": access, "CapacityRange": {"RequiredBytes": 6 * MIB}}
         return {"Name": name, "Driver": "disks", "ClusterVolumeSpec": spec}
 
-    await knowing(api)
     await bound(api, VolumeBytes=10 * MIB)
     await api.ok("POST", "/volumes/create", volume("shop_a"))
     await api.ok("POST", "/volumes/create", volume("blog_a"))

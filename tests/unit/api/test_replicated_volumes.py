@@ -13,7 +13,7 @@ from cluster.states import NodeState, TaskState
 from manager.core import Core
 from manager.health import ClusterHealth, Quorum
 from tests.fakes.clock import ManualClock
-from tests.unit.api.manager import Api, knowing
+from tests.unit.api.manager import Api
 from tests.unit.api.replicated import FAILOVER, SPAN, change, host, mount, with_mounts
 
 ANN = {CALLER: Caller("ann", UserRole.DEPLOYER, ("shop",)).header()}
@@ -24,7 +24,6 @@ PATH = "/shoal/volumes/shop_db"
 
 async def shop(api: Api, owner: NodeState = NodeState.READY, **changes: Any) -> None:
     """The service shop_db runs on host2, and host3 has a copy of its volume from ten seconds ago."""
-    await knowing(api)
     await host(api, 2, state=owner)
     await host(api, 3)
     id = (await api.ok("POST", "/services/create", with_mounts("shop_db", mount("shop_db"))))["ID"]

@@ -16,7 +16,7 @@ from cluster.validation.size import MAX_LABEL, MAX_SPEC
 from cluster.values.stack_label import STACK
 from manager.audit import previous_specs
 from manager.store import Transaction
-from tests.unit.api.manager import Api, knowing, service_body
+from tests.unit.api.manager import Api, service_body
 
 ROUTED = {HOST: "shop.test", PORT: "80"}
 MANY = {f"label-{number}": "x" * 1000 for number in range(300)}
@@ -38,7 +38,6 @@ async def change(api: Api, image: str = "", replicas: int = 0, **labels: str | N
 
 async def stored_earlier(api: Api, labels: dict[str, str]) -> None:
     """Store a service `web` as a release without these limits did."""
-    await knowing(api)
     await api.service("web")
 
     def write(tx: Transaction) -> None:
@@ -85,7 +84,6 @@ async def test_other_objects_are_bounded(api: Api, kind: str, labels: dict[str, 
 
 @pytest.mark.parametrize("labels", [{"big": "x" * 200_000}, {"k" * 100_000: "v"}])
 async def test_a_large_label_that_4b1d2732_took_is_taken(api: Api, labels: dict[str, str]) -> None:
-    await knowing(api)
     await api.service("web", Labels=labels)
     await api.service("inner", **container(Labels=labels))
     await api.ok("POST", "/configs/create", {"Name": "a", "Data": "YQ==", "Labels": labels})
@@ -98,7 +96,6 @@ async def test_the_data_of_a_config_does_not_count(api: Api) -> None:
 
 
 async def test_the_largest_service_can_be_scaled_and_updated(api: Api) -> None:
-    await knowing(api)
     _, refusal = await api("POST", "/services/create", service_body(**container(Args=["x" * MAX_SPEC])))
     surplus = int(refusal["message"].partition(" has ")[2].split()[0]) - MAX_SPEC
     await api.service("web", **container(Args=["x" * (MAX_SPEC - surplus)]))
@@ -164,7 +161,6 @@ async def test_large_specifications_go_and_their_records_stay(
     api: Api, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(previous_specs, "LARGE_BYTES", 200_000)
-    await knowing(api)
     await api.service("web", Labels={"big": "x" * 60_000})
     versions = []
     for number in range(10):

@@ -16,7 +16,6 @@ from manager.rbac import quotas as quota_checks
 from manager.rbac.stack_use import stack_use
 from tests.unit.api.manager import Api
 from tests.unit.api.teams import ADMIN, as_, create, payload, route, service, update, volume
-from tests.unit.api.upgrades import THIRD, add_node, upgraded
 
 PATTERN = "shop-pr-*"
 CI = {CALLER: Caller("ci", UserRole.DEPLOYER, (PATTERN,), patterns=(PATTERN,)).header()}
@@ -118,15 +117,6 @@ def test_a_stream_ends_when_its_pattern_narrows() -> None:
     assert of(PATTERN).covers(named) is True
     assert of(PATTERN).covers(of("shop-*")) is False
     assert named.covers(of(PATTERN)) is False
-
-
-async def test_patterns_wait_for_the_upgrade_of_the_cluster_and_its_nodes(api: Api) -> None:
-    await upgraded(api, THIRD)
-    for _, refusal in (await grant(api, "ci", PATTERN), await api("POST", QUOTA, {})):
-        assert "shoal cluster finalize" in refusal["message"]
-    await api.ok("POST", "/shoal/cluster/finalize")
-    await add_node(api, "old", THIRD)
-    assert "node old (Shoal 0.2.0) knows no patterns" in (await grant(api, "ci", PATTERN))[1]["message"]
 
 
 async def test_an_admin_is_told_whose_stacks_a_pattern_meets(api: Api) -> None:

@@ -4,7 +4,6 @@ import base64
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from cluster.objects import Config, Network, Quota, Service
 from cluster.quotas import stored
@@ -13,7 +12,6 @@ from cluster.rbac import CALLER, Caller, UserRole
 from cluster.values.stack_label import STACK
 from manager.rbac import quotas
 from manager.rbac.stack_use import Use, object_use, stack_use, stored_use
-from manager.store import Transaction
 from tests.unit.api.large_stacks import ANN, batch, specs
 from tests.unit.api.manager import Api
 
@@ -113,16 +111,6 @@ async def test_a_team_s_stacks_have_a_bound_together(api: Api, monkeypatch) -> N
     assert ["the quota of its team's stacks" in each for each in answers] == [False, False, True]
     await api.ok("POST", "/shoal/quotas/c", {"Bounds": {"StoredBytes": 50 * KIB}})
     assert not await refusal(api, "/configs/create", payload("c_x", 30 * KIB), team)
-
-
-async def test_the_new_bounds_wait_until_the_upgrade_is_finalized(api: Api) -> None:
-    def downgrade(tx: Transaction) -> None:
-        tx.update(replace(tx.cluster(), format=3))
-
-    await api.manager.store.update(downgrade)
-    await bound(api, Tasks=1)
-    _, answer = await api("POST", "/shoal/quotas/shop", {"Bounds": {"Configs": 1}})
-    assert "shoal cluster finalize" in answer["message"]
 
 
 async def test_the_running_counts_equal_a_count_of_everything(api: Api) -> None:

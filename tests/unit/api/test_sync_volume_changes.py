@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from cluster.objects import ReplicatedVolume
 from cluster.objects.replicated_volume import Mirror, Verification
 from cluster.rbac import CALLER, Caller, UserRole
-from tests.unit.api.manager import Api, knowing
+from tests.unit.api.manager import Api
 from tests.unit.sync_volumes.managers import node
 
 GIB = 1 << 30
@@ -19,7 +19,6 @@ DIFFERED = Verification(asked_at=1, ended_at=2, different=4096)
 
 
 async def mirrored(api: Api, **changes: Any) -> None:
-    await knowing(api)
     fields = {"size": 2 * GIB, "grown": 2 * GIB, "secondary": "b", "in_sync": True, **changes}
     await api.put(ReplicatedVolume(id="db", node_id="a", sync=Mirror(minor=1, rebuild_after=1, **fields)))
 
@@ -81,7 +80,6 @@ async def test_equal_copies_are_not_repaired(api: Api) -> None:
 
 
 async def test_an_async_volume_gets_a_size_that_holds_its_data_and_only_grows(api: Api) -> None:
-    await knowing(api)
     await api.put(ReplicatedVolume(id="db", node_id="a", size=2 * GIB, storage="image"))
     status, said = await api("POST", RESIZE, {"Size": "1g"})
     assert status == 400

@@ -8,12 +8,11 @@ from cluster.values.stack_label import STACK
 from manager.dispatcher.queries.observed import Observed
 from manager.dispatcher.queries.usages import Usages
 from manager.trends.day import Sample
-from tests.unit.api.manager import Api, knowing
+from tests.unit.api.manager import Api
 from tests.unit.api.running_tasks import running
 
 
 async def test_a_team_sees_only_its_own_trends_and_marks(api: Api) -> None:
-    await knowing(api)
     node = next(iter(api.manager.store.view().all(Node))).id
     samples = {node: Sample(8, requests=9)}
     for stack, cpu in (("a", 1), ("b", 2)):

@@ -12,7 +12,7 @@ from cluster.rbac import CALLER, Caller, UserRole, digest
 from cluster.spec import NetworkSpec
 from manager.audit import records
 from tests.support.certificates import certificate
-from tests.unit.api.manager import Api, knowing, service_body
+from tests.unit.api.manager import Api, service_body
 from tests.unit.api.users import ANN, SHOP, STACK, as_
 
 
@@ -342,7 +342,6 @@ async def test_each_change_is_recorded_with_who_and_what(api: Api) -> None:
     who = {CALLER: Caller("ann", UserRole.ADMIN, address="192.0.2.7").header()}
     await api.ok("POST", "/services/create", service_body("web"), **who)
     assert await api.ok("GET", "/shoal/audit") == []  # this manager has not said that it knows such records
-    await knowing(api)
     service = await api.ok("GET", "/services/web")
     changed = service["Spec"]
     changed["TaskTemplate"]["ContainerSpec"] |= {"Image": "nginx:2", "Env": ["PASSWORD=secret", "A=b"]}
@@ -379,7 +378,6 @@ async def test_each_change_is_recorded_with_who_and_what(api: Api) -> None:
 
 async def test_old_records_go(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(records, "KEPT", 3)
-    await knowing(api)
     for number in range(5):
         await api.ok("POST", "/configs/create", {"Name": f"c{number}", "Data": "eA=="})
     assert [each["Name"] for each in await api.ok("GET", "/shoal/audit")] == ["c2", "c3", "c4"]

@@ -4,17 +4,13 @@ from base64 import b64encode
 from typing import Any
 
 import pytest
-from aiohttp import web
-from aiohttp.test_utils import make_mocked_request
 
 from cluster.objects import User
-from cluster.rbac import Caller, UserRole, digest
+from cluster.rbac import Caller, UserRole
 from cluster.seams import SECOND
 from cluster.validation.user import MAX_REMOVED, removed_names
 from cluster.values.timestamps import parse_timestamp
-from manager.api.access import ACCESS
-from manager.api.security.users import known_users
-from tests.unit.api.manager import Api, knowing
+from tests.unit.api.manager import Api
 from tests.unit.api.users import ANN, SHOP, as_
 
 HOUR = 3600 * SECOND
@@ -88,24 +84,6 @@ async def test_expiries_that_can_t_be(api: Api, wanted: dict[str, Any], words: s
     assert words in said["message"]
 
 
-async def test_a_node_that_knows_no_expiry_gets_no_expired_token(
-    api: Api, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    made = await api.ok("POST", "/shoal/users/create", {"Name": "ci", "Token": True, "ExpiresIn": HOUR})
-    app = web.Application()
-    app[ACCESS] = api.manager
-
-    async def told(path: str) -> bool:
-        said = await known_users(make_mocked_request("POST", path, match_info={"node_id": "n"}, app=app))
-        assert isinstance(said.body, bytes)
-        return digest(made["Token"]).encode() in said.body
-
-    assert await told("/users/n")
-    monkeypatch.setattr(api.manager.clock, "now", lambda: parse_timestamp(made["ExpiresAt"]))
-    assert not await told("/users/n")
-    assert await told("/users/n?since=0")
-
-
 async def test_the_list_has_the_last_use(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
     await api.ok("POST", "/shoal/users/create", {"Name": "ci"})
     created = parse_timestamp((await shown(api))["CreatedAt"])
@@ -116,7 +94,6 @@ async def test_the_list_has_the_last_use(api: Api, monkeypatch: pytest.MonkeyPat
 
 
 async def test_viewers_read_no_config_s_content(api: Api) -> None:
-    await knowing(api)
     data = b64encode(b"password=marker").decode()
     await api.ok("POST", "/configs/create", {"Name": "shop_conf", "Data": data, **SHOP})
     version = (await api.ok("GET", "/configs/shop_conf"))["Version"]["Index"]

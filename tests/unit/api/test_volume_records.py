@@ -10,7 +10,7 @@ from cluster.values.stack_label import STACK
 from manager.rbac import record_own
 from manager.store import Transaction
 from tests.unit.api.event_stream import opened
-from tests.unit.api.manager import Api, knowing
+from tests.unit.api.manager import Api
 from tests.unit.api.replicated import FAILOVER, NOON, SPAN, change, mount, with_mounts
 
 ANN = {CALLER: Caller("ann", UserRole.DEPLOYER, ("shop",)).header()}
@@ -41,7 +41,6 @@ async def test_a_user_of_one_stack_hears_of_its_volumes_only(api: Api) -> None:
 
 
 async def test_the_audit_log_has_what_happens_to_the_data(api: Api) -> None:
-    await knowing(api)
     await api.put(ReplicatedVolume(id="db", node_id="n1"))
     await change(api, "db", copies=(VolumeCopy(node_id="n2", at=NOON),))
     await change(api, "db", failovers=(FAILOVER,))
@@ -68,7 +67,6 @@ async def test_the_audit_log_has_what_happens_to_the_data(api: Api) -> None:
 
 
 async def test_a_rollback_passes_over_a_failover(api: Api) -> None:
-    await knowing(api)
     await api.service("first")
     version = api.index
     await api.put(ReplicatedVolume(id="db", node_id="n1"))

@@ -10,7 +10,7 @@ from cluster.spec import SecretSpec
 from cluster.values.stack_label import STACK
 from tests.compatibility.routes import node_app, routes_of
 from tests.support.certificates import certificate
-from tests.unit.api.manager import Api, knowing
+from tests.unit.api.manager import Api
 
 PATH, HOST = "/shoal/certificates/web", "shoal.apps.example.org"
 
@@ -21,7 +21,6 @@ def test_no_client_can_ask() -> None:
 
 @pytest.mark.parametrize("labels", [{}, {CERTIFICATE_OF: "shop"}, {STACK: "shop"}])
 async def test_only_a_key_that_no_stack_has_is_given(api: Api, labels: dict[str, str]) -> None:
-    await knowing(api)
     assert await api.ok("GET", PATH) == {}
     await api.ok("POST", "/shoal/ingress/update", {"Domain": "apps.example.org"})
     assert await api.ok("GET", PATH) == {"Host": HOST, "Reason": ""}

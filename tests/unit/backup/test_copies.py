@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from cluster.errors import Conflict
 from cluster.objects import DataClaim, Node, Service
 from cluster.objects.backup import Backups, Retention, VolumeBackup
-from cluster.objects.replicated_volume import VOLUME_LEASES
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.states import TaskState
 from cluster.values.stack_label import STACK
@@ -42,7 +41,6 @@ UNGUARDED = {"deploy": {"labels": {"shoal.data.guard": "false"}}}
 
 def leasing(node: Node) -> Node:
     engine = node.description.engine
-    engine = replace(engine, knows=type(engine.knows)((*engine.knows, VOLUME_LEASES)))
     return replace(node, description=replace(node.description, engine=engine))
 
 

@@ -11,7 +11,6 @@ from cluster.engine_json import Json
 from cluster.errors import InvalidArgument, NotFound
 from cluster.objects import Node
 from cluster.objects.backup import Backups, Retention, VolumeBackup
-from cluster.objects.replicated_volume import VOLUME_LEASES
 from cluster.objects.restore import Restore, RestoreStep, StepKind
 from cluster.values.stack_label import STACK
 from cluster.volumes.backup import VolumeSource
@@ -39,7 +38,6 @@ TEMPLATE = {
 
 def as_localhost(node: Node) -> Node:
     engine = node.description.engine
-    engine = replace(engine, knows=type(engine.knows)((*engine.knows, VOLUME_LEASES)))
     return replace(node, description=replace(node.description, engine=engine, hostname="localhost"))
 
 

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from cluster.objects import Node
 from cluster.objects.data_claim import DataMark
-from cluster.objects.replicated_volume import VOLUME_LEASES
 from cluster.objects.restore import RestoreStep, StepKind
 from cluster.volumes.backup import NODE_DOWN, Held, VolumeSource
 from manager.replicated_volumes.survey import survey
@@ -33,7 +32,6 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 async def describe(world: World, id: str, hostname: str, address: str, **fields: object) -> None:
     def changed(node: Node) -> Node:
         engine = node.description.engine
-        engine = replace(engine, knows=type(engine.knows)((*engine.knows, VOLUME_LEASES)))
         description = replace(node.description, engine=engine, hostname=hostname, **fields)
         return replace(node, description=description, status=replace(node.status, address=address))
 

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from cluster.errors import EITHER, Conflict, InvalidArgument, NotFound
 from cluster.objects import DataClaim, Node
-from cluster.objects.replicated_volume import VOLUME_LEASES
 from cluster.volumes.catalog import Listings
 from cluster.volumes.replicated import Locate
 from manager.local_volumes.catalog import catalog
@@ -25,7 +24,6 @@ NODES = ["host1", "host2"]
 
 def as_twin(node: Node) -> Node:
     engine = node.description.engine
-    engine = replace(engine, knows=type(engine.knows)((*engine.knows, VOLUME_LEASES)))
     return replace(node, description=replace(node.description, engine=engine, hostname="twin"))
 
 

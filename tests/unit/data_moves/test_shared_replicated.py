@@ -5,11 +5,9 @@ from itertools import product
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from cluster.errors import Conflict
 from cluster.objects import Node, ReplicatedVolume, Service
-from cluster.objects.replicated_volume import VOLUME_LEASES
 from cluster.states import Availability
 from cluster.volumes.replicated import Locate, follows
 from manager.data.pinning import pinning
@@ -47,8 +45,6 @@ PAIRS = {"reader": (WEB, reader()), "writers": (WEB, stateful("worker", MEDIA))}
 
 
 async def converting_node(live: Live) -> str:
-    engine = live.view.get(Node, "host1").description.engine
-    await change(live, "host1", engine=replace(engine, knows=(*engine.knows, VOLUME_LEASES)))
     return located(live.view, Locate(MEDIA, "convert", node="host1")).node_id
 
 

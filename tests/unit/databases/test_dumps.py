@@ -1,19 +1,14 @@
 """One label gives a known database its dump and load commands, and is refused for any other service."""
 
 import pytest
-from msgspec.structs import replace
 
 from cluster.databases.dumps import dump_command, load_command, refills
 from cluster.databases.table import MONGODB, MYSQL, POSTGRES
-from cluster.errors import ErrorCode, FailedPrecondition, InvalidArgument
+from cluster.errors import InvalidArgument
 from cluster.extensions.backup import AUTO_DUMP, DUMP, EXCLUDE, LOAD
 from cluster.extensions.database import KIND
-from cluster.objects import Cluster
-from cluster.objects.formats import Format
 from cluster.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
 from cluster.validation.combinations import check_extensions
-from manager.admission.services import admit
-from manager.store import Transaction, View
 
 ON = {AUTO_DUMP.label: "true"}
 OLD, NEW = "/var/lib/postgresql/data", "/var/lib/postgresql"
@@ -86,13 +81,3 @@ def test_a_stored_command_keeps_its_meaning(command):
 def test_a_dump_refills_only_an_excluded_volume_with_the_servers_data(excluded, saved, env, expected):
     labels = ON | {EXCLUDE.label: ",".join(excluded)}
     assert refills(service(labels=labels, targets=[*excluded, *saved], env=env)) is expected
-
-
-def test_the_label_waits_until_no_earlier_version_can_lead():
-    state = Transaction(View.empty())
-    state.create(Cluster(id="c", format=Format.FIFTH))
-    with pytest.raises(FailedPrecondition) as refusal:
-        admit(state, service(), None, 1, new_id="db")
-    assert refusal.value.error_code == ErrorCode.NOT_FINALIZED
-    state.update(replace(state.cluster(), format=Format.SIXTH))
-    assert dump_command(admit(state, service(), None, 1, new_id="db").service.spec)

@@ -15,26 +15,24 @@ from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
 from cluster.objects import (
-    LATER_KINDS,
     ContainerStatus,
     DataMove,
-    Deployment,
     EngineDescription,
     Node,
     NodeDescription,
     NodeStatus,
     Service,
-    Stack,
     StackRemoval,
     Task,
     TaskStatus,
 )
 from cluster.objects.data_move import MovePhase
-from cluster.objects.formats import SIDECARS
+from cluster.objects.formats import KNOWS_NEWEST
 from cluster.objects.service import Served
 from cluster.rbac import CALLER, Caller, UserRole
 from cluster.seams import MILLISECOND, SECOND
 from cluster.states import NodeState, TaskReason, TaskState
+from cluster.values.version import VERSION
 from cluster.volumes.catalog import Leftovers, NodeVolume
 from cluster.volumes.moves import MoveOrder, MoveReport
 from manager.allocator import Allocator
@@ -59,7 +57,7 @@ from manager.scheduler import Scheduler
 from manager.store import Transaction, View
 from manager.versions import VersionCollector
 from tests.fakes.clock import ManualClock, is_idle, settle
-from tests.unit.api.manager import Api, knowing, start
+from tests.unit.api.manager import Api, start
 from worker.agent.execution.port_rules import PortRules, Sockets, is_observed
 from worker.agent.execution.ports import why_closed
 
@@ -287,21 +285,13 @@ async def live_cluster() -> AsyncIterator[Live]:
     clock = ManualClock()
     api = await start(clock)
     engine = EngineDescription(
-        version="0.3.0",
-        knows=(
-            *LATER_KINDS,
-            Deployment.kind,
-            DataMove.kind,
-            StackRemoval.kind,
-            Stack.kind,
-            SIDECARS,
-        ),
+        version=VERSION,
+        knows=(KNOWS_NEWEST,),
         plugins=(("Volume", "local"), ("Volume", "shoal")),
     )
     for name in ("host1", "host2"):
         description = NodeDescription(hostname=name, engine=engine)
         await api.put(Node(id=name, description=description, status=NodeStatus(state=NodeState.READY)))
-    await knowing(api)
     live = Live(api, clock)
     await live.elect()
     try:

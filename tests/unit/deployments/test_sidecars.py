@@ -5,7 +5,6 @@ from msgspec.structs import replace
 
 from cluster.extensions.sidecar import LABEL
 from cluster.objects import DataClaim, Service, Task, TaskStatus
-from cluster.objects.formats import Format
 from cluster.states import Availability, NodeState, TaskReason, TaskState
 from manager.data.hold import HoldKind
 from manager.sidecars.groups import has_owner_beside, owner_tasks
@@ -290,13 +289,6 @@ async def test_a_service_outside_the_stack_cannot_use_its_network(live: Live) ->
     await live.deploy(service("vpn"))
     spec = {**service("spy")["Spec"], "Name": "spy", "Labels": {LABEL: "shop_vpn"}}
     assert (await live.api("POST", "/services/create", spec))[0] == 400
-
-
-async def test_sidecars_wait_until_the_upgrade_is_finalized(live: Live) -> None:
-    await live.store.update_retrying(lambda tx: tx.update(replace(tx.cluster(), format=int(Format.FIFTH))))
-    status, answer = await live.api("POST", PATH, {"Services": [service("vpn"), follower()]})
-    assert status == 400
-    assert "shoal cluster finalize" in answer["message"]
 
 
 async def test_a_sidecar_that_waits_for_its_owner_is_not_advised_to_give_up_its_data(live: Live) -> None:

@@ -1,16 +1,13 @@
-"""A `Stack` is derived before an upgrade is finalized, migrated afterwards, and goes with its remains."""
+"""A `Stack` goes with its remains."""
 
 import logging
 
 import pytest
-from manager.stacks.migration import migrate
 from msgspec.structs import replace
 
-from cluster.objects import AuditRecord, Config, Deployment, Network, Service, Stack, StackExpiry, Variables
-from cluster.objects.formats import Format
+from cluster.objects import AuditRecord, Deployment, Network, Service, Stack
 from cluster.objects.stacks.inputs import ServiceInputs
 from cluster.objects.stacks.project import ProjectIdentity
-from cluster.objects.stacks.project_config import config_spec
 from cluster.objects.stacks.stack import Defaults
 from cluster.seams import SECOND
 from manager.rbac.visible import Visible
@@ -19,18 +16,16 @@ from manager.removals.stack_controller import PAUSE
 from manager.stacks.inputs import store_inputs
 from manager.stacks.records import all_stacks, read_stack, write_stack
 from manager.store import View
-from manager.store.entry import MAX_CHANGES
 from manager.store.tables import KINDS
-from tests.unit.api.upgrades import unstamped
-from tests.unit.deployments.live import CI, PATH, REMOVAL, Live, remove, service
+from tests.unit.deployments.live import PATH, REMOVAL, Live, remove, service
 from tests.unit.deployments.stack_data import DATA, change, db, mount, restore
 
 VARIABLES = "/shoal/stacks/shop/variables"
 PROJECT = ProjectIdentity(marks=("remote:1", "folder:2"), origin="the repository ann/shop")
 
 
-async def set_format(live: Live, format: Format) -> None:
-    await live.store.update_retrying(lambda tx: tx.update(replace(tx.cluster(), format=format.value)))
+def unstamped(stack: Stack) -> Stack:
+    return replace(stack, version=0, created_version=0, created_at=0, updated_at=0)
 
 
 async def identify(live: Live) -> None:
@@ -55,51 +50,6 @@ def everything(view: View) -> set[tuple[str, str]]:
     return {(kind, id) for kind, cls in KINDS.items() if cls is not AuditRecord for id in view.by_id(cls)}
 
 
-async def test_a_stack_is_the_same_before_and_after_finalizing(live: Live) -> None:
-    await set_format(live, Format.FOURTH)
-    await live.deploy(service("web"), Expires={"After": 600})
-    await identify(live)
-    await live.api.ok("POST", VARIABLES, {"Set": {"A": "1"}}, **CI)
-    earlier_kinds = (Config, Variables, StackExpiry)
-    assert [live.view.count(each) for each in (Stack, *earlier_kinds)] == [0, 1, 1, 1]
-    assert [each.spec for each in live.view.all(Config)] == [config_spec("shop", PROJECT, "staging")]
-    before, web = read_stack(live.view, "shop"), live.service("web")
-    assert (before.defaults, before.project, before.variables) == (Defaults.SAFE, PROJECT, {"A": "1"})
-
-    await set_format(live, Format.FIFTH)
-    await live.run(1)
-    assert [unstamped(each) for each in live.view.all(Stack)] == [before]
-    assert not any(map(live.view.count, earlier_kinds))
-    assert live.service("web") == web
-
-
-async def test_the_next_leader_finishes_a_migration_of_many_entries(live: Live) -> None:
-    await live.depose()
-    records = [
-        Variables(id=f"s{n}", values={"A": "x" * (500_000 if n < 5 else 1)}) for n in range(MAX_CHANGES)
-    ]
-    await live.store.batch([lambda tx, each=each: tx.create(each) for each in records])
-    before = all_stacks(live.view)
-    await live.store.batch([lambda tx: migrate(tx, "s7")] * 2)
-    await live.elect()
-    await live.run(5)
-    assert (live.view.count(Stack), live.view.count(Variables)) == (MAX_CHANGES, 0)
-    assert [unstamped(each) for each in all_stacks(live.view)] == before
-
-
-async def test_a_write_that_migrates_is_audited_as_any_other(live: Live) -> None:
-    await live.depose()
-    await live.api.put(Variables(id="shop", values={"A": "1"}), StackExpiry(id="shop", at=1))
-    await live.api.ok("POST", VARIABLES, {"Set": {"B": "2"}}, **CI)
-    await live.api.ok("POST", VARIABLES, {"Remove": ["A", "B"]}, **CI)
-    assert [
-        (e.action, e.object_kind, e.name, e.differences) for e in live.view.all(AuditRecord) if e.stack
-    ] == [
-        ("update", "variables", "shop", ("B was set",)),
-        ("remove", "variables", "shop", ("A was removed", "B was removed")),
-    ]
-
-
 async def test_another_write_of_the_stack_does_not_restart_the_countdown(live: Live) -> None:
     await live.deploy(service("web"), Expires={"After": 200})
     live.clock.jump(-200 * SECOND)
@@ -109,9 +59,7 @@ async def test_another_write_of_the_stack_does_not_restart_the_countdown(live: L
     assert not live.view.count(Service)
 
 
-@pytest.mark.parametrize("format", [Format.FOURTH, Format.FIFTH])
-async def test_an_expired_preview_leaves_nothing(live: Live, format: Format) -> None:
-    await set_format(live, format)
+async def test_an_expired_preview_leaves_nothing(live: Live) -> None:
     await live.run(1)
     before = everything(live.view)
     folder = {"Type": "bind", "Source": "/srv/shared", "Target": "/shared"}
@@ -184,24 +132,18 @@ async def test_variables_outlive_a_stack_and_show_nowhere(
     assert all_stacks(Visible().of(live.view, ("bank",))) == []
 
 
-@pytest.mark.parametrize(("saved_in", "restored_in"), [(4, 4), (4, 5), (5, 3), (5, 4), (5, 5)])
-async def test_a_restore_brings_back_what_was_remembered(live: Live, saved_in: int, restored_in: int) -> None:
-    await set_format(live, Format(saved_in))
+async def test_a_restore_brings_back_what_was_remembered(live: Live) -> None:
     await live.deploy(service("web"))
     await identify(live)
-    if restored_in >= Format.FOURTH:
-        await live.api.ok("POST", VARIABLES, {"Set": {"A": "1"}})
-    if restored_in >= Format.FIFTH:
-        inputs = {"shop_web": ServiceInputs(fingerprints=("1",))}
-        await live.store.update_retrying(lambda tx: store_inputs(tx, "shop", inputs))
+    await live.api.ok("POST", VARIABLES, {"Set": {"A": "1"}})
+    inputs = {"shop_web": ServiceInputs(fingerprints=("1",))}
+    await live.store.update_retrying(lambda tx: store_inputs(tx, "shop", inputs))
     backup = live.view
     await remove(live, Volumes=True, Variables=True)
     await live.run(1)
     assert all_stacks(live.view) == []
-    await set_format(live, Format(restored_in))
     await restore(live, backup)
     assert unstamped(read_stack(live.view, "shop")) == unstamped(read_stack(backup, "shop"))
-    assert live.view.count(Config) == (restored_in < Format.FIFTH)
 
 
 @pytest.mark.parametrize("backup", ["", "b1"])

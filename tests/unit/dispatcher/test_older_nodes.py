@@ -27,7 +27,7 @@ from tests.unit.api.upgrades import OLDER, PREVIOUS, TODAY
 )
 async def test_a_refused_node_is_down_and_says_why(cluster: Cluster, format, engine, is_served):
     await cluster.nodes("n1")
-    await cluster.store.update(lambda tx: tx.create(Settings(id="c", format=int(format))))
+    await cluster.put(Settings(id="c", format=int(format)))
     async with running(cluster):
         agent = FakeAgent(cluster.dispatcher, "n1")
         agent.channel.to_manager.get_nowait()

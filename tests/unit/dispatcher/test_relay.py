@@ -187,14 +187,6 @@ async def test_an_agent_that_does_not_read_holds_up_no_other(managers: Spread) -
     assert slow.listen().count(VolumesChanged()) == told
 
 
-async def test_an_agent_of_an_older_version_is_sent_to_the_leader(managers: Spread) -> None:
-    agent = Agent(managers.all["b"], "n1", stays=False)
-    await settle()
-    (answer,) = agent.listen()
-    assert isinstance(answer, SessionRedirect)
-    assert answer.leader == "a:2377"
-
-
 async def test_a_leader_of_an_older_version_gets_the_agents_themselves(managers: Spread) -> None:
     agent = await joined(managers, "b", "n1")
     managers.all["c"].old = True

@@ -5,15 +5,13 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from cluster.objects import VOLUME_LEASES
-from tests.unit.api.manager import Api, knowing, start
+from tests.unit.api.manager import Api, start
 from tests.unit.limits.loop_time import LoopTime
 
 
 @pytest.fixture
 async def api() -> AsyncIterator[Api]:
     api = await start()
-    await knowing(api, VOLUME_LEASES)
     yield api
     await api.client.close()
 

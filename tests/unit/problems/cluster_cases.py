@@ -6,19 +6,15 @@ from msgspec.structs import replace
 from cluster.errors import InvalidArgument
 from cluster.objects import (
     ContainerStatus,
-    Deployment,
     FloatingAddress,
     Network,
     NetworkAttachment,
-    Node,
     NodeSubnet,
     Service,
-    Stack,
     Subnet,
     Task,
     TaskStatus,
 )
-from cluster.objects.formats import SIDECARS
 from cluster.protocol.floating import Claim, Report
 from cluster.spec import NetworkReference, NetworkSpec
 from cluster.states import TaskState
@@ -120,16 +116,6 @@ async def _(scene):
     await on_lan(scene, "b", "n2", "192.0.2.80/24")
     yield
     await scene.remove(Task, "b")
-
-
-@case("team-not-isolated", "bridge of node host1")
-async def _(scene):
-    await scene.api.ok("POST", "/shoal/users/create", {"Name": "bob", "Role": "deployer", "Stacks": ["shop"]})
-    engine = scene.get(Node, "n1").description.engine
-    knows = tuple(each for each in engine.knows if each not in (Deployment.kind, Stack.kind, SIDECARS))
-    await scene.describe("n1", engine=replace(engine, version="0.2.0", knows=knows))
-    yield
-    await scene.describe("n1", engine=engine)
 
 
 async def add_address(scene, standby="n2", **settings):

@@ -11,21 +11,18 @@ from aiohttp.test_utils import RawTestServer
 from msgspec.structs import replace
 
 from cluster.objects import (
-    LATER_KINDS,
     Cluster,
-    Deployment,
     EngineDescription,
     ManagerStatus,
     Node,
     NodeDescription,
     NodeStatus,
     Service,
-    Stack,
     StoreObject,
     Task,
     TaskStatus,
 )
-from cluster.objects.formats import NEWEST_FORMAT, SIDECARS
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.seams import SECOND
 from cluster.spec import ContainerSpec, Mount, NodeSpec, ReplicatedMode, ServiceMode, ServiceSpec, TaskSpec
 from cluster.states import NodeState, Role, TaskState
@@ -44,7 +41,6 @@ STEP = 5
 """The notifiers look every so many seconds."""
 MINUTE, HOUR, DAY = 60 * SECOND, 3600 * SECOND, 86400 * SECOND
 MANAGERS = ("founder", "m2", "m3", "m4", "m5")
-KNOWS = (*LATER_KINDS, Deployment.kind, Stack.kind, SIDECARS)
 RUNNING = TaskStatus(state=TaskState.RUNNING)
 
 
@@ -234,7 +230,7 @@ def spec_of(name: str, *mounts: Mount, image: str = "web") -> ServiceSpec:
 def _add_nodes(tx: Transaction) -> None:
     tx.update(replace(tx.cluster(), format=int(NEWEST_FORMAT)))  # type: ignore[type-var]
     for id in (*MANAGERS, "n1", "n2", "n3"):
-        role, engine = Role.MANAGER if id in MANAGERS else Role.WORKER, EngineDescription(knows=KNOWS)
+        role, engine = Role.MANAGER if id in MANAGERS else Role.WORKER, EngineDescription()
         node = replace(
             tx.get(Node, id) or Node(id=id),
             role=role,

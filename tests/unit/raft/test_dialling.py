@@ -7,6 +7,7 @@ from itertools import pairwise
 
 import pytest
 
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.seams import MILLISECOND, SECOND
 from manager.raft.peers.network import MANAGER_ROLE, Identity, LinkHandler, TlsMaterial
 from manager.raft.peers.peer import Peer
@@ -105,7 +106,7 @@ class Written:
 
 
 @pytest.mark.parametrize("lost", [False, True])
-@pytest.mark.parametrize("generation", [-2, -1, 0, 1, 2])
+@pytest.mark.parametrize("generation", [-1, 0, 1, 2])
 async def test_one_who_was_left_behind_is_told_so_also_by_a_manager_that_is_lost(
     lost: bool, generation: int
 ) -> None:
@@ -132,3 +133,19 @@ async def test_one_who_was_left_behind_is_told_so_also_by_a_manager_that_is_lost
         assert answer.generation == 0
     assert (peer is not None) == isinstance(answer, Welcome)
     assert ("n2" in transport.unknown_peers) == isinstance(answer, Welcome)
+
+
+@pytest.mark.parametrize("admits_older", [False, True])
+@pytest.mark.parametrize("format", [0, NEWEST_FORMAT])
+async def test_an_older_manager_takes_part_only_until_the_upgrade_is_finalized(format, admits_older):
+    clock = ManualClock()
+    network = Dialled(clock, lambda: True)
+    transport = PeerTransport(
+        node_id="n1", address="192.0.2.1:2377", cluster_id="cluster", network=network, clock=clock
+    )
+    transport.addNode(Peer("n2", "192.0.2.2:2377"))
+    transport.admits_older = lambda: admits_older
+    link, is_welcome = Written(), admits_older or format == NEWEST_FORMAT
+    transport.incoming_up(_Incoming(transport), link, Hello("192.0.2.2:2377", 0, format))
+    assert type(link.answers[0]) is (Welcome if is_welcome else Refused)
+    assert transport.is_older("n2") == (format == 0 if is_welcome else None)

@@ -7,7 +7,7 @@ from cluster.seams import SECOND
 from cluster.states import NodeState
 from cluster.volumes.sync import Refill
 from tests.fakes.world import World
-from tests.unit.replicated_volumes.volumes import KNOWS, node
+from tests.unit.replicated_volumes.volumes import node
 
 GIB = 1 << 30
 MIRRORED = ReplicatedVolume(
@@ -17,7 +17,7 @@ MIRRORED = ReplicatedVolume(
 
 def capable(name, state=NodeState.READY):
     plain = node(name, state)
-    engine = replace(plain.description.engine, knows=(*KNOWS, SYNC_VOLUMES))
+    engine = replace(plain.description.engine, knows=(SYNC_VOLUMES,))
     return replace(plain, description=replace(plain.description, engine=engine))
 
 

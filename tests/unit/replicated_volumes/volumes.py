@@ -3,8 +3,6 @@
 from msgspec.structs import replace
 
 from cluster.objects import (
-    LATER_KINDS,
-    VOLUME_LEASES,
     EngineDescription,
     Node,
     NodeDescription,
@@ -26,8 +24,6 @@ from cluster.spec import (
 from cluster.states import NodeState, TaskState
 from cluster.volumes.replicated import DRIVER
 
-KNOWS = (*LATER_KINDS, VOLUME_LEASES)
-
 
 def mount(source: str = "data", **options: str) -> Mount:
     driver = DriverConfig(name=DRIVER, options=options or None)
@@ -46,7 +42,7 @@ def service(source: str = "data", replicas: int = 1, image: str = "v1", **option
 
 
 def node(name: str, state: NodeState = NodeState.READY) -> Node:
-    engine = EngineDescription(plugins=(("Volume", "local"), ("Volume", DRIVER)), knows=KNOWS)
+    engine = EngineDescription(plugins=(("Volume", "local"), ("Volume", DRIVER)))
     description = NodeDescription(hostname=name, engine=engine)
     return Node(id=name, description=description, status=NodeStatus(state=state))
 

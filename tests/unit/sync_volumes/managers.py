@@ -22,7 +22,7 @@ GOOD = {"connected": True, "peer_disk": "uptodate"}
 
 def node(name):
     plain = volumes.node(name)
-    engine = replace(plain.description.engine, knows=(*volumes.KNOWS, SYNC_VOLUMES))
+    engine = replace(plain.description.engine, knows=(SYNC_VOLUMES,))
     status = replace(plain.status, address=f"192.0.2.{ord(name)}")
     return replace(plain, description=replace(plain.description, engine=engine), status=status)
 
