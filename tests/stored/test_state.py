@@ -7,6 +7,9 @@ from base64 import b64decode
 from pathlib import Path
 
 import pytest
+from cluster.objects.stacks.project_config import RECORD
+from manager.stacks.earlier_records import is_record
+from manager.stacks.migration import migrate
 from msgspec.structs import replace
 
 from cluster.objects import (
@@ -22,14 +25,11 @@ from cluster.objects import (
     Variables,
 )
 from cluster.objects.formats import NEWEST_FORMAT
-from cluster.objects.stacks.project_config import RECORD
 from cluster.seams import SECOND, SystemClock
 from manager.backup.file import read_backup
 from manager.backup.restore import ManagerAddresses, restore
 from manager.raft import Raft, TlsMaterial
 from manager.raft.storage.disk import SystemDisk
-from manager.stacks.earlier_records import is_record
-from manager.stacks.migration import migrate
 from manager.stacks.records import all_stacks
 from manager.store import Store, Transaction, View
 from manager.store.format import cluster_format

@@ -61,7 +61,9 @@ def service(name="web", labels=None, **fields) -> Service:
 
 def privileged(name: str) -> tuple[Service, Task]:
     web = service(name, PRIVILEGED)
-    task = Task(id=name, service_id=name, service_labels=PRIVILEGED, spec=web.spec.task_template, spec_version=1)
+    task = Task(
+        id=name, service_id=name, service_labels=PRIVILEGED, spec=web.spec.task_template, spec_version=1
+    )
     return replace(web, previous_spec=web.spec), task
 
 
