@@ -1,8 +1,7 @@
-"""These functions say what packages export."""
+"""A package can import a name that it offers at its first use."""
 
 from collections.abc import Callable, Mapping
 from importlib import import_module
-from types import ModuleType
 
 
 def exports(package: str, modules: Mapping[str, str]) -> Callable[[str], object]:
@@ -14,10 +13,3 @@ def exports(package: str, modules: Mapping[str, str]) -> Callable[[str], object]
         return getattr(import_module(f"{package}.{modules[name]}"), name)
 
     return find
-
-
-def fill_all(namespace: dict[str, object]) -> None:
-    """Set a package's `__all__` to its public names, so that `import *` brings none of its submodules."""
-    namespace["__all__"] = [
-        name for name, value in namespace.items() if name[0] != "_" and not isinstance(value, ModuleType)
-    ]

@@ -126,8 +126,8 @@ class RunResult(_Body, frozen=True, omit_defaults=True):
     """A run has ended so. `volumes` are those that it stored; `failed` has the keys of failed parts.
 
     `damaged` says that a check's `error` is about the repository's data, not about reaching it; of a backup,
-    that its first warning is. `quotes` are as in `BackupRun`; managers up to 0.2.0 refuse them, and
-    `error_type`. A restore point lacks what is `unsaved`, as a server had it only in memory.
+    that its first warning is. `quotes` are as in `BackupRun`. A restore point lacks what is `unsaved`,
+    as a server had it only in memory.
     """
 
     error: str = ""

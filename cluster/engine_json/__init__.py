@@ -4,7 +4,6 @@ dockerd marshals Go structs, so a key is either always there or left out when em
 `cluster.api.spec_json`; the objects around them are written out by hand.
 """
 
-from cluster import lazy
 from cluster.engine_json.base import Json as Json
 from cluster.engine_json.base import NetworkOf as NetworkOf
 from cluster.engine_json.cluster import cluster_json as cluster_json
@@ -20,5 +19,3 @@ from cluster.engine_json.tasks import task_json as task_json
 from cluster.engine_json.tasks import task_status_json as task_status_json
 from cluster.engine_json.tasks import tasks_json as tasks_json
 from cluster.engine_json.volumes import volume_json as volume_json
-
-lazy.fill_all(globals())

@@ -44,8 +44,8 @@ def unquoted(text: str) -> str:
 def respelled(text: str) -> str:
     """Return a word in lower case and a duration with Go's units; any other text as it is.
 
-    Managers and nodes of earlier releases would misread a label such as `5 min` or `Stop`. So flags and
-    Compose keys rewrite the value, and the refusal of a label names the spelling that works.
+    A label has one spelling, so `5 min` and `Stop` are not stored. Flags and Compose keys rewrite such a
+    value, and the refusal of a label names the spelling that works.
     """
     if text.isalpha():
         return text.lower()

@@ -4,7 +4,6 @@ Frozen: a change is a new object (`msgspec.structs.replace`). Timestamps are nan
 `version` is the Raft index of the object's last write; a write names the version it read.
 """
 
-from cluster import lazy
 from cluster.objects.audit import AuditRecord as AuditRecord
 from cluster.objects.base import Record as Record
 from cluster.objects.base import StoreObject as StoreObject
@@ -95,5 +94,3 @@ AnyObject = (
     | StackExpiry
     | StackRemoval
 )
-
-lazy.fill_all(globals())

@@ -135,7 +135,7 @@ class VolumeBackup(Record, frozen=True):
     """A volume's newest backup is of this time. A local one has its `node`'s hostname, or else its id.
 
     That backup is not of one moment for the reason in `inconsistent`, or later ones may not be for that in
-    `near_limit`. Both need format 6.
+    `near_limit`.
     """
 
     name: str = ""

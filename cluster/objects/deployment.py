@@ -173,7 +173,7 @@ class Deployment(StoreObject, frozen=True):
     told_notes: tuple[str, ...] | None = None
     """Its user has seen the notes with these digests. None: its client tells no notes."""
     upgrades: bool = False
-    """One of its steps has an `upgrade`. This needs format 6."""
+    """One of its steps has an `upgrade`."""
 
     @property
     def policy(self) -> Policy:
@@ -219,7 +219,7 @@ class Stage(IntEnum):
     """Services that are in the way of the first ones go."""
     PREPARE = 20
     UPGRADE = 25
-    """Databases move their data to a new major version, and start on it. This needs format 6."""
+    """Databases move their data to a new major version, and start on it."""
     MIGRATE = 30
     """The migrations run, after the services that they need."""
     PRUNE = 40

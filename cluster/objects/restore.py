@@ -41,9 +41,9 @@ class StepKind(StrEnum):
     DUMP = "dump"
     """A service loads its dump if they were empty. Otherwise the user is told that it has not."""
     LOGIN = "login"
-    """A database's data is made to accept its service's present login. This needs format 5."""
+    """A database's data is made to accept its service's present login."""
     DISCARD = "discard"
-    """A copy that an earlier drill has set aside is deleted. This and the later kinds need format 6."""
+    """A copy that an earlier drill has set aside is deleted."""
     PUT_BACK = "put-back"
     """A volume gets the data back that it had before a restore."""
     SPECS = "specs"
@@ -253,15 +253,15 @@ class Restore(Record, frozen=True):
     """The subject gets the data of this other stack, and keeps its own definitions."""
     runner: str = ""
     """The manager with this node id takes the steps, and the leader replaces it if it is lost. Without one,
-    only a user resumes the restore, because the repository is not the cluster's own. This needs format 6."""
+    only a user resumes the restore, because the repository is not the cluster's own."""
     origin: Origin | None = None
-    """The leader notes this, with format 6. Nothing can be put back without it."""
+    """The leader notes this. Nothing can be put back without it."""
     returns_to: Origin | None = None
     """The record is an undoing, and leads back to this origin of another (`manager.restores.undoing`)."""
     aborts: bool = False
     """That other restore was not finished."""
     upgrade: str = ""
-    """The restore upgrades a database for the deployment step with this id, or aborts that. Format 6."""
+    """The restore upgrades a database for the deployment step with this id, or aborts that."""
     is_drill: bool = False
     """The restore has a `source`, and the user has not allowed a production stack as its subject."""
 

@@ -5,7 +5,6 @@ is Go's zero value, so that an omitted field decodes as dockerd would read it; `
 in what SwarmKit fills in. Unknown fields are ignored, as dockerd ignores them.
 """
 
-from cluster import lazy
 from cluster.spec.base import AnyCase as AnyCase
 from cluster.spec.base import DriverConfig as DriverConfig
 from cluster.spec.base import Labels as Labels
@@ -74,5 +73,3 @@ from cluster.spec.volume import Topology as Topology
 from cluster.spec.volume import TopologyRequirement as TopologyRequirement
 from cluster.spec.volume import VolumeSecret as VolumeSecret
 from cluster.spec.volume import VolumeSpec as VolumeSpec
-
-lazy.fill_all(globals())

@@ -6,7 +6,7 @@ import { make, say } from "./elements.js";
 import { Certificates, Volumes } from "./lists.js";
 import { followLink, loginView, logOut } from "./login.js";
 import { Paths } from "./paths.js";
-import { alarms, problemsOf } from "./problems.js";
+import { alarms } from "./problems.js";
 import { Release } from "./releases.js";
 import { abilities, currentAddress } from "./rules.js";
 import { Stack, Stacks } from "./stack.js";
@@ -71,7 +71,7 @@ async function look() {
     if (!caller) await tellWho(); // what a view reads depends on it
     if (own !== turn) return;
     const down = latest.Nodes.filter((node) => node.State !== "ready").length;
-    const count = problemsOf(latest).filter(alarms).length;
+    const count = latest.ProblemDetails.filter(alarms).length;
     standing.textContent = `${latest.Nodes.length} node${latest.Nodes.length === 1 ? "" : "s"}${down ? `, ${down} not ready` : ""}; ${count || "no"} problem${count === 1 ? "" : "s"}`;
     standing.className = count ? "bad" : "good";
     await asked.update(latest);

@@ -9,8 +9,6 @@ const COLOURS = { critical: "bad", warning: "warn", info: "faint" };
 const OF_RELEASES = ["release-crashes", "release-failed", "deployment-failed"];
 const OF_TASKS = ["service-crashes", "service-out-of-memory", "service-unhealthy", "service-stopped", "job-failed", "update-paused", "update-rolled-back"];
 
-// A leader of an earlier release gives only the texts.
-export const problemsOf = (overview) => overview.Problems.map((line, index) => overview.ProblemDetails?.[index] ?? { Text: line });
 export const alarms = (problem) => problem.Severity !== "info";
 
 export class Problems {

@@ -7,7 +7,7 @@ import { releaseState } from "./entries.js";
 import { Graphs } from "./graphs.js";
 import { backupStatus, lastBackup } from "./lists.js";
 import { Logs } from "./logs.js";
-import { alarms, Problems, problemsOf } from "./problems.js";
+import { alarms, Problems } from "./problems.js";
 import { byNeed, concerns, isSwitchedOff, releaseWord, serviceState, shortName, variableNames } from "./rules.js";
 import { Timeline } from "./timeline.js";
 import { serviceColumns, troubledFirst } from "./views.js";
@@ -17,7 +17,7 @@ const TIMELINE_ROWS = 6;
 // The stacks that have services or releases, by name.
 function stacksOf(overview) {
   const services = Map.groupBy(overview.Services.toSorted((a, b) => a.Name.localeCompare(b.Name)), (row) => row.Stack);
-  const problems = problemsOf(overview);
+  const problems = overview.ProblemDetails;
   const rows = new Map((overview.Stacks ?? []).map((row) => [row.Name, row]));
   const names = [...new Set([...services.keys(), ...rows.keys()])].filter(Boolean).sort();
   return names.map((Name) => ({ Name, Releases: [], ...rows.get(Name), services: services.get(Name) ?? [], problems: problems.filter((each) => concerns(each, Name)), inMaintenance: overview.InMaintenance?.includes(Name) }));
@@ -65,7 +65,7 @@ export class Stacks {
   async update(overview) {
     this.graphs.update();
     say(this.note, overview.Note);
-    this.problems.show(problemsOf(overview), overview);
+    this.problems.show(overview.ProblemDetails, overview);
     this.services.show(troubledFirst(overview.Services.filter((row) => !row.Stack)));
     this.others.hidden = !this.services.rows.length;
     const byStack = await expiries();

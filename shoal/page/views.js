@@ -6,7 +6,7 @@ import { actionButton, addressLinks, ago, badge, link, make, patch, percent, pro
 import { Graphs } from "./graphs.js";
 import { Logs } from "./logs.js";
 import { picture } from "./picture.js";
-import { Problems, problemsOf } from "./problems.js";
+import { Problems } from "./problems.js";
 import { named, serviceState } from "./rules.js";
 import { timelineOf } from "./timeline.js";
 
@@ -215,7 +215,7 @@ export class Service {
     patch(this.actions, [...serviceButtons(row), actionButton("Return to previous revision", "deploy", () => rollBack(this.row.ID))]);
     say(this.load, row.Load);
     this.title.textContent = `${row.Name}: ${row.Job || row.Stopped ? serviceState(row)[0] : `${row.Running} of ${row.Desired} run`}`;
-    const problems = problemsOf(overview).filter((each) => each.Key?.startsWith(`service/${row.ID}`));
+    const problems = overview.ProblemDetails.filter((each) => each.Key?.startsWith(`service/${row.ID}`));
     this.problems.show(problems, overview);
     const reasons = [...row.Why, ...row.Advice].filter((text) => !problems.some((each) => `${each.Text} ${each.Advice}`.includes(text)));
     this.why.hidden = !reasons.length;

@@ -1,15 +1,12 @@
 """A damaged repository loses no backup to the retention, and the user is told until a check passes."""
 
-import asyncio
 from types import SimpleNamespace
 
 import pytest
 
-from cluster.api.backup import RunResult
-from cluster.errors import BadRequest, Unavailable
+from cluster.errors import Unavailable
 from cluster.objects.backup import BACKUP, CHECK, MAY_BE_DAMAGED, Backups, BackupSettings
 from manager.backup.schedule import next_time
-from shoal.backup import runner
 from shoal.backup.restic import Repository
 from shoal.backup.restic_process import ResticError
 from shoal.backup.run import Run
@@ -81,24 +78,3 @@ def test_a_dumps_output_stays_with_its_warning_behind_that_of_damage():
     problem = problems(backups)["backup/failed"]
     assert problem.plain == "The last backup had errors: volume a: lost; dump of db: code 1."
     assert problem.text == "The last backup had errors: volume a: lost; dump of db: code 1; it wrote SECRET."
-
-
-async def test_a_leader_of_an_earlier_release_gets_the_result_without_quotes(monkeypatch):
-    accepted = []
-
-    async def call(method, path, body=None):
-        if "Quotes" in body:
-            raise BadRequest("unknown field")
-        accepted.append(body)
-        return {"id": "b"}
-
-    async def result(*_):
-        return RunResult(warnings=("dump of db: code 1",), quotes=("it wrote SECRET",))
-
-    monkeypatch.setattr(runner, "_result", result)
-    monkeypatch.setattr(runner, "_until_lost", lambda *_: asyncio.Event().wait())
-    membership = SimpleNamespace(node_id="n", cluster_id="c")
-    await runner.run_due(
-        SimpleNamespace(membership=lambda: membership, proxy=SimpleNamespace(call=call)), None
-    )
-    assert accepted[1:] == [{"Warnings": ("dump of db: code 1",)}]

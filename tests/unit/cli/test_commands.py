@@ -400,7 +400,7 @@ def test_info_lists_warnings_apart(swarm: FakeEngine, run: Run) -> None:
     assert done.err == "WARNING: no swap limit\n"
 
 
-def test_info_asks_for_the_fields_that_the_first_release_printed(engine: FakeEngine, run: Run) -> None:
+def test_info_asks_for_the_fields_that_it_prints(engine: FakeEngine, run: Run) -> None:
     engine.version = written(MAX_API_VERSION)
     engine.on("GET", "/info", {"KernelMemoryTCP": True})
     assert json.loads(run("info", "--format", "json").out) == {"KernelMemoryTCP": True}

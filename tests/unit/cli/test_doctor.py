@@ -61,12 +61,6 @@ def test_json_has_the_judgement_and_what_it_stands_on(engine: FakeEngine, run: R
     assert len(found["Nodes"]) == 2
 
 
-def test_managers_of_an_older_version_are_told_as_such(engine: FakeEngine, run: Run) -> None:
-    result = run("doctor", "--cluster")
-    assert result.status == 1
-    assert "too old to ask the others: upgrade it" in result.err
-
-
 def test_a_shoald_that_runs_here_is_asked_what_only_it_knows(
     engine: FakeEngine, run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -22,6 +22,7 @@ SERVICE = {
     "Next": [],
     "Advice": ["Bring nodes back."],
     "Tasks": [TASK],
+    "Profile": {"Text": "a server"},
 }
 
 
@@ -31,6 +32,7 @@ def test_a_service(engine: FakeEngine, run: Run) -> None:
     assert done.status == 0
     assert done.out == (
         "Service web: 0 of 1 replicas run.\n"
+        "  role:   It is a server.\n"
         "  do:     Bring nodes back.\n"
         "\n"
         "Task web.1 is pending for 3 min. (t1)\n"

@@ -57,12 +57,8 @@ def test_the_managers_memory_is_set_and_shown(engine: FakeEngine, run: Run) -> N
     assert call.body["Bounds"] == SHOP["Bounds"] | {"StoredBytes": GIB, "Releases": 5}
 
 
-def test_a_pattern_is_sent_only_to_managers_that_know_patterns(engine: FakeEngine, run: Run) -> None:
+def test_patterns_of_stacks(engine: FakeEngine, run: Run) -> None:
     commands = [("quota", "set", "pr-*", "--stacks", "3"), ("user", "create", "ci", "--stack", "pr-*")]
-    engine.on("GET", "/shoal/cluster/format", {"Newest": 3, "OlderManagers": []})
-    assert ["knows no patterns" in run(*each).err for each in commands] == [True, True]
-    nodes = [{"Hostname": "m2", "Format": 4}]  # older, but it knows patterns
-    engine.on("GET", "/shoal/cluster/format", {"Newest": 5, "OlderManagers": ["m2"], "Nodes": nodes})
     engine.on("GET", "/shoal/quotas", [SHOP | {"Stack": "old-*"}])
     engine.on("POST", "/shoal/quotas/pr-%2A", SHOP)
     engine.on("POST", "/shoal/users/create", {"Token": "shoal-1", "Warnings": ["pr-1 exists"]})

@@ -93,24 +93,3 @@ def test_images_without_a_tag_differ_by_a_short_digest(name: str) -> None:
     row = _row({**WEB, "Rollout": {"LastGood": good, "OnTrial": trial}}, "")
     assert row["LastGood"] == f"{name}@sha256:{'a' * 12}"
     assert row["OnTrial"] == f"{name}@sha256:{'b' * 12}"
-
-
-@pytest.mark.parametrize("line", ["ls", "ls --format json", "promote --to 2 web", "abort web"])
-def test_the_older_spelling_does_the_same(engine: FakeEngine, run: Run, line: str) -> None:
-    engine.on("GET", "/services", [WEB])
-    engine.on("GET", "/services/web", WEB)
-    engine.on("POST", "/shoal/services/s1/promote", {})
-    engine.on("POST", "/shoal/services/s1/abort", {})
-    results = []
-    for group in ("canary", "release"):
-        engine.calls.clear()
-        done = run(group, *line.split())
-        assert done.status == 0, done.err
-        results.append((done.out, done.err, [(call.path, call.body) for call in engine.calls]))
-    assert results[0] == results[1]
-
-
-def test_help_hides_the_older_spelling(run: Run) -> None:
-    listed = [line.split()[0] for line in run("--help").out.splitlines() if line[2:3].isalpha()]
-    assert "canary" in listed
-    assert "release" not in listed

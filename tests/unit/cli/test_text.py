@@ -36,7 +36,7 @@ SERVICE["UpdateStatus"] = {"State": "paused", "Message": BAD, "StartedAt": TIME}
 CONFIG = {"ID": "c1", "CreatedAt": TIME, "UpdatedAt": TIME, "Spec": {"Name": "conf", "Labels": LABELS}}
 CHANGE = {"Time": TIME, "Version": 3, "User": BAD, "Address": "unix", "Action": "update", "Kind": "service"}
 CHANGE |= {"Name": "web", "Differences": [BAD]}
-EXPLAINED = {"ID": "t1", "Summary": BAD, "Why": [BAD], "Advice": [BAD]}
+EXPLAINED = {"ID": "t1", "Summary": BAD, "Profile": {"Text": BAD}, "Why": [BAD], "Advice": [BAD]}
 OVERVIEW: dict[str, Any] = {
     "Note": BAD,
     "Problems": [BAD],
@@ -46,7 +46,7 @@ OVERVIEW: dict[str, Any] = {
     ],
     "Tasks": [{**sample_usage.task(BAD), "Error": BAD}],
 }
-STEP = {"Stage": "name", "Good": False, "Text": BAD, "Advice": BAD}
+STEP = {"Stage": "name", "Good": False, "Checked": True, "Text": BAD, "Advice": BAD}
 VOLUME = sample_volumes.VOLUME | {"Node": BAD, "Problems": [{"Kind": BAD, "Message": BAD, "Advice": BAD}]}
 ANSWERS: dict[str, Any] = {
     "GET /info": {"Name": BAD, "Warnings": [BAD], "Swarm": {"NodeID": "node1id", "Error": BAD}},

@@ -5,8 +5,14 @@ import pytest
 from shoal.commands.networks.network import show_trace
 
 STEPS = [
-    {"Stage": "source", "Good": True, "Text": "cl.1 on this node", "Advice": ""},
-    {"Stage": "arrival", "Good": False, "Text": "nothing listens " + "on it " * 20, "Advice": "see its log"},
+    {"Stage": "source", "Good": True, "Checked": True, "Text": "cl.1 on this node", "Advice": ""},
+    {
+        "Stage": "arrival",
+        "Good": False,
+        "Checked": True,
+        "Text": "nothing listens " + "on it " * 20,
+        "Advice": "see its log",
+    },
 ]
 
 

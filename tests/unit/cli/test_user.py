@@ -17,14 +17,16 @@ ED = {"Name": "ed", "Role": "deployer", "Stacks": ["a"], "Token": True}
 @pytest.mark.parametrize(
     ("flags", "sent"),
     [
-        (("--role", "viewer"), {"Role": "viewer", "Stacks": ["a"]}),
+        (("--role", "viewer"), {"Role": "viewer"}),
         (("--role", "none"), {"Role": "none"}),
         (("--role", "admin"), {"Role": "admin"}),
-        (("--stack", "b"), {"Role": "deployer", "Stacks": ["b"]}),
-        (("--all-stacks",), {"Role": "deployer", "Stacks": []}),
+        (("--stack", "b"), {"Role": "deployer", "Stacks": ["b"], "Patterns": True}),
+        (("--all-stacks",), {"Role": "deployer", "Stacks": [], "Patterns": True}),
     ],
 )
-def test_update_keeps_stacks(engine: FakeEngine, run: Run, flags: tuple[str, ...], sent: Any) -> None:
+def test_update_names_stacks_only_to_change_them(
+    engine: FakeEngine, run: Run, flags: tuple[str, ...], sent: Any
+) -> None:
     engine.on("GET", "/shoal/users", [ED])
     engine.on("POST", "/shoal/users/ed/update", {})
     assert run("user", "update", "ed", *flags).status == 0
@@ -34,16 +36,10 @@ def test_update_keeps_stacks(engine: FakeEngine, run: Run, flags: tuple[str, ...
 @pytest.mark.parametrize(
     ("word", "path"), [("create", "/shoal/users/create"), ("token", "/shoal/users/ed/token")]
 )
-def test_a_token_is_shown_only_if_it_expires_as_asked(
-    engine: FakeEngine, run: Run, word: str, path: str
-) -> None:
+def test_a_token_expires_as_asked(engine: FakeEngine, run: Run, word: str, path: str) -> None:
     engine.on("POST", path, {"Name": "ed", "Token": "shoal-1", "ExpiresAt": "2030-01-01T00:00:00Z"})
     assert run("user", word, "ed", "--expires", "2h").out == "shoal-1\n"
     assert engine.asked("POST", path)[0].body["ExpiresIn"] == 2 * HOUR
-    engine.on("POST", path, {"Name": "ed", "Token": "shoal-1"})
-    older = run("user", word, "ed", "--expires", "2h")
-    assert (older.status, older.out) == (1, "")
-    assert "upgrade the managers" in older.err
 
 
 def test_the_list_shows_expiry_and_last_use(engine: FakeEngine, run: Run) -> None:

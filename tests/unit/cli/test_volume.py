@@ -69,13 +69,7 @@ def test_inspect(engine: FakeEngine, run: Run) -> None:
     assert "Missing: 42s" in run("volume", "inspect", "--pretty", "db").out
 
 
-def test_an_older_manager_is_named(engine: FakeEngine, run: Run) -> None:
-    engine.on("GET", "/shoal/volumes", (404, "page not found"))
-    engine.on("GET", "/shoal/volumes/db", (404, "replicated volume db not found"))
-    done = run("volume", "ls")
-    assert done.status == 1
-    assert "an older Shoal" in done.err
-    assert run("volume", "inspect", "db").err.startswith("shoal: replicated volume db not found, and this")
+def test_a_path_is_no_volume_s_name(run: Run) -> None:
     assert "invalid volume name" in run("volume", "export", "a/b.tar").err
 
 
@@ -156,6 +150,7 @@ def test_failover_and_acknowledge_print_the_span(engine: FakeEngine, run: Run) -
 
 
 def test_rm_deletes_only_what_is_named(engine: FakeEngine, run: Run) -> None:
+    engine.on("GET", "/shoal/local-volumes", {"Volumes": [], "Warnings": []})
     engine.on("DELETE", "/volumes/db", None)
     engine.on("DELETE", "/shoal/volumes/db/set-aside/a1", None)
     assert run("volume", "rm", "db", "--set-aside", "a1").out == "a1\n"

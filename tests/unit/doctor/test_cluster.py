@@ -66,6 +66,7 @@ def test_a_nodes_own_word_about_its_firewall_is_what_to_type() -> None:
         level="note",
         detail="the chain input drops what other nodes' containers send (4789/udp)",
         remedy="`nft insert rule inet filter input udp dport 4789 accept`",
+        port="4789/udp",
     )
     found = change(deafen(healthy("a", "b", "c"), ("a", "c"), ("b", "c")), "c", findings=(own,))
     problem = judge(found)[0]

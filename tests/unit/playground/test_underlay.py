@@ -54,13 +54,13 @@ def test_hardware_addresses_follow_from_the_address(address: str, expected: str)
 @pytest.mark.parametrize(
     ("raw", "expected"),
     [
-        (b"/usr/bin/python\0-m\0shoal.playground.supervisor\0/p\0host1\0", ("/p", "host1")),
+        (b"/usr/bin/python\0-m\0shoal.tools.playground.supervisor\0/p\0host1\0", ("/p", "host1")),
         (
-            b"/usr/bin/python\0-m\0shoal.playground.supervisor\0/with space\0client\0",
+            b"/usr/bin/python\0-m\0shoal.tools.playground.supervisor\0/with space\0client\0",
             ("/with space", "client"),
         ),
-        (b"/usr/bin/python\0-m\0shoal.playground.other\0/p\0host1\0", None),
-        (b"vi\0shoal.playground.supervisor\0/p\0host1\0", None),
+        (b"/usr/bin/python\0-m\0shoal.tools.playground.other\0/p\0host1\0", None),
+        (b"vi\0shoal.tools.playground.supervisor\0/p\0host1\0", None),
         (b"", None),
     ],
 )
